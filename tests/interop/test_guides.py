@@ -147,7 +147,9 @@ def test_apply_guide_creates_its_example_and_applies_the_export(reader):
 
 def test_backups_guide_restores_a_repository(reader):
     reader.host()
-    reader.follow("backups.md", end=2)
+    output = reader.follow("backups.md", end=3)
+    assert "It is paused" in output
+    assert "team/app" in output
     assert (reader.directory / "var/lib/surehook/repositories/team/app.git").is_dir()
 
 

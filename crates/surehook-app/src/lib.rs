@@ -29,6 +29,7 @@ pub mod feed;
 mod filters;
 pub mod forges;
 pub mod ids;
+pub mod installation;
 pub mod jobs;
 pub mod manifest;
 pub mod mask;

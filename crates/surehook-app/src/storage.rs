@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use surehook_capture::repository::backup::coverage::storages_elsewhere;
 use surehook_capture::repository::hosted::{STORAGE_DIRECTORY, Storage};
 
-use super::{App, AppError};
+use super::{App, AppError, installation};
 
 const STORAGES_NAMED_MAX: usize = 3;
 
@@ -45,10 +45,12 @@ impl App {
             return Err(AppError::unavailable("This server is a standby and does not change repository files.")
                 .hint("Send the request to the active server, whose /readyz/git responds with 200."));
         }
+        installation::require_resumed(&self.database).await?;
         match self.storage_access()? {
             StorageAccess::Open(storage) => Ok(Storage::clone(storage)),
             StorageAccess::DataDirectory(data) => {
                 self.require_registered_storage().await?;
+                installation::require_own_database(&self.database, data).await?;
                 Ok(Storage::open(data, &self.database).await?)
             }
         }

@@ -7,14 +7,15 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::repository::hosted::Storage;
+use surehook_capture::repository::links::typed_path;
 use surehook_capture::repository::watched::{Discovery, Pass, Tree, WatchLock, is_repository, resolve};
 use surehook_core::config::urls;
 use surehook_core::model::filter::Pattern;
 use surehook_core::model::message::Warning;
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
-use surehook_store::repositories;
 use surehook_store::watches::{self, Watch};
+use surehook_store::{links, repositories};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -103,6 +104,8 @@ pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<Wa
     let storage = &app.open_storage().await?;
     let database = &app.database;
     let path = check_directory(&request.path, storage)?;
+    let typed_path = typed_path(&request.path);
+    storage.follow_links().await?;
     let _lock = lock(&path).await?;
     let existing = watches::of_storage(database, storage.storage_id).await?;
     let overlaps = |other: &Watch| resolve(&other.path).starts_with(&path) || path.starts_with(resolve(&other.path));
@@ -128,6 +131,10 @@ pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<Wa
         apply(app, storage, &Watch { status, ..watch.clone() }, Pass::Initial).await
     };
     let mut saved = app.audited("repository.watch", watch.path.display(), details, change).await?;
+    // Hints print the canonical path, so a command without a link keeps the one that is followed.
+    if let Some(typed_path) = typed_path {
+        links::save_for_watch(database, watch.watch_id, &typed_path).await?;
+    }
     let dropped = earlier_exclusions.iter().filter(|glob| !watch.exclude.contains(glob));
     saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
     Ok(saved)
@@ -187,6 +194,7 @@ pub async fn unwatch(
     request: UnwatchDirectory,
 ) -> Result<WithWarnings<UnwatchedDirectory>, AppError> {
     let storage = &app.open_storage().await?;
+    storage.follow_links().await?;
     let _lock = lock(&find(app, storage, path_or_id).await?.path).await?;
     let watch = &find(app, storage, path_or_id).await?;
     app.audited("repository.unwatch", watch.path.display(), json!(request), remove(app, storage, watch, request.force))

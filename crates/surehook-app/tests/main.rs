@@ -3,6 +3,7 @@
 
 mod alerts;
 mod backfills;
+mod changed_world;
 mod forges;
 mod history;
 mod manifest;

@@ -36,6 +36,11 @@ pub async fn send_direct_as(
     sender.send_direct_as(to, endpoint, message_id, body, now).await
 }
 
+/// The correction of stored times after the database's clock was set back.
+pub mod clock {
+    pub use crate::store::clock::{OUTBOX_TIMES, TimeColumns, TimeRule, correct_times};
+}
+
 /// The runner for periodic tasks.
 pub mod periodic {
     pub use crate::supervision::loops::LoopProgress;

@@ -1,6 +1,6 @@
 //! The table `repository_refs`, which holds the cursors, and the locking of a capture's transaction.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use gix::ObjectId;
 use surehook_core::model::cursor::{Cursor, Position};
@@ -176,6 +176,47 @@ pub async fn move_positions(
         )
         .await?;
     Ok(())
+}
+
+/// Like [`move_positions`], and takes a number of each cursor, so that a capture that has already read it starts again.
+pub async fn realign(
+    client: &impl Sql,
+    repository_id: Uuid,
+    cursors: &BTreeMap<Vec<u8>, Cursor>,
+) -> Result<(), DatabaseError> {
+    let names: Vec<&[u8]> = cursors.keys().map(Vec::as_slice).collect();
+    let seqs: Vec<i64> = cursors.values().map(|cursor| cursor.seq).collect();
+    let (offsets, hashes, births) = positions(cursors.values().map(|cursor| cursor.place.unwrap_or(Position::START)));
+    let sql = "
+        UPDATE repository_refs AS r
+           SET seq = r.seq + 1, log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
+          FROM unnest($2::bytea[], $3::bigint[], $4::bigint[], $5::bytea[], $6::bytea[]) AS s (ref, seq, log_offset, log_line_hash, log_birth_hash)
+         WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.seq";
+    client.execute(sql, &[&repository_id, &names, &seqs, &offsets, &hashes, &births]).await?;
+    Ok(())
+}
+
+/// The old and new values in the events of these refs since a Unix time.
+pub async fn sent_values(
+    client: &impl Sql,
+    repository_id: Uuid,
+    names: &[Vec<u8>],
+    since_seconds: i64,
+) -> Result<HashMap<Vec<u8>, Vec<ObjectId>>, DatabaseError> {
+    // Both values are in these 170 bytes, so the commits that follow need not be read.
+    let sql = r#"
+        SELECT n.name, substr(e.payload, position(',"before":' IN e.payload), 170)
+          FROM unnest($2::bytea[], $3::bytea[]) AS n (name, text)
+          JOIN surehook_push_events AS e
+            ON e.repository_ref = $1::uuid::text || ' ' || left(convert_from(n.text, getdatabaseencoding()), 500)
+         WHERE e.event_type = 'RepositoryPushed' AND e.created_at >= to_timestamp($4::bigint)"#;
+    let texts: Vec<Vec<u8>> = names.iter().map(|name| surehook_core::text::text(name).into_bytes()).collect();
+    let mut values: HashMap<Vec<u8>, Vec<ObjectId>> = HashMap::new();
+    for row in client.query(sql, &[&repository_id, &names, &texts, &since_seconds]).await? {
+        let strings = row.try_get::<_, &[u8]>(1)?.split(|byte| *byte == b'"');
+        values.entry(row.try_get(0)?).or_default().extend(strings.filter_map(|hex| ObjectId::from_hex(hex).ok()));
+    }
+    Ok(values)
 }
 
 /// Marks a ref whose events were rejected, so that other refs are captured without it.

@@ -95,6 +95,13 @@ pub async fn skip(client: &impl Sql, id: Uuid) -> Result<u64, DatabaseError> {
     client.execute(sql, &[&id]).await
 }
 
+/// The held refs of a repository with their values, by name.
+pub async fn held_values(client: &impl Sql, id: Uuid) -> Result<Vec<(Vec<u8>, String)>, DatabaseError> {
+    let sql =
+        "SELECT ref, encode(value, 'hex') FROM repository_refs WHERE repository_id = $1 AND hold = 'held' ORDER BY ref";
+    client.query(sql, &[&id]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
 /// The repositories that have held refs, by name.
 pub async fn held(client: &impl Sql) -> Result<Vec<HeldRefs>, DatabaseError> {
     let sql = "SELECT repository_id, r.name, count(*), (array_agg(f.ref ORDER BY f.ref))[1]

@@ -11,6 +11,22 @@ pub async fn is_unused(database: &Database) -> Result<bool, DatabaseError> {
     Ok(diagnostics::is_empty(database).await? && database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
 }
 
+pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
+    let sql = "SELECT installation_id FROM surehook_installation";
+    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Whether the installation is a restored copy that must contact nobody.
+pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
+    Ok(database.session().await?.query_one("SELECT is_paused FROM surehook_installation", &[]).await?.try_get(0)?)
+}
+
+/// Returns whether that was a change.
+pub async fn set_paused(database: &Database, is_paused: bool) -> Result<bool, DatabaseError> {
+    let sql = "UPDATE surehook_installation SET is_paused = $1 WHERE is_paused <> $1";
+    Ok(database.session().await?.execute(sql, &[&is_paused]).await? > 0)
+}
+
 /// A storage that has repositories but no running server.
 pub struct UnservedStorage {
     pub storage_id: Uuid,

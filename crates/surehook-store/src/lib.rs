@@ -10,12 +10,13 @@ pub mod access;
 pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
-pub mod build_alerts;
 pub mod blockers;
+pub mod build_alerts;
 pub mod build_checks;
 pub mod build_reports;
 pub mod build_times;
 pub mod capacity;
+pub mod clock;
 pub mod cursors;
 pub mod departures;
 pub mod evidence;
@@ -28,6 +29,7 @@ pub mod installation;
 pub mod json;
 pub mod leases;
 pub mod lifecycle;
+pub mod links;
 pub mod lookup;
 pub mod manifest;
 mod poll_periods;
@@ -41,6 +43,7 @@ pub mod relay;
 pub mod remotes;
 pub mod repositories;
 pub mod repository_access;
+pub mod rewinds;
 pub mod routes;
 pub mod scopes;
 pub mod self_checks;
@@ -90,6 +93,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_reason_codes",
     "20261231_self_checks",
     "20261231_unselected_hooks",
+    "20261231_installation",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -39,7 +39,9 @@ impl Restore {
     }
 
     /// Restores into a database that has not been migrated. The slow steps come first, and can be repeated if they fail.
-    pub async fn run(mut self, database: &Database) -> Result<WithWarnings<BackupManifest>, AppError> {
+    ///
+    /// With `is_paused`, the installation contacts nobody until it is [resumed](crate::installation::resume).
+    pub async fn run(mut self, database: &Database, is_paused: bool) -> Result<WithWarnings<BackupManifest>, AppError> {
         require_direct_connection(database.pooler())?;
         database.refuse_unknown_pooler().await?;
         let version = database.major_version().await?;
@@ -57,6 +59,7 @@ impl Restore {
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
+        surehook_store::installation::set_paused(database, is_paused).await?;
         surehook_store::leases::release_all(database).await?;
         repeats::note_database_restored(database).await?;
         if let Err(error) = encryption::require_key(database).await {

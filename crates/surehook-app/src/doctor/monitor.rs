@@ -113,7 +113,8 @@ async fn run_check(app: &App, check: Check, health: &Health, storage_id: Option<
         let update = Box::pin(missing_builds::update_alerts(&app.database));
         return tokio::time::timeout(CHECK_TIMEOUT, update).await.map_err(timed_out)?;
     }
-    let findings = tokio::time::timeout(CHECK_TIMEOUT, check.run(app, health, Purpose::Alerts)).await.map_err(timed_out)??;
+    let findings =
+        tokio::time::timeout(CHECK_TIMEOUT, check.run(app, health, Purpose::Alerts)).await.map_err(timed_out)??;
     let problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
     let source = match storage_id.filter(|_| check.is_local()) {
         Some(storage_id) => format!("{}:{storage_id}", check.name()),

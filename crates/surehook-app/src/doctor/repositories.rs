@@ -1,12 +1,13 @@
 //! Checks what the database knows about repositories that send no webhooks.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Problem};
 use surehook_core::text::text;
 use surehook_outbox::Database;
 use surehook_store::evidence::{self, HeldRefs};
 use surehook_store::installation::{self, UnservedStorage};
 use surehook_store::leases::{self, Standby};
 use surehook_store::lookup::{self, Unfinished};
+use surehook_store::rewinds::{self, RecordedRepository};
 use surehook_store::storages;
 use surehook_store::watches::{self, Watch};
 
@@ -15,6 +16,7 @@ use crate::AppError;
 use crate::wording::{count, shell_quote};
 
 const SKIPPED_NAMED_MAX: usize = 10;
+const MISSING_NAMED_MAX: usize = 20;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let mut problems = Vec::from_iter(installation::unserved_storages(database).await?.into_iter().map(unserved));
@@ -24,9 +26,29 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     }
     problems.extend(watches::list(&database.session().await?).await?.iter().filter_map(skipped));
     problems.extend(evidence::held(&database.session().await?).await?.into_iter().map(held));
+    problems.extend(rewinds::unsettled(database).await?.as_deref().map(rewound));
+    let paused = installation::is_paused(database).await?.then(|| {
+        let found = "this installation was restored as paused, and sends nothing";
+        Finding::warn("installation", found, "If it is to replace the original one: surehook restore --resume")
+    });
     let standbys = leases::standbys(database).await?.into_iter().map(standby);
     let lost = lost(&storages::lost_repositories(database).await?);
-    Ok(standbys.chain(lost).chain(problems.into_iter().map(Finding::problem)).collect())
+    Ok(standbys.chain(paused).chain(lost).chain(problems.into_iter().map(Finding::problem)).collect())
+}
+
+fn rewound(missing: &[RecordedRepository]) -> Problem {
+    let mut details = "the database went back in time, and lacks the changes that were made since".to_owned();
+    let mut named = Vec::from_iter(missing.iter().take(MISSING_NAMED_MAX).map(|repository| match &repository.path {
+        Some(path) => format!("{} (imported from {path})", repository.name),
+        None => repository.name.clone(),
+    }));
+    if missing.len() > named.len() {
+        named.push(format!("and {} more", missing.len() - named.len()));
+    }
+    if !named.is_empty() {
+        details += &format!("; it no longer knows these repositories, which send no webhooks: {}", named.join(", "));
+    }
+    Problem::new(Kind::DatabaseRewound, DATABASE_SUBJECT, "", details)
 }
 
 fn standby(Standby { node, active_node }: Standby) -> Finding {

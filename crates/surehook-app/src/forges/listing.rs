@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::listing_error;
-use super::reconcile::{ReconcileError, Reconciler};
+use super::reconcile::{Coverage, ReconcileError, Reconciler};
 use crate::{App, AppError};
 
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);
@@ -103,6 +103,7 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
 }
 
 async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, ReconcileError> {
+    Coverage::check(&forge.settings)?;
     let client = forge.client(&app.database.session().await?).await??;
     let listing = Listing::read(&client, forge.as_of).await?;
     Reconciler::new(app, forge, client).await?.run(listing, prune).await

@@ -36,6 +36,18 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
+    /// Fails if a stored exclusion is invalid. A listing would then follow the repositories that it should leave out.
+    pub(super) fn check(settings: &ForgeSettings) -> Result<(), AppError> {
+        for glob in &settings.excludes {
+            if let Err(reason) = Pattern::path(&glob.to_ascii_lowercase()) {
+                return Err(AppError::invalid(format!("The exclusion {glob:?} is invalid: {reason}."))
+                    .hint("Set the connection's exclusions again."));
+            }
+        }
+        Ok(())
+    }
+
+    /// Ignores the exclusions that [`Self::check`] rejects.
     pub(crate) fn of(settings: &ForgeSettings) -> Self {
         let excludes = settings.excludes.iter().filter_map(|glob| Pattern::path(&glob.to_ascii_lowercase()).ok());
         Self { org: settings.org.to_ascii_lowercase(), excludes: excludes.collect() }
@@ -206,7 +218,9 @@ impl<'a> Reconciler<'a> {
         let sibling = self.siblings.iter().find(|(_, sibling)| sibling.includes(&found.full_name));
         if let Some((sibling, _)) = sibling {
             // Otherwise a new repository with its old name would replace it. The sibling retries, and reports a failure.
-            let _ = self.rename(member.repository_id, &found.full_name).await;
+            if let Err(error) = self.rename(member.repository_id, &found.full_name).await {
+                tracing::warn!(repository = member.name, %error, "cannot rename a transferred repository");
+            }
             forges::signal(&self.app.database.session().await?, *sibling).await?;
         }
         Ok(self.stop(member, Stopped::Gone).await?)

@@ -91,6 +91,7 @@ pub async fn import(app: &App, request: ImportRepository) -> Result<WithWarnings
     if let Some((account, path)) = storage.service_account().zip(request.path.canonicalize().ok()) {
         require_access(account, path.clone(), vec![path]).await?;
     }
+    storage.follow_links().await?;
     let importer = Importer { storage: &storage, database: &app.database };
     let baseline = if request.send_existing { Baseline::Told } else { Baseline::Silent };
     let change = importer.import_or_resume(&request.path, request.name.as_deref(), baseline);

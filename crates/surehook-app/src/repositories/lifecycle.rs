@@ -1,20 +1,21 @@
 //! Renames, deletes and restores repositories, and resumes held ones.
 
+mod confirmation;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
 use surehook_core::model::message::Warning;
-use surehook_core::model::problem::Kind;
-use surehook_outbox::error_chain;
-use surehook_store::forges::members::{self, Stopped};
 use surehook_store::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
-use surehook_store::{alerts, evidence, remotes};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+pub use self::confirmation::{
+    ConfirmRepository, ConfirmationPreview, ConfirmedRepository, ConfirmedState, ConfirmedUpdate, confirm,
+    preview_confirmation,
+};
 use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
     show, unknown, without_suffix,
@@ -51,38 +52,6 @@ pub struct DeletedRepository {
     pub(crate) state: String,
     /// It can be restored until this time. Null if its files are gone.
     pub purge_after: Option<Timestamp>,
-}
-
-/// Options for confirming a repository.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct ConfirmRepository {
-    /// Send nothing for the refs that appeared without a push.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub skip: bool,
-}
-
-/// The state of a repository after a confirmation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum ConfirmedState {
-    Active,
-    Gone,
-}
-
-/// The result of confirming a repository.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct ConfirmedRepository {
-    pub name: String,
-    /// `active`, or `gone` if its deletion in a forge was confirmed.
-    #[schema(value_type = String)]
-    pub state: OpenEnum<ConfirmedState>,
-    /// The number of events recorded.
-    pub events: usize,
-    /// The number of held refs that were skipped.
-    #[serde(default)]
-    pub skipped_refs: u64,
 }
 
 /// Renames a repository. It keeps its id, endpoints and token grants.
@@ -195,69 +164,6 @@ pub async fn undelete(
     let mut warnings = lost_by_rename(app, &deleted.name, new_name.as_str()).await?;
     warnings.extend(gained_by_rename(app, &deleted.name, new_name.as_str()).await?);
     Ok(WithWarnings { value: show(app, new_name.as_str()).await?, warnings })
-}
-
-/// Records the ref deletions for which a repository is held, or retries its suspended capture, and makes it active again.
-/// If only some new refs are held, sends or skips their creation. A repository that is hidden from its
-/// connection's token is only marked as gone.
-pub async fn confirm(app: &App, name: &str, request: ConfirmRepository) -> Result<ConfirmedRepository, AppError> {
-    let repository = find(app, name).await?;
-    let id = repository.repository_id;
-    let name = &repository.name;
-    let state = repository.state;
-    let is_held = state == RepositoryState::Held;
-    let has_held_refs =
-        evidence::held(&app.database.session().await?).await?.iter().any(|refs| refs.repository_id == id);
-    let remote = remotes::find(&app.database.session().await?, id).await?;
-    // The refs of a repository that may be deleted must not be sent by the command that confirms its deletion.
-    if !is_held && !request.skip && remote.is_some_and(|remote| remote.stopped == Some(Stopped::Hidden)) {
-        let change = async { members::confirm_gone(&app.database.session().await?, id).await };
-        app.audited("repository.confirm", name, json!({ "gone": true }), change).await?;
-        return Ok(ConfirmedRepository {
-            name: name.clone(),
-            state: ConfirmedState::Gone.into(),
-            events: 0,
-            skipped_refs: 0,
-        });
-    }
-    let refusal = match (is_held, state == RepositoryState::Active && has_held_refs) {
-        (false, false) => Some(format!("{name} is {}, not held: there is nothing to confirm.", state.as_str())),
-        (true, _) if request.skip => Some(format!("{name} is held as a whole, and only new refs can be skipped.")),
-        _ => None,
-    };
-    if let Some(refusal) = refusal {
-        return Err(AppError::conflict(refusal).hint(format!("Inspect it with: surehook repo show {name}")));
-    }
-    let storage = app.open_storage().await?;
-    storage.require_local(repository.storage_id, name)?;
-    let change = async {
-        let capturer = Capturer::of_command(&app.database, &storage.root);
-        let (captured, hint) = if is_held {
-            (capturer.confirm_held(id).await, "Nothing was confirmed; try again.")
-        } else {
-            let session = app.database.session().await?;
-            let zero = repository.hash_kind().null();
-            let refs = if request.skip {
-                evidence::skip(&session, id).await?
-            } else {
-                evidence::release(&session, id, zero).await?
-            };
-            alerts::clear(&session, Kind::RefsHeld, &id.to_string()).await?;
-            if request.skip {
-                return Ok::<_, AppError>((0, refs));
-            }
-            drop(session);
-            (capturer.capture(id).await, "The refs are confirmed, and the server's next scan sends them.")
-        };
-        captured.map(|captured| (captured.events, 0)).map_err(|error| {
-            AppError::unavailable(format!("Cannot record the ref updates in {name}: {}.", error_chain(&error)))
-                .hint(hint)
-        })
-    };
-    let details = if request.skip { json!({ "skip": true }) } else { json!({}) };
-    let (events, skipped_refs) = app.audited("repository.confirm", name, details, change).await?;
-    app.wake_workers().await;
-    Ok(ConfirmedRepository { name: name.clone(), state: ConfirmedState::Active.into(), events, skipped_refs })
 }
 
 /// Blocks pushes and captures the last ones. Adds a warning if some may have been missed.

@@ -1,6 +1,7 @@
 //! The feed and the statistics see each attempt once, also if it commits late.
 
 use surehook_outbox::Database;
+use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::statistics::{self, Series};
 use surehook_outbox::store::history::{FeedCursor, feed};
 use surehook_testkit::postgres;
@@ -26,6 +27,14 @@ async fn follow(database: &Database, cursor: &mut FeedCursor) -> Vec<i32> {
             return numbers;
         }
     }
+}
+
+#[tokio::test]
+async fn a_cursor_in_the_future_returns_to_the_present() {
+    let app = seeded(2_000).await;
+    let mut cursor = feed_cursor_at(jiff::Timestamp::now() + jiff::SignedDuration::from_hours(2));
+    app.sql.batch_execute(&attempts_numbered("77")).await.unwrap();
+    assert!(follow(&app.database, &mut cursor).await.contains(&77));
 }
 
 #[tokio::test]

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
 
 use parking_lot::Mutex;
 use surehook_core::blocking;
@@ -24,7 +23,7 @@ use uuid::Uuid;
 use super::budget::Budgets;
 use super::changes::{Checkpoints, RefFiles};
 use super::crashes::{Marker, SUSPECT_DELAY, Suspicion};
-use super::prepare::{FactsCache, PrepareError, PrepareRequest, baseline as read_baseline};
+use super::prepare::{PrepareError, PrepareRequest, baseline as read_baseline};
 use super::queue::CaptureQueue;
 use super::run::{Confirmed, Run, interrupted, owner_error};
 use super::snapshot;
@@ -103,7 +102,7 @@ pub enum Baseline {
 /// Captures the repositories of one storage.
 pub struct Capturer {
     pub(super) database: Database,
-    storage_root: PathBuf,
+    pub(super) storage_root: PathBuf,
     /// Set in a server.
     lease: Option<Lease>,
     pub(super) limits: Limits,
@@ -284,7 +283,7 @@ impl Capturer {
         outcome
     }
 
-    async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
+    pub(super) async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
         let found = repositories::find_by_id(&self.database, repository_id).await?;
         found.ok_or(CaptureError::Unknown(repository_id))
     }
@@ -297,20 +296,9 @@ impl Capturer {
         if !repository.state.is_followed() {
             return Err(CaptureError::NotFollowed(repository.state));
         }
-        let git_dir = repository.git_dir(&self.storage_root);
         let name = repository.name.clone();
         let is_resumed = confirmed == Confirmed::Yes && repositories::is_suspended(&self.database, &repository).await?;
-        let run = Run {
-            capturer: self,
-            repository,
-            git_dir,
-            push_records: Mutex::default(),
-            confirmed: if is_resumed { Confirmed::No } else { confirmed },
-            cache: FactsCache::default(),
-            captured: Mutex::default(),
-            updates_max: AtomicUsize::new(usize::MAX),
-            attempt: Mutex::default(),
-        };
+        let run = Run::new(self, repository, if is_resumed { Confirmed::No } else { confirmed });
         self.budgets.expire(repository_id);
         let marker = Marker::of(&self.storage_root, repository_id);
         let checked = marker.clone();
@@ -385,7 +373,11 @@ impl Capturer {
         };
         let (files, changed) = run.read_as_owner(compare).await?;
         let hook_records = run.read_hook_records().await?;
-        let result = run.all(changed.as_deref()).await?;
+        let mut result = run.all(changed.as_deref()).await?;
+        if let Some(reason) = hook_records.unreadable.first() {
+            tracing::error!(repository = %run.repository.name, reason, "some ref updates may send no webhook");
+            result.unknown.extend(hook_records.unreadable.iter().cloned());
+        }
         if result.is_complete() {
             run.expire_hook_records(hook_records).await?;
         }

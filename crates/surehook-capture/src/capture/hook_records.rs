@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_core::config::urls;
+use surehook_core::files::if_exists;
 use surehook_core::model::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_outbox::store::Sql;
@@ -81,8 +82,11 @@ impl Run<'_> {
             return Ok(());
         }
         self.read_as_owner(move |_| {
-            // The next capture retries after a failure.
-            records.expired.iter().for_each(|path| drop(std::fs::remove_file(path)));
+            // The next capture retries. Records that remain would hide newer ones once they reach their size limit.
+            let results = records.expired.iter().map(|path| (path, if_exists(std::fs::remove_file(path))));
+            if let Some((path, Err(error))) = results.filter(|(_, removed)| removed.is_err()).reduce(|first, _| first) {
+                tracing::warn!(path = %path.display(), %error, "cannot delete an expired hook record");
+            }
             Ok(())
         })
         .await

@@ -52,7 +52,7 @@ impl Run<'_> {
     }
 
     /// Whether the event with the number `committed` was captured from another directory.
-    async fn is_behind(&self, committed: i64) -> Result<bool, CaptureError> {
+    pub(super) async fn is_behind(&self, committed: i64) -> Result<bool, CaptureError> {
         match self.read_as_owner(|git_dir| Ok(directory::read_high_water(git_dir))).await? {
             Some(mark) if mark.sequence >= committed => return Ok(false),
             // Detaching removes the marks, and its owner may not allow any.

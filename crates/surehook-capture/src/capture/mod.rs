@@ -19,6 +19,7 @@ pub(crate) mod copies;
 mod crashes;
 pub mod directory;
 pub(crate) mod evidence;
+pub mod holds;
 mod hook_records;
 pub(crate) mod inherited;
 mod marks;

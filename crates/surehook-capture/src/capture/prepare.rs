@@ -134,6 +134,11 @@ impl Differences {
         evidence::take_unproven(request, &mut self.chains, records, progress)
     }
 
+    /// The updates of each ref.
+    pub(super) fn into_chains(self) -> Chains {
+        self.chains
+    }
+
     /// Orders the updates that no hook recorded by the times of their files.
     pub(super) fn add_file_times(&mut self, git_dir: &Path) {
         order::add_file_times(git_dir, &mut self.chains);

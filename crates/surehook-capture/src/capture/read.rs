@@ -43,15 +43,15 @@ impl PushRecords {
 }
 
 /// The database's side of the comparison.
-struct Recorded {
-    cursors: BTreeMap<Vec<u8>, Cursor>,
+pub(super) struct Recorded {
+    pub(super) cursors: BTreeMap<Vec<u8>, Cursor>,
     aside: Vec<Vec<u8>>,
-    deletions: Arc<BTreeSet<Vec<u8>>>,
+    pub(super) deletions: Arc<BTreeSet<Vec<u8>>>,
     /// It has only the cursors of changed refs, and no deletions.
     is_partial: bool,
     /// The hook records from before the refs are read.
-    hook_records: Arc<Records>,
-    progress: Progress,
+    pub(super) hook_records: Arc<Records>,
+    pub(super) progress: Progress,
     /// This server did not make the updates, so only their files show which push came first.
     is_written_by_others: bool,
 }
@@ -188,7 +188,11 @@ impl Run<'_> {
         Ok(push_records.clone())
     }
 
-    async fn read_database(&self, client: &impl Sql, names: Option<&[Vec<u8>]>) -> Result<Recorded, CaptureError> {
+    pub(super) async fn read_database(
+        &self,
+        client: &impl Sql,
+        names: Option<&[Vec<u8>]>,
+    ) -> Result<Recorded, CaptureError> {
         let id = self.repository.repository_id;
         let (rows, deletions) = match names {
             Some(names) => (store::read_named_refs(client, id, names).await?, Arc::default()),

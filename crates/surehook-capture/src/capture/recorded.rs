@@ -9,6 +9,7 @@
 use gix::ObjectId;
 use surehook_git::hooks::records::Attempt;
 
+use super::copies::is_marked;
 use super::order::{NANOS_PER_SECOND, Step};
 use super::reflog::Position;
 use super::transitions::{Cursor, Evidence, Transition};
@@ -129,7 +130,8 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
         if attempt.after == value || is_pruning {
             continue;
         }
-        let before = attempt.before.unwrap_or(value);
+        // Receivers never saw the ref return to its value in a copy.
+        let before = attempt.before.filter(|_| !(steps.is_empty() && is_marked(cursor))).unwrap_or(value);
         let seconds = Some(attempt.time_ns / NANOS_PER_SECOND);
         // A transaction that only verifies a ref is reported like its deletion.
         let was_verified =
@@ -162,7 +164,7 @@ fn fill(cursor: &Cursor, attempts: &[Attempt], gap: Option<Transition>) -> Vec<S
 
 /// An update from `cursor` to `after` that leaves the position in the reflog as it is.
 fn unexplained(cursor: &Cursor, after: ObjectId) -> Transition {
-    let place = cursor.place.unwrap_or(Position::START);
+    let place = cursor.place.filter(|_| !is_marked(cursor)).unwrap_or(Position::START);
     Transition { before: cursor.value, after, evidence: Evidence::Unexplained, place, seconds: None, identity: None }
 }
 

@@ -82,7 +82,21 @@ pub(super) struct Findings {
     pub(super) aside: Vec<Vec<u8>>,
 }
 
-impl Run<'_> {
+impl<'a> Run<'a> {
+    pub(super) fn new(capturer: &'a Capturer, repository: Repository, confirmed: Confirmed) -> Self {
+        Self {
+            capturer,
+            git_dir: repository.git_dir(&capturer.storage_root),
+            repository,
+            push_records: Mutex::default(),
+            confirmed,
+            cache: FactsCache::default(),
+            captured: Mutex::default(),
+            updates_max: AtomicUsize::new(usize::MAX),
+            attempt: Mutex::default(),
+        }
+    }
+
     /// Captures all pending updates. `changed` lists the refs that can have any, if that is known.
     pub(super) async fn all(&self, changed: Option<&[Vec<u8>]>) -> Result<Captured, CaptureError> {
         let mut result = Captured::default();

@@ -200,6 +200,20 @@ pub(super) fn first_uncaptured(
     names.into_iter().find(|name| !is_captured(name)).map(<[u8]>::to_vec)
 }
 
+/// The value and the whole reflog of each of `names` that can be read. The value of an absent ref is zeros.
+pub(super) fn histories<'a>(
+    git_dir: &Path,
+    kind: gix::hash::Kind,
+    names: &[&'a [u8]],
+) -> impl Iterator<Item = (&'a [u8], gix::ObjectId, Log)> + use<'a> {
+    let settled = settle(git_dir, kind, names, &BTreeMap::new(), &mut Found::default());
+    settled.into_iter().filter_map(move |(name, Settled { state, log })| match state {
+        RefState::Value(value) => Some((name, value, log)),
+        RefState::Absent => Some((name, kind.null(), log)),
+        RefState::Symbolic | RefState::Unknown(_) => None,
+    })
+}
+
 /// Whether both the value and the reflog of a ref still match its cursor.
 fn matches_cursor(git_dir: &Path, name: &[u8], cursor: &Cursor, state: &RefState) -> bool {
     let same_value = match state {

@@ -7,8 +7,8 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use percent_encoding::percent_decode;
 use serde::Deserialize;
-use surehook_core::model::comparison::PullAction;
 use serde_json::value::RawValue;
+use surehook_core::model::comparison::PullAction;
 use surehook_outbox::model::routing::Webhook;
 
 use super::formats::{Forge, gitea};

@@ -5,6 +5,7 @@ pub mod commit;
 pub mod hook_socket;
 pub mod hosted;
 pub mod imported;
+pub mod links;
 pub mod maintenance;
 pub mod remote;
 pub mod service;

@@ -1,11 +1,11 @@
-//! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, and resets implausible due
-//! times. It is idempotent.
+//! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, and corrects times
+//! in the future. It is idempotent.
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{Database, DatabaseError, concurrency, maintenance, repeats};
+use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, repeats};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
@@ -41,6 +41,7 @@ impl PeriodicTask for Sweep {
 /// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let session = database.session().await?;
+    let corrected = clock::correct_times(&session, clock::OUTBOX_TIMES).await;
     let created = maintenance::ensure_partitions(&session).await?;
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");
@@ -48,16 +49,9 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     repeats::detect_restore(&session).await?;
     concurrency::sweep(&session).await?;
     maintenance::forget_lost_workers(&session).await?;
-    let rescheduled = maintenance::fix_ready_times(&session).await?;
-    if rescheduled > 0 {
-        tracing::warn!(
-            lanes = rescheduled,
-            "rescheduled lanes that were due too far in the future; the database clock may have been set back"
-        );
-    }
     let cancelled = maintenance::cancel_removed(&session, None).await?.deliveries;
     if cancelled > 0 {
         tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");
     }
-    Ok(())
+    corrected
 }

@@ -4,7 +4,6 @@ use uuid::Uuid;
 
 use super::{DatabaseError, Session, read_row};
 pub use crate::compat::in_store_maintenance::*;
-use crate::model::retry::RETRY_AFTER_MAX;
 
 /// Creates missing weekly partitions and returns their number.
 pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {
@@ -57,18 +56,7 @@ pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cance
 /// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
 /// Returns their number.
 pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
-    session
-        .execute(
-            "UPDATE outbox_lanes SET ready_at = clock_timestamp()
-              WHERE lane_id = ANY (ARRAY(
-                  SELECT l.lane_id FROM endpoints AS e JOIN outbox_lanes AS l ON l.endpoint_id = e.endpoint_id
-                   WHERE l.ready_at > clock_timestamp() + interval '5 seconds' AND l.ready_at < 'infinity' AND l.owner IS NULL
-                     AND (l.attempts = 0
-                          OR l.ready_at > clock_timestamp() + greatest(2 * e.retry_max_delay_ms::bigint, $1) * interval '1 millisecond')
-                   ORDER BY l.lane_id FOR UPDATE OF l SKIP LOCKED))",
-            &[&i64::try_from(2 * RETRY_AFTER_MAX.as_millis()).unwrap_or(i64::MAX)],
-        )
-        .await
+    super::clock::WAITING_LANES.correct(session).await
 }
 
 /// Deletes the records of workers that were lost more than a day ago.

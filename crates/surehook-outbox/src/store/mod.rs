@@ -7,6 +7,7 @@ pub(crate) mod batch;
 pub(crate) mod bodies;
 pub mod claim;
 mod claim_statements;
+pub(crate) mod clock;
 pub mod concurrency;
 mod connection;
 pub(crate) mod contention;

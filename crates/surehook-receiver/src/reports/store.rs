@@ -58,6 +58,7 @@ pub(super) async fn retry_now(database: &Database, receiver_id: Uuid) -> Result<
 ///
 /// Only the receiver that has a build's log reports it once it has started. Builds of one commit are reported in order,
 /// because the last status wins. A build that ends before its first report is still reported as running first.
+/// A wait beyond the longest backoff began before the database's clock was set back, and has ended.
 pub(super) async fn claim(
     database: &Database,
     receiver_id: Uuid,
@@ -76,7 +77,8 @@ pub(super) async fn claim(
         taken AS MATERIALIZED (
             SELECT o.build_id, o.repository, o.commit, o.state, o.exit_code, o.exit_signal, o.note
               FROM outstanding AS o JOIN inbox_reports AS r USING (build_id)
-             WHERE o.position = 1 AND r.due_at <= now() AND r.reported_state IS DISTINCT FROM o.state
+             WHERE o.position = 1 AND r.reported_state IS DISTINCT FROM o.state
+               AND (r.due_at <= now() OR r.due_at > now() + interval '15 minutes')
                AND coalesce(o.receiver_id, $1) = $1
              ORDER BY r.due_at LIMIT 1 FOR UPDATE OF r SKIP LOCKED
         )

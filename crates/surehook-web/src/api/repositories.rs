@@ -5,7 +5,8 @@ use std::cmp::Reverse;
 use serde::Deserialize;
 use surehook_app::repositories::import::{self, DetachRepository, DetachedRepository};
 use surehook_app::repositories::lifecycle::{
-    self, ConfirmRepository, ConfirmedRepository, DeleteRepository, DeletedRepository, DeletionPreview,
+    self, ConfirmRepository, ConfirmationPreview, ConfirmedRepository, DeleteRepository, DeletedRepository,
+    DeletionPreview,
 };
 use surehook_app::repositories::{
     self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
@@ -26,6 +27,7 @@ define_routes!(
     preview_deletion,
     rename,
     confirm,
+    preview_confirmation,
     recreate,
     detach,
     list_deleted,
@@ -52,6 +54,14 @@ struct DeletionFilter {
     /// Also search the trash.
     #[serde(default)]
     purge: bool,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct ConfirmationFilter {
+    /// As in the confirmation.
+    #[serde(default)]
+    skip: bool,
 }
 
 /// List repositories by name
@@ -128,6 +138,17 @@ async fn confirm(
     Body(request): Body<ConfirmRepository>,
 ) -> Reply<ConfirmedRepository> {
     ok(lifecycle::confirm(&app, &name, request).await?)
+}
+
+/// Show what confirming a repository would send
+#[utoipa::path(get, path = "/repositories/{name}/confirmation-preview",
+    params(("name" = String, Path), Query<ConfirmationFilter>), responses((status = 200, body = ConfirmationPreview)))]
+async fn preview_confirmation(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Query(query): Query<ConfirmationFilter>,
+) -> Reply<ConfirmationPreview> {
+    ok(lifecycle::preview_confirmation(&app, &name, query.skip).await?)
 }
 
 /// Replace a lost repository with an empty one

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use surehook_app::App;
 use surehook_app::backup::{self, BackupRequest, Restore};
 use surehook_app::wording::count;
+use surehook_app::{App, installation};
 use surehook_git::owner::Owner;
 use surehook_store::postgres::{Role, data_directory};
 
@@ -13,7 +13,7 @@ use super::connect::{connect_existing, connect_unmigrated, data_dir};
 use super::output::Out;
 use super::{CliError, Globals};
 
-/// Options of `backup` and `restore`.
+/// Options of `backup`.
 #[derive(Clone, Debug, Args)]
 pub struct BackupArgs {
     /// Backup directory
@@ -22,6 +22,23 @@ pub struct BackupArgs {
     /// Accept a backup that lacks some hosted repositories, such as those of other servers
     #[arg(long)]
     partial: bool,
+}
+
+/// Options of `restore`.
+#[derive(Clone, Debug, Args)]
+pub struct RestoreArgs {
+    /// Backup directory
+    #[arg(value_name = "DIR", required_unless_present = "resume")]
+    directory: Option<PathBuf>,
+    /// Accept a backup that lacks some hosted repositories, such as those of other servers
+    #[arg(long)]
+    partial: bool,
+    /// Contact no receiver, pager or forge, and leave imported and watched repositories alone, until --resume
+    #[arg(long)]
+    paused: bool,
+    /// End the pause of an installation that was restored with --paused
+    #[arg(long, conflicts_with_all = ["directory", "partial", "paused"])]
+    resume: bool,
 }
 
 pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
@@ -45,18 +62,36 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
     })
 }
 
-pub(super) async fn restore(globals: &Globals, args: BackupArgs, out: Out) -> Result<(), CliError> {
-    let restore = Restore::prepare(request(globals, &args)?, &data_dir(globals), globals.schema.as_ref())?;
+pub(super) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> Result<(), CliError> {
+    let Some(directory) = args.directory.filter(|_| !args.resume) else { return resume(globals, out).await };
+    let request = request(globals, &BackupArgs { directory, partial: args.partial })?;
+    let restore = Restore::prepare(request, &data_dir(globals), globals.schema.as_ref())?;
     let connected = connect_unmigrated(globals, Role::Surehook).await?;
-    let restored = restore.run(&connected.database).await;
+    let restored = restore.run(&connected.database, args.paused).await;
     connected.close().await;
     let account = data_directory::account_of(&data_dir(globals)).unwrap_or_else(Owner::of_process).name();
     out.with_warnings(&restored?, |manifest| {
         let repositories = count(manifest.repositories, "repository", "repositories");
+        let pause = if args.paused { "\nIt is paused, and sends nothing until you run: surehook restore --resume" } else { "" };
         format!(
-            "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve",
+            "Restored the database and {repositories} from the backup of {:.0}.\nThe data belongs to {account}. As that account, start the server with: surehook serve{pause}",
             manifest.database_time
         )
+    })
+}
+
+async fn resume(globals: &Globals, out: Out) -> Result<(), CliError> {
+    let connected = connect_existing(globals).await?;
+    let resumed = installation::resume(&App::new(connected.database.clone())).await;
+    connected.close().await;
+    let resumed = resumed?;
+    out.one(&resumed, || {
+        let text = if resumed.was_paused {
+            "Resumed the installation. Its running servers and workers start to send within seconds."
+        } else {
+            "The installation is not paused."
+        };
+        text.to_owned()
     })
 }
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use surehook_app::migrations::{self, AppliedMigrations};
-use surehook_app::{App, AppError, encryption};
+use surehook_app::{App, AppError, encryption, installation};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
 use surehook_outbox::error_chain;
@@ -50,8 +50,13 @@ pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
 }
 
 /// Connects a process that runs a worker.
-pub(super) async fn connect_service(globals: &Globals, config: &DatabaseConfig) -> Result<Connected, CliError> {
-    let connected = connect_with(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max)).await?;
+pub(super) async fn connect_service(
+    globals: &Globals,
+    config: &DatabaseConfig,
+    if_missing: IfMissing,
+) -> Result<Connected, CliError> {
+    let connected =
+        open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await?;
     let activated = encryption::activate(&connected.database).await;
     connected.close_on_error(activated).await
 }
@@ -98,7 +103,8 @@ async fn open(
     if is_new_cluster && !warns {
         if_missing.report(&data.display())?;
     }
-    let is_service = is_embedded && if_missing == IfMissing::Create;
+    let is_server = if_missing == IfMissing::CreateForDataDirectory;
+    let is_service = is_embedded && (is_server || if_missing == IfMissing::Create);
     let service_lock = is_service.then(|| surehook_store::postgres::lock_for_service(&data, role)).flatten();
     let connected = open_pool(globals, role, config, sessions).await?;
     let database = &connected.database;
@@ -107,7 +113,14 @@ async fn open(
         if is_new && if_missing == IfMissing::Fail && (!is_embedded || globals.schema.is_some()) {
             if_missing.report(database.settings())?;
         }
+        // An empty database stays empty, so that a backup can be restored into it.
+        if is_server && is_new {
+            installation::require_unused_directory(database, &data).await?;
+        }
         let migrated = migrations::apply(database, role).await?;
+        if is_server {
+            installation::require_own_database(database, &data).await?;
+        }
         if is_new && !is_embedded {
             if_missing.report(database.settings())?;
         }

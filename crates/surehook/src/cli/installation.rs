@@ -7,6 +7,8 @@ use super::CliError;
 pub(super) enum IfMissing {
     /// Services create one.
     Create,
+    /// A server does too, unless its data directory belongs to another installation.
+    CreateForDataDirectory,
     /// Other commands do too, because scripts run them before the first `serve`, but with a warning.
     Warn,
     /// Commands whose success would vouch for it fail.
@@ -16,7 +18,7 @@ pub(super) enum IfMissing {
 impl IfMissing {
     pub(super) fn report(self, location: &dyn std::fmt::Display) -> Result<(), CliError> {
         match self {
-            Self::Create => tracing::info!(%location, "creating a new installation"),
+            Self::Create | Self::CreateForDataDirectory => tracing::info!(%location, "creating a new installation"),
             Self::Warn => eprintln!(
                 "warning: there is no surehook installation in {location}; using a new, empty one. If you expected \
                  existing data, check --data, --database-url and --schema."

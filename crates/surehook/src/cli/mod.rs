@@ -191,9 +191,11 @@ pub enum Command {
         After a restore, webhooks for pushes made during the backup are sent again with their original ids.")]
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty data directory and database
-    #[command(after_help = "Example:\n  surehook restore /srv/backups/monday --data /var/lib/surehook\n\n\
+    #[command(after_help = "Examples:\n  \
+        surehook restore /srv/backups/monday --data /var/lib/surehook\n  \
+        surehook restore /srv/backups/monday --data /srv/restore-test --paused     to test the backup\n\n\
         Requires pg_restore. Start `surehook serve` only after the restore has finished.")]
-    Restore(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
     /// Create and update endpoints, forges, remotes and repositories from a TOML file
     Apply(manifest::ApplyArgs),
     /// Print the endpoints, forges, remotes and hosted repositories as a file for `apply`

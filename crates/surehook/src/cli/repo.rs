@@ -80,22 +80,25 @@ pub enum RepoCommand {
         surehook repo set team/app --web-url https://git.example.com/team/app --forge-id 42\n\n\
         An empty value (--web-url '') restores the default. Changes apply to later events.")]
     Set(SetArgs),
-    /// Resume a held repository and send its webhooks
-    #[command(after_help = "Example:\n  surehook repo confirm team/app\n\n\
-        If a repository with 20 or more refs unexpectedly loses over half of them, it is held: it sends no webhooks \
-        until you confirm. If the loss was an accident, restore the refs instead, and it resumes automatically.\n\n\
-        A stale copy of a repository is held too. This command then reports its older refs as force pushes and deletions.\n\n\
-        A repository is also held if the server keeps crashing while it captures it. This command then retries the \
-        capture, and confirms no deletion.\n\n\
-        In a watched repository, refs that appear without a push, as in a migration, are held while pushes continue. \
-        This command sends each of them as created, or with --skip sends nothing for them.\n\n\
-        If the token of a forge connection no longer sees a repository, this command confirms that it was deleted.")]
+    /// Resume a held repository, and send or skip its webhooks
+    #[command(after_help = "Examples:\n  surehook repo confirm team/app --dry-run\n  \
+        surehook repo confirm team/app --skip\n  surehook repo confirm team/app\n\n\
+        It says which of these cases applies, and what it sends:\n\n\
+        A repository with 20 or more refs lost over half of them without a push. Sends their deletion.\n\n\
+        Its directory is a stale copy, such as a restored snapshot. Sends its older refs as force pushes and deletions. \
+        With --skip, you can push the lost commits again, and only what receivers have not seen is sent.\n\n\
+        The server kept crashing while it captured the repository. Retries the capture, and confirms no deletion.\n\n\
+        Refs appeared without a push, as in a migration. Sends each of them as created.\n\n\
+        The token of a forge connection no longer sees the repository. Marks it as gone, and sends nothing.")]
     Confirm {
         /// Repository name
         name: String,
-        /// Send nothing for the refs that appeared without a push
+        /// Send nothing for the refs that appeared, disappeared or went back without a push
         #[arg(long)]
         skip: bool,
+        /// Show what would be sent, and change nothing
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Rename a repository
     #[command(after_help = "Example:\n  surehook repo rename app team/app\n\n\
@@ -240,7 +243,11 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
             let now = client.now().await?;
             out.one(&details, || text::details(&details, now))
         }
-        RepoCommand::Confirm { name, skip } => {
+        RepoCommand::Confirm { name, skip, dry_run: true } => {
+            let preview = client.preview_confirmation(&name, skip).await?;
+            out.one(&preview, || text::confirmation_preview(&preview))
+        }
+        RepoCommand::Confirm { name, skip, dry_run: false } => {
             let confirmed = client.confirm_repository(&name, ConfirmRepository { skip }).await?;
             out.one(&confirmed, || text::confirmed(&confirmed))
         }

@@ -3,22 +3,27 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::OptionFuture;
+use surehook_app::installation;
 use surehook_capture::alerting::watchdog::{Role, report_failed_start};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
 use surehook_core::telemetry::logs::{self, Style};
-use surehook_outbox::error_chain;
+use surehook_outbox::{Database, error_chain};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::Selection;
 use super::connect::{connect_service, data_dir};
+use super::installation::IfMissing;
 use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
+
+const RESUME_POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// Options of `serve`.
 #[derive(Clone, Debug, Args)]
@@ -81,24 +86,32 @@ pub struct DemoArgs {
 pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode, CliError> {
     start_logs(&globals)?;
     let mut config = settings(&globals, args.retention_days, args.network);
-    let listen = globals.configuration.listen_address(args.listen)?;
+    let mut listen = globals.configuration.listen_address(args.listen)?;
     let scheme = config.http.scheme();
     if let Some(url) = args.public_url.filter(|url| !url.is_empty()) {
         config.public_url = url;
     }
-    let signals = Signals::for_service()?;
+    let mut signals = Signals::for_service()?;
     config.data_dir = data_dir(&globals).to_string_lossy().into_owned();
-    let (connected, watchdog) = connect(&globals, &config, Role::Serve).await?;
-    let database = connected.database.clone();
-    let data = data_dir(&globals);
-    root_service::return_files(&data);
-    let settings = ServeSettings { listen, database, data, watchdog, config: config.clone() };
-    let server = match Server::start(settings).await {
-        Ok(server) => server,
-        Err(error) => return Err(abandon_start(error, connected, &config, Role::Serve).await),
-    };
-    println!("surehook serves on {scheme}://{}", server.address);
-    Ok(until_stopped(server, connected, signals).await)
+    let mut is_first_start = true;
+    loop {
+        let (connected, watchdog) = connect(&globals, &config, Role::Serve).await?;
+        let database = connected.database.clone();
+        let data = data_dir(&globals);
+        root_service::return_files(&data);
+        let settings = ServeSettings { listen, database, data, watchdog, config: config.clone() };
+        let server = match Server::start(settings).await {
+            Ok(server) => server,
+            Err(error) => return Err(abandon_start(error, connected, &config, Role::Serve).await),
+        };
+        if std::mem::take(&mut is_first_start) {
+            println!("surehook serves on {scheme}://{}", server.address);
+        }
+        listen = server.address;
+        if until_stopped(server, connected, &mut signals).await == Stopped::BySignal {
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
 }
 
 pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCode, CliError> {
@@ -113,18 +126,27 @@ pub(super) async fn worker(globals: Globals, args: WorkerArgs) -> Result<ExitCod
     // In a file shared with `serve`, 0 leaves delivery to processes such as this one.
     config.worker.count = config.worker.count.max(1);
     let scheme = config.http.scheme();
-    let signals = Signals::for_service()?;
-    let (connected, watchdog) = connect(&globals, &config, Role::Worker).await?;
+    let mut signals = Signals::for_service()?;
     let routes = if config.metrics.listen.is_empty() { "/healthz and /metrics" } else { "/healthz" };
-    let server = match Server::start_worker(args.listen, connected.database.clone(), config.clone(), watchdog).await {
-        Ok(server) => server,
-        Err(error) => return Err(abandon_start(error, connected, &config, Role::Worker).await),
-    };
-    match args.listen {
-        Some(_) => println!("surehook delivers; {routes} on {scheme}://{}", server.address),
-        None => println!("surehook delivers"),
+    let mut listen = args.listen;
+    let mut is_first_start = true;
+    loop {
+        let (connected, watchdog) = connect(&globals, &config, Role::Worker).await?;
+        let server = match Server::start_worker(listen, connected.database.clone(), config.clone(), watchdog).await {
+            Ok(server) => server,
+            Err(error) => return Err(abandon_start(error, connected, &config, Role::Worker).await),
+        };
+        listen = listen.map(|_| server.address);
+        if std::mem::take(&mut is_first_start) {
+            match listen {
+                Some(address) => println!("surehook delivers; {routes} on {scheme}://{address}"),
+                None => println!("surehook delivers"),
+            }
+        }
+        if until_stopped(server, connected, &mut signals).await == Stopped::BySignal {
+            return Ok(ExitCode::SUCCESS);
+        }
     }
-    Ok(until_stopped(server, connected, signals).await)
 }
 
 pub(super) async fn demo(globals: Globals, args: DemoArgs) -> Result<ExitCode, CliError> {
@@ -141,7 +163,8 @@ async fn connect(
 ) -> Result<(Connected, Option<WatchdogSettings>), CliError> {
     let wrong = |message: String| CliError::new(format!("{message}."), "See docs/reference/configuration.md#watchdog.");
     let to = config.watchdog.direct().map_err(wrong)?;
-    match (connect_service(globals, &config.database).await, to) {
+    let if_missing = if matches!(role, Role::Serve) { IfMissing::CreateForDataDirectory } else { IfMissing::Create };
+    match (connect_service(globals, &config.database, if_missing).await, to) {
         (Ok(connected), None) => Ok((connected, None)),
         (Ok(connected), Some(to)) => match connected.another(1) {
             Ok(database) => Ok((connected, Some(WatchdogSettings { to, database }))),
@@ -169,10 +192,24 @@ async fn abandon_start(error: ServeError, connected: Connected, config: &Config,
     error.into()
 }
 
+/// Why a server has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stopped {
+    BySignal,
+    /// It was paused, and starts again with all its tasks.
+    ToResume,
+}
+
 /// The first signal starts a graceful shutdown, and a second one stops immediately.
-async fn until_stopped(mut server: Server, connected: Connected, mut signals: Signals) -> ExitCode {
-    signals.next().await;
-    tracing::info!("stopping: finishing in-flight work; signal again to exit immediately");
+async fn until_stopped(mut server: Server, connected: Connected, signals: &mut Signals) -> Stopped {
+    let mut stopped = tokio::select! {
+        () = signals.next() => Stopped::BySignal,
+        () = until_resumed(&connected.database), if server.is_paused() => Stopped::ToResume,
+    };
+    match stopped {
+        Stopped::BySignal => tracing::info!("stopping: finishing in-flight work; signal again to exit immediately"),
+        Stopped::ToResume => tracing::info!("the installation was resumed; restarting"),
+    }
     let is_graceful = tokio::select! {
         () = server.stop() => true,
         () = signals.next() => false,
@@ -180,10 +217,17 @@ async fn until_stopped(mut server: Server, connected: Connected, mut signals: Si
     if !is_graceful {
         tracing::warn!("stopping immediately");
         server.stop_now().await;
+        stopped = Stopped::BySignal;
     }
     connected.close().await;
     tracing::info!("stopped");
-    ExitCode::SUCCESS
+    stopped
+}
+
+async fn until_resumed(database: &Database) {
+    while !matches!(installation::is_paused(database).await, Ok(false)) {
+        tokio::time::sleep(RESUME_POLL_EVERY).await;
+    }
 }
 
 /// SIGTERM and SIGINT.

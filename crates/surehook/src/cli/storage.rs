@@ -1,6 +1,7 @@
 //! `surehook storage`: lists data directories, and forgets lost machines.
 
 use clap::Subcommand;
+use surehook_app::installation::{self, AcceptedDatabase};
 use surehook_app::storages::StorageView;
 use surehook_app::wording::count;
 
@@ -22,6 +23,12 @@ pub enum StorageCommand {
         /// Storage id, a unique prefix, or its host
         storage: String,
     },
+    /// Continue with a database that went back in time, or start over with a new one
+    #[command(after_help = "Example:\n  surehook storage accept-database\n\n\
+        Resolves the alert database_rewound, and gives up the repositories that it names.\n\
+        If `serve` refuses the database because the data directory belongs to another installation, run this with the \
+        same --data and --database-url to start over. No files are erased.")]
+    AcceptDatabase,
     /// Resolve the alerts about lost workers that will not return
     #[command(after_help = "Example:\n  surehook storage forget-worker worker-3")]
     ForgetWorker {
@@ -37,6 +44,9 @@ pub(super) async fn run(globals: &Globals, command: StorageCommand, out: Out) ->
             out.list(&storages, "There is no storage yet.", || tabulate(&storages, list_row))
         }
         StorageCommand::Forget { storage } => out.with_warnings(&client.forget_storage(&storage).await?, forgotten),
+        StorageCommand::AcceptDatabase => {
+            out.with_warnings(&installation::accept_database(client.local()?).await?, accepted)
+        }
         StorageCommand::ForgetWorker { worker } => {
             let forgotten = client.forget_workers(&worker).await?;
             out.one(&forgotten, || format!("Forgot {}.", forgotten.workers.join(", ")))
@@ -55,6 +65,16 @@ fn list_row(storage: &StorageView) -> Row {
         ("IMPORTED", storage.imported.to_string()),
         ("PATH", storage.root.clone()),
     ]
+}
+
+fn accepted(AcceptedDatabase { has_started_over, missing_repositories }: &AcceptedDatabase) -> String {
+    if *has_started_over {
+        return "The data directory now belongs to this database. Add repositories and endpoints again.".into();
+    }
+    if missing_repositories.is_empty() {
+        return "Accepted the database as it is.".into();
+    }
+    format!("Accepted the database without these repositories: {}.", missing_repositories.join(", "))
 }
 
 fn forgotten(storage: &StorageView) -> String {

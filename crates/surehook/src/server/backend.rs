@@ -24,7 +24,7 @@ use surehook_store::leases::Lease;
 use surehook_store::repositories::{self, Repository, RepositoryState};
 use surehook_store::repository_access;
 use surehook_store::tokens::{self, Verdict};
-use surehook_store::{capacity, pushes};
+use surehook_store::{capacity, installation, pushes};
 use surehook_web::dashboard;
 use surehook_web::git::{Cause, PushFailures};
 use uuid::Uuid;
@@ -128,6 +128,15 @@ impl Backend {
         };
         let found = repository_access::find_by_name(&self.database, name.as_str()).await.map_err(refuse)?;
         let (found, is_mirror) = found.ok_or(Refusal::NotFound)?;
+        // The original installation still uses that directory.
+        if access == Access::Push
+            && found.origin == repositories::Origin::Imported
+            && installation::is_paused(&self.database).await.map_err(refuse)?
+        {
+            return Err(Refusal::Unavailable(
+                "this server is a paused copy, and changes no imported repository".into(),
+            ));
+        }
         if is_mirror {
             self.mirrors.lock().insert(found.repository_id);
         } else {

@@ -11,7 +11,7 @@ use surehook_capture::alerting::loops::LoopHealth;
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::alert::Origin;
 use surehook_capture::payload::subject::subject_of;
-use surehook_capture::repository::hosted::{Storage, StorageCleanup};
+use surehook_capture::repository::hosted::{DatabaseComparison, Storage, StorageCleanup};
 use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService, Preemption};
 use surehook_capture::routing::EventRouter;
 use surehook_core::config::file::Config;
@@ -26,6 +26,7 @@ use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 
 use super::builds::{DeadlineChecks, ForgeStatusReads};
+use super::clock::ClockCorrection;
 use super::comparisons::PullRequestComparisons;
 use super::drift::Drift;
 use super::follow::Follower;
@@ -69,11 +70,14 @@ pub(super) struct StorageContext {
     pub(super) problems: LocalProblems,
     pub(super) self_check: SelfCheckStatus,
     pub(super) scan_beat: LoopLiveness,
+    /// A paused installation runs none of them, because they contact forges and write to other programs' repositories.
+    pub(super) is_paused: bool,
 }
 
 impl ProcessContext {
     pub(super) fn start_tasks(self: &Arc<Self>, runner: &Runner) {
         start(runner, self, StatisticsRollup::new);
+        start(runner, self, ClockCorrection::new);
         start(runner, self, Self::alerting);
         if !self.config.alerts.heartbeat_url.0.is_empty() {
             start(runner, self, Self::heartbeat);
@@ -120,6 +124,10 @@ impl ProcessContext {
 
 impl StorageContext {
     pub(super) fn start_tasks(self: &Arc<Self>, runner: &Runner) {
+        if self.is_paused {
+            return;
+        }
+        start(runner, self, |context: &Self| DatabaseComparison { storage: context.storage.clone() });
         start(runner, self, Follower::new);
         start(runner, self, ForgeListings::new);
         start(runner, self, WebhookRecovery::new);

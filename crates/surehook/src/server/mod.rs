@@ -8,6 +8,7 @@
 
 mod backend;
 mod builds;
+mod clock;
 mod comparisons;
 mod drift;
 mod follow;
@@ -138,6 +139,26 @@ struct Engine {
     keeper: Option<Arc<Keeper>>,
     ready: Arc<AtomicBool>,
     watchdog: Option<WatchdogThread>,
+    /// The installation was restored as paused. No worker, watchdog or task that contacts anybody runs.
+    is_paused: bool,
+}
+
+fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> WorkerSettings {
+    let observed = metrics.clone();
+    WorkerSettings {
+        poll: Duration::from_millis(config.worker.poll_ms),
+        lanes_per_claim: config.worker.lanes_per_claim,
+        deliveries_per_read: config.worker.deliveries_per_read,
+        lanes_in_flight_max: config.worker.lanes_in_flight_max,
+        window_start: config.worker.window_start,
+        grace: config.grace(),
+        still_after: Duration::from_secs(config.worker.still_after_s),
+        node: surehook_core::config::process_name(),
+        observer: Some(Arc::new(move |seen| observed.observe(seen))),
+        subscribers: Subscribers::default(),
+        pulse: liveness.clone(),
+        stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
+    }
 }
 
 impl Engine {
@@ -146,6 +167,7 @@ impl Engine {
         storage: Option<Storage>,
         config: &Config,
         watchdog: Option<WatchdogSettings>,
+        is_paused: bool,
     ) -> Result<Self, ServeError> {
         #[cfg(feature = "crash-points")]
         enable_loop_control();
@@ -153,33 +175,22 @@ impl Engine {
         let problems = LocalProblems::default();
         let metrics = Metrics::new(liveness.clone())?;
         let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
-        let observed = metrics.clone();
-        let settings = WorkerSettings {
-            poll: Duration::from_millis(config.worker.poll_ms),
-            lanes_per_claim: config.worker.lanes_per_claim,
-            deliveries_per_read: config.worker.deliveries_per_read,
-            lanes_in_flight_max: config.worker.lanes_in_flight_max,
-            window_start: config.worker.window_start,
-            grace: config.grace(),
-            still_after: Duration::from_secs(config.worker.still_after_s),
-            node: surehook_core::config::process_name(),
-            observer: Some(Arc::new(move |seen| observed.observe(seen))),
-            subscribers: Subscribers::default(),
-            pulse: liveness.clone(),
-            stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
-        };
         let counted = metrics.clone();
         let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
         let observed = metrics.clone();
         // The name is a label of released metrics.
         let listener = Listener { name: "news", observer: Some(Arc::new(move |state| observed.observe_news(state))) };
         let workers = WorkerParts {
-            count: config.worker.count.into(),
+            count: if is_paused { 0 } else { config.worker.count.into() },
             wake: wake.clone(),
             loops: loops.clone(),
             listener: config.worker.notify.then_some(listener),
         }
-        .start(WorkerBuilder::new(database.clone(), settings, config.retention()));
+        .start(WorkerBuilder::new(
+            database.clone(),
+            worker_settings(config, &metrics, &liveness),
+            config.retention(),
+        ));
         let loops = LoopHealth::new(loops, liveness.clone(), config);
         let context = ProcessContext {
             config: config.clone(),
@@ -190,7 +201,6 @@ impl Engine {
             alerting_beat: liveness.of("watch"),
             runtime_beat: liveness.of("runtime"),
         };
-        Arc::new(context).start_tasks(&loops.runner);
         let basic = Watchdog {
             config: config.clone(),
             role: if storage.is_some() { Role::Serve } else { Role::Worker },
@@ -201,13 +211,34 @@ impl Engine {
             counts: metrics.watchdog(),
         };
         let tasks = TaskTracker::new();
-        let watchdog =
-            watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?;
+        let watchdog = if is_paused {
+            tracing::warn!("this installation is paused, and sends nothing until: surehook restore --resume");
+            None
+        } else {
+            Arc::new(context).start_tasks(&loops.runner);
+            watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?
+        };
         let ready = Arc::new(AtomicBool::new(false));
-        Ok(Self { workers, wake, metrics, loops, tasks, liveness, problems, storage, keeper: None, watchdog, ready })
+        Ok(Self {
+            workers,
+            wake,
+            metrics,
+            loops,
+            tasks,
+            liveness,
+            problems,
+            storage,
+            keeper: None,
+            watchdog,
+            ready,
+            is_paused,
+        })
     }
 
     fn start_health_checks(&self, database: &Database, config: &Config) {
+        if self.is_paused {
+            return;
+        }
         let app = self.app(database, self.storage.as_ref());
         let config = config.clone();
         let loops = self.loops.clone();
@@ -294,6 +325,7 @@ impl Server {
         let git = Git::new(GitSettings { program, ..GitSettings::default() });
         let version = git.version().await?;
         store::prepare(&database).await?;
+        let is_paused = store::installation::is_paused(&database).await?;
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
         let public_url = match config.public_url.as_str() {
@@ -301,7 +333,7 @@ impl Server {
             configured => configured.to_owned(),
         };
         let keeper = Keeper::open(&database, &storage, &public_url).await?;
-        let mut engine = Engine::start(&database, Some(storage.clone()), &config, watchdog)?;
+        let mut engine = Engine::start(&database, Some(storage.clone()), &config, watchdog, is_paused)?;
         let wake = engine.wake.clone();
         let capturer =
             Capturer::new(database.clone(), storage.root.clone(), Arc::new(move || wake.wake()), Limits::default());
@@ -333,6 +365,7 @@ impl Server {
             problems: engine.problems.clone(),
             self_check: engine.loops.self_check.clone(),
             scan_beat: engine.liveness.of("scan"),
+            is_paused,
         };
         engine.keeper = Some(keeper.start(&engine.loops.runner, context));
         engine.start_health_checks(&database, &config);
@@ -351,8 +384,9 @@ impl Server {
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
+        let is_paused = store::installation::is_paused(&database).await?;
         let listeners = Listeners::bind(listen, &config).await?;
-        let engine = Engine::start(&database, None, &config, watchdog)?;
+        let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;
         engine.start_health_checks(&database, &config);
         let router = listen.map(|_| web::router(&database, None, &config, &engine)).unwrap_or_default();
         let router = router.merge(engine.start_self_check(&database, &listeners, None, &config));
@@ -374,6 +408,11 @@ impl Server {
         let http = tokio::spawn(listeners.serve(router, engine.health(&database, config), closing.clone()));
         engine.ready.store(true, Ordering::SeqCst);
         Self { address, database, engine, git, http: Some(http), closing, grace: config.grace() }
+    }
+
+    /// Whether the installation was paused when this server started.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.engine.is_paused
     }
 
     /// Shuts down gracefully: gives work in flight the grace period, joins every task and closes the pool. Idempotent.

@@ -241,6 +241,12 @@ pub(super) const CASES: &[Case] = &[
         repair: "surehook repo confirm old --skip",
     },
     Case {
+        kind: "database_rewound",
+        details: "went back in time",
+        provoke: "sql 'UPDATE surehook_installation SET generation = 0'",
+        repair: "surehook storage accept-database",
+    },
+    Case {
         kind: "remote_refs_missing",
         details: "mirror",
         provoke: r#"git clone --quiet --bare $APP ../upstream.git; git -C ../upstream.git pack-refs --all

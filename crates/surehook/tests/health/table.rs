@@ -37,6 +37,8 @@ fn each_kind_that_alerts_has_a_case_or_its_own_test() {
 #[tokio::test]
 async fn each_kind_of_problem_appears_and_clears_everywhere() {
     let mut site = Site::start("[alerts]\nevery_s = 1\n[watchdog]\nevery_s = 1").await;
+    // Some repairs put a time far in the future.
+    site.world.set_loop_interval("clock", crate::world::NEVER);
     for case in CASES {
         for (script, is_present) in [(case.provoke, true), (case.repair, false)] {
             if script.starts_with("#stop worker") {

@@ -260,6 +260,9 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
     let server = world.serve_from(&world.database_url, &restored.data);
     world.until("the hold", "SELECT count(*) FROM alerts WHERE kind = 'repository_held'").await;
     assert_eq!(world.push_events().await, 7);
+    let preview = world.run(&["repo", "confirm", "app", "--dry-run", "--data", restored.data.to_str().unwrap()]);
+    assert!(preview.contains("stale copy") && preview.contains("refs/heads/later: deleted"), "{preview}");
+    assert_eq!(world.push_events().await, 7);
     world.run(&["repo", "confirm", "app", "--data", restored.data.to_str().unwrap()]);
     let now = world.until_delivered(&world.sql, 9).await;
     let fresh: Vec<&Event> = now.iter().filter(|recorded| !ids(&original).contains(recorded.id.as_str())).collect();
@@ -288,6 +291,76 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
         .max_by_key(|recorded| recorded.sequence)
         .unwrap();
     assert_eq!((last.before.as_str(), last.after.as_str()), (commits[3].as_str(), commits[4].as_str()));
+}
+
+#[tokio::test]
+async fn an_empty_database_is_refused_until_the_operator_starts_over() {
+    let world = World::new().await;
+    world.run(&["repo", "create", "app"]);
+    let empty = postgres::empty_database().await;
+    let refusal = |arguments: &[&str]| {
+        let output = world.command(empty.url(), arguments).output().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.code() == Some(1) && message.contains("storage accept-database"), "{message}");
+    };
+    refusal(&["serve", "--listen", "127.0.0.1:0"]);
+    let tables = "SELECT count(*) FROM pg_tables WHERE schemaname = current_schema()";
+    let count: i64 = empty.client().await.query_one(tables, &[]).await.unwrap().get(0);
+    assert_eq!(count, 0, "a dump can still be restored into it");
+    assert!(world.command(empty.url(), &["migrate"]).output().unwrap().status.success());
+    refusal(&["serve", "--listen", "127.0.0.1:0"]);
+    refusal(&["repo", "create", "other"]);
+
+    let accepted = world.command(empty.url(), &["storage", "accept-database"]).output().unwrap();
+    assert!(accepted.status.success(), "{}", String::from_utf8_lossy(&accepted.stderr));
+    let _server = world.serve_with(empty.url());
+    assert!(world.data().join("repositories/app.git").is_dir());
+}
+
+#[tokio::test]
+async fn a_paused_restore_sends_nothing_until_it_is_resumed() {
+    let world = World::new().await;
+    let receiver = Receiver::accepting().await;
+    let imported = world.git.init_bare("site.git").await;
+    world.run(&["repo", "import", imported.path().to_str().unwrap(), "--name", "site"]);
+    world.endpoint("ci", "site", &receiver.url("/ci"), &[]);
+    world
+        .sql
+        .batch_execute("SELECT outbox_enqueue('Happened', repository_id::text, '{}'::bytea) FROM repositories")
+        .await
+        .unwrap();
+    let backup = world.backup("monday");
+    let work = world.git.init("work").await;
+    work.commit("file", "first").await;
+    work.ok(["push", "--quiet", imported.path().to_str().unwrap(), "HEAD:refs/heads/main"]).await;
+    let mark = directory::read_high_water(imported.path());
+
+    let database = postgres::empty_database().await;
+    let data = world.data().join("copy");
+    let run = |arguments: &[&str]| {
+        let output =
+            world.command(database.url(), arguments).args(["--data", data.to_str().unwrap()]).output().unwrap();
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    };
+    assert!(run(&["restore", backup.to_str().unwrap(), "--paused"]).0);
+    let serve = ["serve", "--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()];
+    let mut server = world.start_with(database.url(), &serve);
+    let _worker = world.start_with(database.url(), &["worker", "--listen", "127.0.0.1:0"]);
+    assert_eq!(server.get("/healthz").await.0, 200);
+    let (is_detached, message) = run(&["repo", "detach", "site"]);
+    assert!(!is_detached && message.contains("restore --resume"), "{message}");
+    // A server that is not paused scans when it starts, and has registered its workers by the time it stops.
+    server.signal("TERM");
+    server.ended().await;
+    let _server = world.start_with(database.url(), &serve);
+    let sql = database.client().await;
+    let workers: i64 = sql.query_one("SELECT count(*) FROM outbox_workers", &[]).await.unwrap().get(0);
+    assert_eq!((workers, receiver.requests().len(), recorded(&sql).await.len()), (0, 0, 0));
+    assert_eq!(directory::read_high_water(imported.path()), mark);
+
+    assert!(run(&["restore", "--resume"]).0);
+    assert_eq!(world.until_delivered(&sql, 1).await.len(), 1);
+    assert!(!receiver.requests().is_empty());
 }
 
 #[tokio::test]

@@ -3,6 +3,7 @@
 
 mod branch;
 mod cleanup;
+mod database_record;
 mod drain;
 mod error;
 mod moves;
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 pub use self::branch::default_branch;
 pub use self::cleanup::StorageCleanup;
+pub use self::database_record::{DatabaseComparison, forget_database, is_of_another_database};
 pub use self::drain::{Drained, RunningPushes};
 pub use self::error::LifecycleError;
 pub use self::moves::freeze_layout;
@@ -196,6 +198,7 @@ impl Storage {
             return Err(error.into());
         }
         repositories::mark_active(&self.database, id).await?;
+        self.record_repositories().await;
         Ok(id)
     }
 

@@ -13,7 +13,7 @@ use surehook_git::name::{NameError, RepoName};
 use surehook_git::owner::Owner;
 use surehook_outbox::store::{Database, DatabaseError};
 use surehook_store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
-use surehook_store::watches;
+use surehook_store::{links, rewinds, watches};
 use uuid::Uuid;
 
 pub(crate) use self::resume::{Resumed, hash_kind};
@@ -21,6 +21,7 @@ use crate::capture::capturer::{Baseline, CaptureError, Capturer};
 use crate::capture::directory::HIGH_WATER_FILE;
 use crate::capture::reservation::RESERVATION_FILE;
 use crate::repository::hosted::Storage;
+use crate::repository::links::typed_path;
 
 /// The files that capture writes into a repository.
 pub(super) const MARK_FILES: &[&str] = &[HIGH_WATER_FILE, RESERVATION_FILE];
@@ -139,11 +140,16 @@ impl Importer<'_> {
         baseline: Baseline,
     ) -> Result<(Imported, Option<Resumed>), ImportError> {
         let found = ImportedRepository::inspect(&Git::new(GitSettings::default()), path).await?;
-        let Some(previous) = self.predecessor(&found, name).await? else {
-            return Ok((self.import_new(found, name, baseline).await?, None));
+        let (imported, resumed) = match self.predecessor(&found, name).await? {
+            None => (self.import_new(found, name, baseline).await?, None),
+            Some(previous) => {
+                let (imported, resumed) = self.resume(previous, found, name, baseline).await?;
+                (imported, Some(resumed))
+            }
         };
-        let (imported, resumed) = self.resume(previous, found, name, baseline).await?;
-        Ok((imported, Some(resumed)))
+        links::save_for_import(self.database, imported.repository_id, typed_path(path).as_deref()).await?;
+        self.storage.record_repositories().await;
+        Ok((imported, resumed))
     }
 
     async fn import_new(
@@ -212,6 +218,7 @@ impl Importer<'_> {
         }
         repositories::mark_detached(self.database, id).await?;
         watches::leave(&self.database.session().await?, id).await?;
+        links::save_for_import(self.database, id, None).await?;
         Ok(())
     }
 
@@ -237,6 +244,7 @@ impl Importer<'_> {
         }
         let Some(id) = found.id else { return Ok(None) };
         match repositories::find_by_id(self.database, id).await? {
+            None if rewinds::is_missing(self.database, id).await? => Ok(None),
             None => Err(ImportError::Foreign { path: path(), id }),
             Some(row) if matches!(row.state, RepositoryState::Detached | RepositoryState::Deleted) => Ok(None),
             Some(row) if row.path == found.path.as_os_str().as_bytes() => {
@@ -251,7 +259,11 @@ impl Importer<'_> {
     }
 
     async fn register(&self, found: &ImportedRepository, name: &RepoName) -> Result<Uuid, ImportError> {
-        let id = Uuid::new_v4();
+        // A repository that the database has lost keeps its id, which its hook and its receivers know.
+        let id = match found.id {
+            Some(id) if repositories::find_by_id(self.database, id).await?.is_none() => id,
+            _ => Uuid::new_v4(),
+        };
         let new = NewRepository {
             repository_id: id,
             name: name.as_str(),

@@ -59,7 +59,13 @@ impl Recorded {
         let is_intact = found.unreadable.is_none()
             && found.unknown.is_empty()
             && self.values().values().all(|id| objects.has_object(id));
-        let is_fetched = found.chains.values().flatten().all(is_fetched);
+        // After the database went back in time, the mark proves that so many updates were real and were already sent.
+        // Capturing them from the mirror gives them the same ids.
+        let lost_events = directory::read_high_water(path).map_or(0, |mark| mark.sequence - self.committed().sequence);
+        let updates = || found.chains.values().flatten();
+        let is_repeated =
+            found.disappearance.is_none() && usize::try_from(lost_events).is_ok_and(|lost| updates().count() <= lost);
+        let is_fetched = is_repeated || updates().all(is_fetched);
         if !(is_intact && is_fetched && copies::is_current(path, self.committed())) {
             Condition::Unusable
         } else if found.chains.is_empty() && found.moved.is_empty() {

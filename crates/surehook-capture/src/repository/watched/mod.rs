@@ -107,7 +107,11 @@ impl Discovery<'_> {
         if self.pass != Pass::Quick {
             self.repair(&members).await;
         }
-        let candidates = self.inspect_all(unknown.clone().into_iter().collect(), &mut status).await?;
+        let mut candidates = self.inspect_all(unknown.clone().into_iter().collect(), &mut status).await?;
+        if let Some(reason) = tree::invalid_exclusion(self.watch) {
+            status.skipped.insert(self.watch.path.display().to_string(), reason);
+            candidates.retain(|candidate| candidate.original_id().is_some());
+        }
         let unreachable = self.detach_removed(&missing, &candidates, &mut status).await?;
         let renamed: HashSet<Uuid> = candidates.iter().filter_map(Candidate::renamed_id).collect();
         let mut registered = 0;

@@ -25,7 +25,7 @@ impl Discovery<'_> {
         };
         for member in surehook_core::blocking::run(check).await.unwrap_or_default() {
             if let Err(error) = self.repair_one(&member).await {
-                tracing::debug!(path = %member.path.display(), %error, "cannot repair a watched repository");
+                tracing::warn!(path = %member.path.display(), %error, "cannot repair a watched repository");
             }
         }
     }

@@ -35,6 +35,16 @@ pub struct Tree {
     storage_root: PathBuf,
 }
 
+/// Describes the first stored exclusion that cannot be parsed, and that [`Tree`] therefore does not apply.
+pub(super) fn invalid_exclusion(watch: &Watch) -> Option<String> {
+    watch.exclude.iter().find_map(|glob| {
+        let reason = Pattern::path(glob).err()?;
+        Some(format!(
+            "its exclusion {glob:?} is invalid ({reason}), so no new repository is added; set --exclude again"
+        ))
+    })
+}
+
 impl Tree {
     pub fn new(watch: &Watch, storage_root: &Path) -> Self {
         let exclude = watch.exclude.iter().filter_map(|glob| Pattern::path(glob).ok()).collect();

@@ -221,6 +221,12 @@ kinds! {
         "Check the database's disk and log, and that it is not a read-only replica.",
         "Pushes are rejected and deliveries wait, but nothing is lost.",
     ];
+    /// The database went back in time, as after a restore or a failover that lost commits.
+    DatabaseRewound = "database_rewound", Some(Error), explained_by: [], remedy: [
+        "Import, follow or create each named repository again. The alert then resolves.",
+        "Repeat the other changes that were lost, such as new endpoints and revoked tokens. Lost pushes are captured again.",
+        "To resolve it now: surehook storage accept-database",
+    ];
     /// Other database roles can read or change surehook's tables or functions.
     DatabasePrivileges = "database_privileges", Some(Warning), explained_by: [], remedy: [
         "Show the statements that revoke the privileges: surehook doctor",
@@ -261,7 +267,9 @@ kinds! {
     /// Most of a repository's refs disappeared without a push, or its directory is a stale copy.
     RepositoryHeld = "repository_held", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook repo show {name}",
-        "Restore the refs or the current directory, or confirm the refs on disk: surehook repo confirm {name}",
+        "Restore the refs or the current directory, and it resumes.",
+        "To accept pushes again, and send nothing for what is lost: surehook repo confirm {name} --skip",
+        "To send the refs on disk as force pushes and deletions: surehook repo confirm {name}",
     ];
     /// The creation, import or deletion of a repository has not finished for 10 minutes.
     RepositoryUnfinished = "repository_unfinished", Some(Warning), explained_by: [], remedy: [

@@ -1,6 +1,6 @@
 //! Reads the files in which `record.sh` writes its records. Blocking.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use rustix::fs::{Mode, OFlags};
+use surehook_core::files::if_exists;
 
 use super::{NANOS_PER_SECOND, Records};
 
@@ -32,7 +33,7 @@ pub fn directory(git_dir: &Path) -> PathBuf {
 }
 
 impl Records {
-    /// Skips whatever is unreadable.
+    /// Lists whatever it cannot read in [`Self::unreadable`]. Such a file does not expire.
     #[expect(clippy::disallowed_methods, reason = "a record's age is measured by the clock that its hook read")]
     pub fn read(git_dir: &Path) -> Self {
         let directory = directory(git_dir);
@@ -41,20 +42,46 @@ impl Records {
             return Self::default();
         }
         let read_ns = i64::try_from(Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX);
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-        let mut files: Vec<_> = entries.filter_map(|entry| Some((entry.path(), entry.metadata().ok()?))).collect();
-        files.retain(|(path, file)| file.is_file() && !path.ends_with(ARRIVAL_FILE));
-        files.sort_by_key(|(_, file)| (file.mtime(), file.mtime_nsec()));
+        let mut unreadable = Vec::new();
+        let listed = list(&directory).unwrap_or_else(|error| {
+            unreadable.push(describe(&directory, &error));
+            Vec::new()
+        });
         let mut bytes_left = BYTES_MAX;
-        let files = files.into_iter().map(|(path, file)| {
-            let bytes = read_up_to(&path, bytes_left).unwrap_or_default();
+        let files = listed.into_iter().filter_map(|(path, file)| {
+            // Another capture may have deleted it since it was listed.
+            let bytes = if_exists(read_up_to(&path, bytes_left)).unwrap_or_else(|error| {
+                unreadable.push(describe(&path, &error));
+                None
+            })?;
             bytes_left -= bytes.len() as u64;
             let modified_ns = file.mtime().saturating_mul(NANOS_PER_SECOND).saturating_add(file.mtime_nsec());
             let age = file.modified().ok().and_then(|time| time.elapsed().ok());
-            RecordFile { path, bytes, modified_ns, age }
+            Some(RecordFile { path, bytes, modified_ns, age })
         });
-        Self::of_files(files, read_ns)
+        let records = Self::of_files(files, read_ns);
+        if bytes_left == 0 {
+            let path = directory.display();
+            tracing::warn!(%path, "ignoring hook records beyond 32 MiB; their updates come from the refs and reflogs");
+        }
+        Self { unreadable, ..records }
     }
+}
+
+/// The files of records, in the order of their last writes.
+fn list(directory: &Path) -> io::Result<Vec<(PathBuf, Metadata)>> {
+    let mut files = Vec::new();
+    for entry in if_exists(fs::read_dir(directory))?.into_iter().flatten() {
+        let entry = entry?;
+        files.extend(if_exists(entry.metadata())?.map(|file| (entry.path(), file)));
+    }
+    files.retain(|(path, file)| file.is_file() && !path.ends_with(ARRIVAL_FILE));
+    files.sort_by_key(|(_, file)| (file.mtime(), file.mtime_nsec()));
+    Ok(files)
+}
+
+fn describe(path: &Path, error: &io::Error) -> String {
+    format!("cannot read the hook records in {}: {error}", path.display())
 }
 
 fn read_up_to(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {

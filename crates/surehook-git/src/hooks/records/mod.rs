@@ -86,6 +86,8 @@ pub struct Records {
     read_ns: i64,
     /// The files that can be deleted once the refs, read after these records, are captured.
     pub expired: Vec<PathBuf>,
+    /// A description of each file or directory that could not be read. It may hold the only trace of an update.
+    pub unreadable: Vec<String>,
 }
 
 impl Records {

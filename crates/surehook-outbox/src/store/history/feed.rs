@@ -1,6 +1,6 @@
 //! Reads attempts in the order in which they were recorded, without skipping any that commit late.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -13,6 +13,8 @@ use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The attempts that one call examines, which bounds its cost if few of them match.
 const EXAMINED_MAX: i64 = 2_000;
+/// How far the feed goes back when it finds that the clock was set back.
+const REREAD_MAX: SignedDuration = SignedDuration::from_mins(5);
 
 /// A position in the feed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -21,6 +23,15 @@ pub struct FeedCursor(Timestamp, i64, i64, i32);
 impl FeedCursor {
     fn before(time: Timestamp) -> Self {
         Self(time, 0, 0, 0)
+    }
+
+    /// A cursor is in the future after the clock was set back. It then moves to before the attempts since that moment.
+    fn not_after(self, now: Timestamp) -> Self {
+        let ahead = self.0.duration_since(now);
+        if ahead <= SignedDuration::ZERO {
+            return self;
+        }
+        Self::before(now.checked_sub(ahead.min(REREAD_MAX)).unwrap_or(now))
     }
 }
 
@@ -84,7 +95,7 @@ const FEED: &str = "
 /// Returns up to `limit` attempts after the cursor, optionally for one endpoint and some aggregates. Without a cursor it
 /// returns only the cursor for the current time.
 ///
-/// Following the cursors yields every stored attempt once, unless the database's clock is set back.
+/// Following the cursors yields every stored attempt once. If the database's clock is set back, some are repeated.
 pub async fn feed(
     database: &Database,
     endpoint_id: Option<Uuid>,
@@ -94,10 +105,11 @@ pub async fn feed(
 ) -> Result<FeedPage, DatabaseError> {
     let empty = |cursor| FeedPage { attempts: Vec::new(), cursor, has_more: false };
     let Some(cursor) = cursor else { return Ok(empty(FeedCursor::before(database_time(database).await?))) };
-    let FeedCursor(from, lane_id, seq, attempt) = cursor;
-    let Some(horizon) = horizon::settle(database).await?.filter(|horizon| *horizon > from) else {
+    let Some(horizon) = horizon::settle(database).await? else { return Ok(empty(cursor)) };
+    let FeedCursor(from, lane_id, seq, attempt) = cursor.not_after(horizon);
+    if from >= horizon {
         return Ok(empty(cursor));
-    };
+    }
     let until = horizon::step_end(database, from, horizon, EXAMINED_MAX).await?;
     let params: Params<'_> = &[&from, &lane_id, &seq, &attempt, &until, &endpoint_id, &aggregate_ids, &limit];
     let rows = Plan::Indexed.query(database, FEED, params).await?;

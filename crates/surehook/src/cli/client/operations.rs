@@ -28,7 +28,8 @@ use surehook_app::remotes::{
 use surehook_app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
 use surehook_app::repositories::import::{self, DetachRepository, DetachedRepository};
 use surehook_app::repositories::lifecycle::{
-    self, ConfirmRepository, ConfirmedRepository, DeleteRepository, DeletedRepository, DeletionPreview,
+    self, ConfirmRepository, ConfirmationPreview, ConfirmedRepository, DeleteRepository, DeletedRepository,
+    DeletionPreview,
 };
 use surehook_app::repositories::{
     self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
@@ -204,6 +205,9 @@ operations! {
         = lifecycle::preview_deletion, GET["repositories", name, "deletion-preview"].query(json!({ "purge": purge }));
     fn rename_repository(name: &str, new_name: &str) -> WithWarnings<RepositoryDetails>
         = lifecycle::rename, POST["repositories", name, "rename"].body(json!({ "name": new_name }));
+    fn preview_confirmation(name: &str, skip: bool) -> ConfirmationPreview
+        = lifecycle::preview_confirmation,
+          GET["repositories", name, "confirmation-preview"].query(json!({ "skip": skip }));
     fn confirm_repository(name: &str, request: ConfirmRepository) -> ConfirmedRepository
         = lifecycle::confirm, POST["repositories", name, "confirm"].body(request);
     fn recreate_repository(name: &str) -> WithWarnings<RepositoryDetails>

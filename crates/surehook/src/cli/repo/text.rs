@@ -1,7 +1,9 @@
 //! Renders the results of `surehook repo` as text.
 
 use jiff::Timestamp;
-use surehook_app::repositories::lifecycle::{ConfirmedRepository, ConfirmedState, DeletedRepository};
+use surehook_app::repositories::lifecycle::{
+    ConfirmationPreview, ConfirmedRepository, ConfirmedState, ConfirmedUpdate, DeletedRepository,
+};
 use surehook_app::repositories::{RepositoryDetails, RepositorySummary, TrashedRepository};
 use surehook_app::wording::count;
 use surehook_capture::repository::hosted::TRASH_DAYS;
@@ -21,17 +23,49 @@ pub(super) fn renamed(old_name: &str, details: &RepositoryDetails) -> String {
     format!("Renamed repository {old_name} to {}.\nClone URL: {}", details.summary.name, details.clone_url)
 }
 
-pub(super) fn confirmed(ConfirmedRepository { name, state, events, skipped_refs }: &ConfirmedRepository) -> String {
-    if *state == ConfirmedState::Gone {
-        return format!("Marked {name} as gone. Its mirror remains, and resumes if the forge lists it again.");
-    }
+pub(super) fn confirmed(confirmed: &ConfirmedRepository) -> String {
+    let ConfirmedRepository { name, state, events, skipped_refs, explanation, updates, .. } = confirmed;
+    let result = if *state == ConfirmedState::Gone {
+        format!("Marked {name} as gone. Its mirror remains, and resumes if the forge lists it again.")
+    } else {
+        format!("Repository {name} is active; {} recorded.", count(*events, "event was", "events were"))
+    };
+    let mut lines = vec![explanation.clone(), result];
+    lines.extend(update_lines(updates, *events));
     if *skipped_refs > 0 {
-        return format!(
-            "Skipped {} in {name}; later updates send webhooks.",
-            count(*skipped_refs, "held ref", "held refs")
-        );
+        lines.push(format!("Skipped {}; later updates send webhooks.", count(*skipped_refs, "ref", "refs")));
     }
-    format!("Repository {name} is active again; {} recorded.", count(*events, "event was", "events were"))
+    // An older server sends no explanation.
+    lines.join("\n").trim_start().to_owned()
+}
+
+pub(super) fn confirmation_preview(preview: &ConfirmationPreview) -> String {
+    let mut lines = vec![preview.explanation.clone()];
+    lines.push(match preview.events {
+        Some(events) => format!("Confirming would record {}.", count(events, "event", "events")),
+        None => "Confirming would retry the capture, and record the pushes that are waiting.".into(),
+    });
+    lines.extend(update_lines(&preview.updates, preview.events.unwrap_or(0)));
+    if preview.skipped_refs > 0 {
+        lines.push(format!("It would skip {}.", count(preview.skipped_refs, "ref", "refs")));
+    }
+    lines.push("Nothing was changed.".into());
+    lines.join("\n")
+}
+
+/// Lists the first of `total` updates.
+fn update_lines(updates: &[ConfirmedUpdate], total: usize) -> Vec<String> {
+    let is_null = |id: &str| id.bytes().all(|digit| digit == b'0');
+    let line = |ConfirmedUpdate { name, before, after }: &ConfirmedUpdate| match (is_null(before), is_null(after)) {
+        (true, _) => format!("  {name}: created at {after:.12}"),
+        (_, true) => format!("  {name}: deleted, was {before:.12}"),
+        _ => format!("  {name}: from {before:.12} to {after:.12}"),
+    };
+    let mut lines: Vec<String> = updates.iter().map(line).collect();
+    if !lines.is_empty() && total > lines.len() {
+        lines.push(format!("  and {} more", total - lines.len()));
+    }
+    lines
 }
 
 pub(super) fn deleted(DeletedRepository { name, purge_after, .. }: &DeletedRepository) -> String {

@@ -17,6 +17,7 @@ use surehook_git::owner::Owner;
 use surehook_git::scope::RefScope;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
+use surehook_store::alert_changes::{self, Scope};
 use surehook_store::watches::{self, Member, Watch};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -85,6 +86,7 @@ impl PeriodicTask for Discoverer {
         if pass == Pass::Thorough {
             self.thorough_due = Some(started + THOROUGH_EVERY);
         }
+        self.follow_links(pass).await?;
         if let Some(targets) = self.discover_changes(pass).await? {
             self.found.send_replace(Arc::new(targets));
         }
@@ -113,6 +115,16 @@ impl Discoverer {
             interval: INTERVAL_MIN,
             thorough_due: None,
         }
+    }
+
+    /// Moves the watches and imports whose symbolic links have changed, and updates the alerts about the others.
+    async fn follow_links(&self, pass: Pass) -> Result<(), DatabaseError> {
+        let problems = self.storage.follow_links().await?;
+        if problems.is_empty() && pass == Pass::Quick {
+            return Ok(());
+        }
+        let source = format!("links:{}", self.storage.storage_id);
+        alert_changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await
     }
 
     /// Runs a pass and replaces the last snapshot. Returns `None` instead if it is a quick pass and nothing has changed.

@@ -1,0 +1,144 @@
+//! The database's clock ran ahead, and was set back.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
+use surehook_store::clock::{self, SERVER_TIMES};
+use surehook_test_app::{ForgeSite, TestApp};
+use surehook_testkit::forge::Dialect;
+use surehook_testkit::receiver::Receiver;
+
+/// The timestamp columns that need no rule, by the reason.
+const HARMLESS: &[(&str, &str)] = &[
+    (
+        "it is only shown, or orders history",
+        "endpoints.created_at outbox_attempts.started_at outbox_dlq.updated_at outbox_dlq.queued_at outbox_jobs.created_at
+         outbox_retention.failed_at outbox_retention_pins.noted_at outbox_staged_events.staged_at outbox_workers.started_at
+         outbox_windows.next_probe_at audit_log.occurred_at repositories.created_at repositories.last_pushed_at
+         repository_refs.updated_at storages.created_at storages.forgotten_at tokens.created_at tokens.last_used_at
+         tokens.revoked_at watches.created_at inbox_builds.received_at inbox_builds.started_at inbox_builds.pruned_at",
+    ),
+    (
+        "it is a key or a bound of history",
+        "outbox_attempts.created_at outbox_bodies.created_at outbox_deliveries.created_at outbox_deliveries.event_created_at
+         outbox_dlq.event_created_at outbox_events.created_at outbox_jobs.since outbox_jobs.until outbox_jobs.after_event_at
+         outbox_partition_notes.ends_at outbox_retention_pins.starts_at outbox_retention_pins.ends_at
+         outbox_statistics.starts_at commit_statuses.created_at",
+    ),
+    (
+        "something is only removed later",
+        "outbox_idempotency_keys.created_at outbox_jobs.ended_at outbox_partition_notes.leaving_since
+         outbox_partition_notes.answers_removed_at outbox_partition_notes.compacted_at dashboard_links.expires_at
+         dashboard_sessions.expires_at pushes.noted_at repositories.purge_after storages.updated_at tokens.expires_at
+         inbox_builds.finished_at inbox_reports.failing_since",
+    ),
+    (
+        "it is compared with the forge's clock",
+        "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until
+         forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at",
+    ),
+    ("its query ignores a time that is too far ahead", "inbox_reports.due_at"),
+];
+
+#[test]
+fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
+    let mut columns = BTreeSet::new();
+    let mut table = None;
+    for line in include_str!("../../../../schema.sql").lines() {
+        if let Some(rest) = line.strip_prefix("CREATE TABLE ").or(line.strip_prefix("CREATE UNLOGGED TABLE ")) {
+            table = rest.split(' ').next();
+        } else if line.starts_with(')') {
+            table = None;
+        } else if let Some((table, (column, kind))) = table.zip(line.trim().split_once(' '))
+            && kind.starts_with("timestamp with")
+        {
+            columns.insert(format!("{table}.{column}"));
+        }
+    }
+    let mut declared =
+        BTreeSet::from_iter(HARMLESS.iter().flat_map(|(_, all)| all.split_whitespace()).map(String::from));
+    for times in OUTBOX_TIMES.iter().chain(SERVER_TIMES) {
+        declared.extend(times.columns.iter().map(|(column, _)| format!("{}.{column}", times.table)));
+    }
+    let different = Vec::from_iter(columns.symmetric_difference(&declared));
+    assert!(different.is_empty(), "add these to OUTBOX_TIMES, SERVER_TIMES or HARMLESS, or remove them: {different:?}");
+}
+
+async fn correct(test: &TestApp) {
+    correct_times(&test.database.session().await.unwrap(), OUTBOX_TIMES).await.unwrap();
+    clock::correct(&test.database).await.unwrap();
+}
+
+async fn minutes_until(test: &TestApp, column: &str, table: &str) -> i64 {
+    test.count(&format!("SELECT round(extract(epoch FROM {column} - now()) / 60)::bigint FROM {table}")).await
+}
+
+#[tokio::test]
+async fn a_retry_keeps_its_own_delay_and_loses_the_error_of_the_clock() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::accepting().await;
+    test.add_endpoint("ci", &receiver.url("/"), json!({ "aggregate_id": "ci" })).await;
+    test.execute("SELECT outbox_enqueue('Happened', 'ci', '{}'::bytea)").await;
+    for (case, attempts, failed_in, due_in, expected) in [
+        ("Retry-After of an hour", 1, 0, 60, 60),
+        ("a delay that began half an hour ahead", 1, 30, 35, 5),
+        ("a delay that began two hours ahead", 1, 120, 125, 0),
+        ("beyond every delay", 1, 0, 120, 0),
+        ("a first attempt", 0, 0, 30, 0),
+    ] {
+        test.execute(&format!(
+            "UPDATE outbox_lanes SET attempts = {attempts}, updated_at = now() + interval '{failed_in} minutes',
+                    ready_at = now() + interval '{due_in} minutes'"
+        ))
+        .await;
+        correct(&test).await;
+        assert_eq!(minutes_until(&test, "ready_at", "outbox_lanes").await, expected, "{case}");
+    }
+    test.execute("UPDATE outbox_lanes SET ready_at = now() + interval '2 hours'").await;
+    let _worker = test.start_worker();
+    receiver.wait_for(1).await;
+}
+
+#[tokio::test]
+async fn polls_and_listings_are_due_again_and_a_rate_limit_remains() {
+    let site = ForgeSite::new(TestApp::new().await, Dialect::Github).await;
+    site.create("acme/app", &[]);
+    site.connect(json!({})).await;
+    let test = &site.test;
+    test.execute(
+        "UPDATE remotes SET interval_s = 60, last_poll_at = now() + interval '2 hours', next_poll_at = now() + interval '121 minutes';
+         UPDATE forges SET interval_s = 60, next_listing_at = now() + interval '2 hours', claimed_until = now() + interval '2 hours'",
+    )
+    .await;
+    correct(test).await;
+    for (column, table) in [
+        ("next_poll_at", "remotes"),
+        ("last_poll_at", "remotes"),
+        ("next_listing_at", "forges"),
+        ("claimed_until", "forges"),
+    ] {
+        assert_eq!(minutes_until(test, column, table).await, 0, "{column}");
+    }
+    test.execute(
+        "UPDATE forges SET failures = 1, failing_since = now(), problem = 'unreachable', last_error = 'rate limit',
+                           next_listing_at = now() + interval '1 hour'",
+    )
+    .await;
+    correct(test).await;
+    assert_eq!(minutes_until(test, "next_listing_at", "forges").await, 60);
+}
+
+#[tokio::test]
+async fn an_alert_that_opened_in_the_future_can_be_resolved() {
+    let test = TestApp::new().await;
+    test.execute(
+        "INSERT INTO alerts (kind, subject, details, opened_at, resolved_at)
+         VALUES ('dead_letters', 'a', '', now() + interval '2 hours', NULL),
+                ('dead_letters', 'b', '', now() + interval '2 hours', now() + interval '3 hours')",
+    )
+    .await;
+    correct(&test).await;
+    test.execute("UPDATE alerts SET resolved_at = now() WHERE subject = 'a'").await;
+    assert_eq!(test.count("SELECT count(*) FROM alerts WHERE resolved_at <= now()").await, 2);
+}

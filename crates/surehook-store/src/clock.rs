@@ -1,0 +1,91 @@
+//! The stored times of the server's tables that are corrected after the database's clock was set back.
+
+use surehook_outbox::internal::clock::TimeRule::{Due, Past, PastOr};
+use surehook_outbox::internal::clock::{TimeColumns, correct_times};
+use surehook_outbox::store::{Database, DatabaseError};
+
+/// The rules. A test requires each timestamp column to have one, or to be declared harmless.
+pub const SERVER_TIMES: &[TimeColumns] = &[
+    TimeColumns {
+        table: "remotes",
+        rows: "true",
+        columns: &[
+            (
+                "next_poll_at",
+                Due {
+                    // The longest backoff of `PollSchedule`.
+                    longest: "greatest(t.interval_s, CASE WHEN t.failures > 0 THEN 900 END) * interval '1 second'",
+                    since: Some("last_poll_at"),
+                },
+            ),
+            ("last_poll_at", Past),
+            ("last_success_at", Past),
+            ("last_hook_at", Past),
+            ("failing_since", Past),
+            ("stopped_at", Past),
+            ("removal_hook_at", Past),
+        ],
+    },
+    TimeColumns {
+        table: "forges",
+        rows: "true",
+        columns: &[
+            (
+                "next_listing_at",
+                Due {
+                    // Each 200 repositories add an interval, and a forge can request a wait of an hour.
+                    longest:
+                        "greatest(t.interval_s::bigint * (1 + t.listed / 200), CASE WHEN t.failures > 0 THEN 3601 END)
+                              * interval '1 second'",
+                    since: Some("last_listing_at"),
+                },
+            ),
+            ("claimed_until", Due { longest: "interval '15 seconds'", since: None }),
+            ("last_listing_at", Past),
+            ("last_success_at", Past),
+            ("last_hook_at", Past),
+            ("failing_since", Past),
+            ("created_at", Past),
+        ],
+    },
+    TimeColumns { table: "forge_recovery", rows: "true", columns: &[("started_at", Past), ("gap_found_at", Past)] },
+    TimeColumns { table: "forge_hooks", rows: "t.requested_at IS NOT NULL", columns: &[("requested_at", Past)] },
+    TimeColumns {
+        table: "expected_builds",
+        rows: "t.state IN ('expected', 'running', 'missing')",
+        columns: &[
+            // A status that is older than its push does not count, and one may have arrived since the clock was set back.
+            ("pushed_at", PastOr("clock_timestamp() - interval '5 minutes'")),
+            ("delivered_at", Past),
+            ("started_at", Past),
+            ("counted_from", Past),
+            ("forge_read_at", Past),
+            ("forge_tried_at", Past),
+        ],
+    },
+    TimeColumns { table: "build_checks", rows: "true", columns: &[("alive_at", Past), ("checked_at", Past)] },
+    TimeColumns {
+        table: "alerts",
+        rows: "true",
+        columns: &[("opened_at", Past), ("seen_at", Past), ("resolved_at", Past)],
+    },
+    TimeColumns {
+        table: "storage_leases",
+        rows: "true",
+        // A standby takes a lease that ends later than this.
+        columns: &[("expires_at", Due { longest: "interval '3 minutes'", since: None })],
+    },
+    TimeColumns { table: "storage_standbys", rows: "true", columns: &[("seen_at", Past)] },
+    TimeColumns {
+        table: "repositories",
+        rows: "t.state IN ('creating', 'deleting')",
+        columns: &[("updated_at", Past)],
+    },
+    TimeColumns { table: "repository_departures", rows: "true", columns: &[("renamed_at", Past)] },
+    TimeColumns { table: "surehook_installation", rows: "true", columns: &[("rewound_at", Past)] },
+];
+
+/// Applies [`SERVER_TIMES`]. The outbox's sweep corrects its own tables.
+pub async fn correct(database: &Database) -> Result<(), DatabaseError> {
+    correct_times(&database.session().await?, SERVER_TIMES).await
+}

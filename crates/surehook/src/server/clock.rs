@@ -1,0 +1,37 @@
+//! The task that corrects stored times after the database's clock was set back.
+
+use std::time::Duration;
+
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
+use surehook_outbox::{Database, DatabaseError};
+
+use super::loops::{ProcessContext, RETRY_AFTER};
+
+const EVERY: Duration = Duration::from_secs(20);
+
+pub(super) struct ClockCorrection {
+    database: Database,
+}
+
+impl ClockCorrection {
+    pub(super) fn new(context: &ProcessContext) -> Self {
+        Self { database: context.database.clone() }
+    }
+}
+
+impl PeriodicTask for ClockCorrection {
+    type Error = DatabaseError;
+
+    fn spec(&self) -> TaskSpec {
+        TaskSpec {
+            loop_name: "sweep",
+            retry_after: RETRY_AFTER,
+            ..TaskSpec::new("clock", EVERY, "cannot check for stored times in the future")
+        }
+    }
+
+    async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        surehook_store::clock::correct(&self.database).await?;
+        Ok(NextRun::AfterInterval)
+    }
+}
