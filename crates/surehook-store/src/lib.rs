@@ -23,6 +23,7 @@ pub mod evidence;
 pub mod expected_builds;
 pub mod forge_statuses;
 pub mod forges;
+pub mod former_names;
 pub mod identity;
 pub mod ids;
 pub mod installation;
@@ -32,6 +33,7 @@ pub mod lifecycle;
 pub mod links;
 pub mod lookup;
 pub mod manifest;
+pub mod manifest_lock;
 mod poll_periods;
 pub mod postgres;
 pub mod privileges;
@@ -94,6 +96,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_self_checks",
     "20261231_unselected_hooks",
     "20261231_installation",
+    "20261231_manifests",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -70,6 +70,7 @@ pub async fn relocate(
     if repository.name == to.name {
         return Ok(Relocated::Done);
     }
+    super::former_names::record(transaction, repository).await?;
     super::departures::record(transaction, repository, to.name).await?;
     for (table, key) in [("token_grants", "token_id, access"), ("token_status_grants", "token_id")] {
         let inherit = format!("UPDATE {table} SET inherited_by = $1 WHERE repository = $2");

@@ -38,7 +38,7 @@ const HARMLESS: &[(&str, &str)] = &[
         "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until
          forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at",
     ),
-    ("its query ignores a time that is too far ahead", "inbox_reports.due_at"),
+    ("its query ignores a time that is too far ahead", "inbox_reports.due_at manifest_lock.expires_at"),
 ];
 
 #[test]
