@@ -190,7 +190,7 @@ def test_outbox_publish(surehook, limit, names, value, state):
 @covers_each(
     "command",
     ("Configuration file", "serve --listen=127.0.0.1:0 --config={}"),
-    ("Manifest, and each file that it refers to", "apply --file={}"),
+    ("Manifest", "apply --file={}"),
     ("Secret or token file", "endpoint set idle --secret-file={}"),
     ("Master key file", "endpoint list --master-key-file={}"),
     ("TLS certificate or key file", "serve --listen=127.0.0.1:0 --tls-cert={0} --tls-key={0}"),

@@ -7,12 +7,17 @@ use surehook_core::model::message::{Interface, Setting};
 use toml::de::{DeTable, DeValue};
 
 use super::values::{HEADER_PREFIX, SECRET_KEYS, Values, closest};
-use super::{Kind, Problems};
+use super::{Kind, MANIFEST_BYTES_MAX, Problems};
 use crate::mask::HIDDEN;
 use crate::{AppError, ErrorCode};
 
 /// Shorter values would also match ordinary words of a message.
 const SCRUBBED_BYTES_MIN: usize = 8;
+
+/// These give access to the installation, or are other secrets of surehook itself. Even a dry run sends a referenced
+/// token to the URL beside it.
+const REFUSED_VARIABLES: [&str; 5] =
+    ["SUREHOOK_TOKEN", "SUREHOOK_DATABASE_URL", "SUREHOOK_PROXY", "SUREHOOK_HEARTBEAT_URL", "PGPASSWORD"];
 
 /// One table of a manifest, such as `[endpoints.ci]`.
 pub(super) struct Entry {
@@ -21,7 +26,7 @@ pub(super) struct Entry {
     pub(super) values: Values,
     /// The settings whose values the client supplies.
     pub(super) references: BTreeMap<String, Reference>,
-    line: usize,
+    pub(super) line: usize,
     lines: BTreeMap<String, usize>,
 }
 
@@ -58,6 +63,10 @@ pub fn references(text: &str) -> Result<Vec<Reference>, AppError> {
 
 /// The entries, in the order in which they can be created.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
+    if text.len() > MANIFEST_BYTES_MAX {
+        return Err(AppError::invalid(format!("The manifest is larger than {MANIFEST_BYTES_MAX} bytes."))
+            .hint("Move its templates and certificates to files, or split it."));
+    }
     // Multi-line strings would otherwise keep the line endings of a Windows checkout.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     // A command that failed may have left this. Even the export of an empty installation has comments.
@@ -66,7 +75,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
             AppError::invalid("The manifest is empty.").hint("Check the file, or the command that produced it.")
         );
     }
-    let mut parser = Parser { text: &text, problems: Problems::default() };
+    let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
+    let mut parser = Parser { text: &text, line_ends, problems: Problems::default() };
     let root = DeTable::parse(&text)
         .map_err(|error| AppError::invalid(parser.syntax_error(&error)).code(ErrorCode::InvalidManifest))?;
     let mut entries = Vec::new();
@@ -74,9 +84,12 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
         entries.extend(parser.section(section.get_ref(), section.span().start, tables.get_ref()));
     }
     entries.sort_by_key(|entry| (entry.kind, entry.line));
-    for (index, entry) in entries.iter().enumerate() {
-        if let Some(first) = entries[..index].iter().find(|earlier| earlier.clashes_with(entry)) {
-            let problem = format!("The name is already used at line {}.", first.line);
+    let mut first_lines = BTreeMap::new();
+    for entry in &entries {
+        // Hosted and followed repositories share their names.
+        let kind = if entry.kind.is_repository() { Kind::Repository } else { entry.kind };
+        if let Some(first_line) = first_lines.insert((kind, entry.name.clone()), entry.line) {
+            let problem = format!("The name is already used at line {first_line}.");
             parser.problems.add(entry.line, format!("{}: {problem}", entry.subject()));
         }
     }
@@ -85,12 +98,14 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
 
 struct Parser<'a> {
     text: &'a str,
+    /// The offset of each line feed.
+    line_ends: Vec<usize>,
     problems: Problems,
 }
 
 impl Parser<'_> {
     fn line_at(&self, offset: usize) -> usize {
-        1 + self.text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+        1 + self.line_ends.partition_point(|end| *end < offset)
     }
 
     fn syntax_error(&self, error: &toml::de::Error) -> String {
@@ -172,6 +187,11 @@ impl Entry {
         if value.is_table() || SECRET_KEYS.contains(&key.as_str()) {
             let expected = || format!("Write {key} = {{ file = \"PATH\" }} or {key} = {{ env = \"VARIABLE\" }}.");
             let reference = value.as_table().and_then(|table| reference(table, line)).ok_or_else(expected)?;
+            if let Source::Env(name) = &reference.source
+                && REFUSED_VARIABLES.contains(&name.as_str())
+            {
+                return Err(format!("{key} cannot refer to {name}, which is a secret of surehook itself."));
+            }
             self.references.insert(key, reference);
         } else {
             let value = plain(value).ok_or_else(|| format!("{key} cannot be a fraction, a date or a table."))?;
@@ -180,19 +200,19 @@ impl Entry {
         Ok(())
     }
 
-    fn subject(&self) -> String {
+    pub(super) fn subject(&self) -> String {
         format!("{} {}", self.kind, self.name)
     }
 
-    fn clashes_with(&self, other: &Self) -> bool {
-        self.name == other.name
-            && (self.kind == other.kind || (self.kind.is_repository() && other.kind.is_repository()))
+    /// The line of a key, or else of the table.
+    pub(super) fn line_of(&self, key: &str) -> usize {
+        self.lines.get(key).copied().unwrap_or(self.line)
     }
 
     /// The line that an error concerns, and its text without referenced values.
     pub(super) fn locate(&self, error: &AppError) -> (usize, String) {
         let key = error.key.as_deref().or(error.setting().map(Setting::key));
-        let line = key.and_then(|key| self.lines.get(key)).copied().unwrap_or(self.line);
+        let line = key.map_or(self.line, |key| self.line_of(key));
         let mut text = error.with_hint().spell(Interface::Manifest);
         for value in self.references.keys().filter_map(|key| self.values.get(key)?.as_str()) {
             if value.trim().len() >= SCRUBBED_BYTES_MIN {

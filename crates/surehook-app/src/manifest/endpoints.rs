@@ -12,9 +12,9 @@ use surehook_store::scopes;
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};
-use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX};
+use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, members, missing, request, take};
-use super::{Kind, ResourceChange, warning_text};
+use super::{Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
 use crate::{App, AppError};
 
@@ -173,6 +173,12 @@ pub(super) async fn check(
     }
     let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
     warnings.extend(routing.filter.warnings());
+    if lacks_multipart_line_endings(&routing) {
+        plan.omissions.push(format!(
+            "endpoint {name}: A multipart body needs CRLF, but body_template has only LF. \
+             Write \\r\\n in a string with double quotes, or refer to a file that has CRLF."
+        ));
+    }
     let mut wanted = describe_stored(&endpoint, routing, repositories).unwrap_or_default();
     if trial.settings.secret.is_none() {
         wanted.remove("secret");
@@ -180,6 +186,14 @@ pub(super) async fn check(
     }
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+/// The line endings of a multi-line string are always read as LF.
+fn lacks_multipart_line_endings(routing: &Routing) -> bool {
+    let template = &routing.template;
+    let media_type = template.content_type.as_deref().unwrap_or_default().to_ascii_lowercase();
+    let body = template.body.as_deref().unwrap_or_default();
+    media_type.starts_with("multipart/") && body.contains('\n') && !body.contains('\r')
 }
 
 /// Warns about each glob that would match no repository after the plan, as saving its endpoint does.
@@ -193,30 +207,35 @@ pub(super) async fn scope_warnings(app: &App, plan: &Plan) -> Result<Vec<String>
         let own = own.into_iter().flatten().filter_map(Value::as_str);
         globs.extend(own.filter(|scope| Selector::is_glob(scope) && *scope != "*").map(|glob| (&entry.name, glob)));
     }
+    globs.retain(|(_, glob)| !is_in(glob, &plan.unlisted_orgs));
     let distinct = BTreeSet::from_iter(globs.iter().map(|(_, glob)| *glob));
     let unmatched = scopes::unmatched_globs(&app.database.session().await?, &distinct, &plan.new_repositories).await?;
-    globs.retain(|(_, glob)| unmatched.iter().any(|other| other.as_str() == *glob));
+    let unmatched = BTreeSet::from_iter(unmatched);
+    globs.retain(|(_, glob)| unmatched.contains(*glob));
     Ok(globs.iter().map(|(name, glob)| format!("endpoint {name}: No repository matches {glob}.")).collect())
 }
 
 pub(super) async fn save(
     app: &App,
     step: &Step,
-    missing: &BTreeSet<String>,
+    plan: &Plan,
     change: &mut ResourceChange,
 ) -> Result<Vec<Warning>, AppError> {
     let name = &step.entry.name;
-    let optional_repositories = missing.clone();
+    let missing = &plan.missing_repositories;
+    let mut request = create_request(name, step.wanted.clone())?;
+    if step.stored.is_some() {
+        request.settings = patch(step)?;
+    }
+    let scopes = request.settings.repositories.as_deref_mut().unwrap_or_default();
+    let mut warnings = renames::follow_since_validation(app, &step.entry, scopes, &plan.repository_ids).await?;
+    request.settings.optional_repositories = scopes.iter().filter(|scope| missing.contains(*scope)).cloned().collect();
     let saved = match step.stored {
-        None => {
-            let mut request = create_request(name, step.wanted.clone())?;
-            request.settings.optional_repositories = optional_repositories;
-            endpoints::create(app, request).await?
-        }
-        Some(_) => endpoints::update(app, name, EndpointPatch { optional_repositories, ..patch(step)? }).await?,
+        None => endpoints::create(app, request).await?,
+        Some(_) => endpoints::update(app, name, request.settings).await?,
     };
     change.secret = saved.secret;
-    let mut warnings = saved.detail.warnings;
+    warnings.extend(saved.detail.warnings);
     // The plan has reported these, with their cause.
     warnings.retain(|warning| !matches!(&warning.code, WarningCode::UnmatchedScope(scope) if missing.contains(scope)));
     Ok(warnings)

@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{is_secret, key_text, name_text, value_text};
-use super::{Kind, read_installation, repositories};
+use super::{Kind, MANIFEST_BYTES_MAX, read_installation, repositories};
 use crate::mask::Mask;
 use crate::{App, AppError};
 
@@ -24,7 +24,7 @@ const LEADING_KEYS: [&str; 7] = ["kind", "url", "org", "repositories", "aggregat
 pub struct Exported {
     /// TOML, without secrets or settings that have their default.
     pub manifest: String,
-    /// The settings that it lacks, because this server cannot read them.
+    /// The settings that it lacks, because this server cannot read them, and anything else that affects applying it.
     #[serde(default)]
     pub warnings: Vec<String>,
 }
@@ -56,7 +56,14 @@ pub async fn export(app: &App) -> Result<Exported, AppError> {
             manifest += &format!("{ALLOW_MISSING} = true\n");
         }
     }
-    Ok(Exported { manifest, warnings: repositories::export_warnings(app, &installation).await? })
+    let mut warnings = repositories::export_warnings(app, &installation).await?;
+    if manifest.len() > MANIFEST_BYTES_MAX {
+        warnings.push(format!(
+            "The export is larger than {MANIFEST_BYTES_MAX} bytes, which apply rejects. \
+             Move its templates and certificates to files, or split it and apply the parts without --prune."
+        ));
+    }
+    Ok(Exported { manifest, warnings })
 }
 
 fn reference(kind: Kind, name: &str, key: &str, value: &Value, uses: &BTreeMap<String, usize>) -> String {

@@ -121,14 +121,18 @@ pub(super) async fn check(
         }
         _ => error,
     })?;
-    if let Some(other) = plan.steps.iter().find(|step| owner(&step.wanted) == owner(&wanted)) {
+    let is_rival = |step: &&Step| step.entry.kind == Kind::Forge && owner(&step.wanted) == owner(&wanted);
+    if let Some(other) = plan.steps.iter().find(is_rival) {
         return Err(
             AppError::conflict(format!("The connection {} has the same org.", other.entry.name)).about(Setting::Org)
         );
     }
     // The caller rejects such a change. A probe would first send the stored token to the other server.
     let is_moved = stored.is_some_and(|stored| ["kind", "url"].iter().any(|key| stored.get(*key) != wanted.get(*key)));
-    if !is_moved && Kind::Forge.needs_probe(stored, &wanted) {
+    let needs_probe = !is_moved && Kind::Forge.needs_probe(stored, &wanted);
+    if needs_probe && plan.is_offline {
+        plan.add_unlisted_org(&wanted);
+    } else if needs_probe {
         app.open_storage().await?;
         let listed = forges::preview(&settings, &token).await?;
         plan.previewed_forges.extend(own_id);

@@ -7,9 +7,14 @@ mod document;
 mod endpoints;
 mod export;
 mod forges;
+mod lock;
+mod offline;
 mod plan;
+mod references;
 mod remotes;
+mod renames;
 mod repositories;
+mod run;
 mod scopes;
 mod values;
 
@@ -22,12 +27,14 @@ use utoipa::ToSchema;
 
 pub use self::document::{Source, references};
 pub use self::export::{Exported, export};
-use self::plan::{Plan, Step};
+use self::plan::Step;
+pub use self::run::{apply, apply_until};
 use self::values::{Values, is_secret, key_text, value_text};
-use super::forges::SyncForge;
 use super::mask::{HIDDEN, Mask};
 use super::{App, AppError, ErrorCode};
 
+/// The largest manifest, without the values of its references.
+pub const MANIFEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 const PROBLEMS_SHOWN_MAX: usize = 50;
 
 /// The settings of every resource, without defaults.
@@ -45,6 +52,10 @@ pub struct ApplyManifest {
     /// Only validates the manifest and lists the changes.
     #[serde(default)]
     pub dry_run: bool,
+    /// A dry run that needs no references and contacts no forge or remote, for a manifest that is not trusted.
+    // An older server rejects a field that it does not know.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub offline: bool,
     /// Also removes the endpoints, forges and remotes that the manifest lacks. Their repositories remain.
     #[serde(default)]
     pub prune: bool,
@@ -113,77 +124,10 @@ pub enum Kind {
     Endpoint,
 }
 
-/// Validates the whole manifest, and then changes what differs. Idempotent.
-pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppError> {
-    let ApplyManifest { manifest, references, dry_run, prune } = request;
-    let entries = document::parse(&manifest)?;
-    if prune && entries.is_empty() {
-        return Err(AppError::invalid(
-            "The manifest declares nothing, so pruning would remove every endpoint, forge and remote.",
-        )
-        .hint("Check the file, or the command that produced it."));
-    }
-    let mut installation = read_installation(app).await?;
-    // An earlier apply may have saved a connection without the repositories that its endpoints name.
-    for entry in entries.iter().filter(|entry| !dry_run && entry.kind == Kind::Forge) {
-        if installation.contains_key(&(Kind::Forge, entry.name.clone())) {
-            Box::pin(super::forges::resume_listing(app, &entry.name)).await?;
-        }
-    }
-    if prune {
-        forges::match_renamed(app, &entries, &references, &mut installation);
-    }
-    let undeclared = undeclared(&installation, entries.iter().map(|entry| (entry.kind, entry.name.clone())).collect());
-    let plan = Plan::new(app, entries, &references, &installation).await?;
-    let mut warnings = plan.omissions.clone();
-    let kept = plan.kept.clone();
-    if dry_run {
-        warnings.extend_from_slice(&plan.warnings);
-        warnings.extend(endpoints::scope_warnings(app, &plan).await?);
-    } else {
-        for name in &plan.forges_to_list {
-            Box::pin(super::forges::sync(app, name, SyncForge::default())).await?;
-        }
-    }
-    let (removals, undeclared) = if prune { (undeclared, Vec::new()) } else { (Vec::new(), undeclared) };
-    let undeclared = Vec::from_iter(undeclared.iter().map(|(kind, name)| resource_id(*kind, name)));
-    let mut applied =
-        Applied { dry_run, changes: Vec::new(), error: None, error_line: None, undeclared, kept, warnings };
-    // A failure must not hide the secrets that earlier steps have generated.
-    applied.error = applied.run(app, &plan, removals).await.err();
-    Ok(applied)
-}
-
 impl Applied {
     /// Whether a resource remains although the manifest lacks it.
     pub fn is_undeclared(&self, kind: Kind, name: &str) -> bool {
         self.undeclared.contains(&resource_id(kind, name))
-    }
-
-    async fn run(&mut self, app: &App, plan: &Plan, removals: Vec<(Kind, String)>) -> Result<(), String> {
-        for step in &plan.steps {
-            let mut change = ResourceChange::of(step);
-            if !self.dry_run {
-                let warnings = Box::pin(save(app, plan, step, &mut change)).await.map_err(|error| {
-                    let (line, text) = step.entry.locate(&error);
-                    self.error_line = Some(line);
-                    format!("line {line}: {text}")
-                })?;
-                self.warnings.extend(warnings.iter().map(|warning| warning_text(change.kind, &change.name, warning)));
-            }
-            self.changes.push(change);
-        }
-        for (kind, name) in removals {
-            let mut change = Some(ResourceChange::new(kind, name.clone(), Action::Remove));
-            if !self.dry_run {
-                let warnings = Box::pin(remove(app, kind, &name, &mut change))
-                    .await
-                    .map_err(|error| format!("{kind} {name}: {}", error.message.spell(Interface::Manifest)))?;
-                self.warnings.extend(warnings.iter().map(|warning| warning_text(kind, &name, warning)));
-            }
-            self.changes.extend(change);
-        }
-        Ok(())
     }
 }
 
@@ -194,31 +138,6 @@ fn resource_id(kind: Kind, name: &str) -> String {
 
 fn warning_text(kind: Kind, name: &str, warning: &Warning) -> String {
     format!("{kind} {name}: {}", warning.message.spell(Interface::Manifest))
-}
-
-/// Returns warnings, and adds the generated secrets to `change`.
-async fn save(app: &App, plan: &Plan, step: &Step, change: &mut ResourceChange) -> Result<Vec<Warning>, AppError> {
-    match step.entry.kind {
-        Kind::Repository => repositories::save(app, step).await,
-        Kind::Remote => remotes::save(app, step, change).await,
-        Kind::Forge => forges::save(app, step, change).await,
-        Kind::Endpoint => endpoints::save(app, step, &plan.missing_repositories, change).await,
-    }
-}
-
-/// Returns warnings, and corrects `change` if the resource remains.
-async fn remove(
-    app: &App,
-    kind: Kind,
-    name: &str,
-    change: &mut Option<ResourceChange>,
-) -> Result<Vec<Warning>, AppError> {
-    match kind {
-        Kind::Repository => Ok(Vec::new()),
-        Kind::Remote => remotes::remove(app, name, change).await,
-        Kind::Forge => forges::remove(app, name).await,
-        Kind::Endpoint => endpoints::remove(app, name).await,
-    }
 }
 
 async fn read_installation(app: &App) -> Result<Installation, AppError> {
@@ -233,16 +152,6 @@ async fn read_installation(app: &App) -> Result<Installation, AppError> {
         installation.extend(resources.into_iter().map(|(name, values)| ((kind, name), kind.without_defaults(values))));
     }
     Ok(installation)
-}
-
-/// The resources to prune, in the order in which they can be removed.
-fn undeclared(installation: &Installation, declared: BTreeSet<(Kind, String)>) -> Vec<(Kind, String)> {
-    let removable = installation.iter().filter(|((kind, _), values)| match kind {
-        Kind::Repository => false,
-        Kind::Endpoint => !endpoints::is_subscriber(values),
-        Kind::Remote | Kind::Forge => true,
-    });
-    removable.map(|(key, _)| key.clone()).filter(|key| !declared.contains(key)).rev().collect()
 }
 
 impl ResourceChange {

@@ -3,28 +3,35 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use url::Url;
+use surehook_store::former_names::{self, FormerNames};
 use uuid::Uuid;
 
-use super::document::{Entry, Reference, Source};
+use super::document::Entry;
+use super::offline::{self, Unvalidated};
 use super::scopes::{self, ALLOW_MISSING};
-use super::values::{HEADER_PREFIX, Values, at_key};
-use super::{Installation, Kind, Problems, endpoints, forges, remotes, repositories};
+use super::values::{Values, at_key};
+use super::{ApplyManifest, Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
 use crate::{App, AppError, ErrorKind};
 
-/// These have no default to return to: the server generates a secret, and the first push selects a branch.
-const KEPT_IF_OMITTED: [&str; 2] = ["secret", "default_branch"];
+const OFFLINE_WARNING: &str = "Offline, no forge or remote was contacted, and every reference counts as unchanged.";
 
 /// The work that makes an installation match a manifest.
 #[derive(Default)]
 pub(super) struct Plan {
+    /// Whether the validation must do without references, and without requests to forges and remotes.
+    pub(super) is_offline: bool,
     pub(super) steps: Vec<Step>,
+    pub(super) former_names: FormerNames,
+    /// The repository that each name in a scope had during the validation.
+    pub(super) repository_ids: BTreeMap<String, Uuid>,
     /// The repositories that the steps so far will create.
     pub(super) new_repositories: BTreeSet<String>,
     /// The names in scopes that no repository will have.
     pub(super) missing_repositories: BTreeSet<String>,
     /// The organizations of the stored and the declared connections.
     pub(super) orgs: Vec<String>,
+    /// Those whose repositories are unknown, because the plan is offline.
+    pub(super) unlisted_orgs: Vec<String>,
     /// The stored connections whose repositories are among the new ones.
     pub(super) previewed_forges: BTreeSet<Uuid>,
     /// Those of them that no step lists.
@@ -59,27 +66,60 @@ impl Step {
 }
 
 impl Plan {
-    /// Fails with the problems of all entries.
-    pub(super) async fn new(
+    /// A plan without steps.
+    pub(super) async fn start(
+        app: &App,
+        request: &ApplyManifest,
+        installation: &Installation,
+    ) -> Result<Self, AppError> {
+        let former_names = former_names::all(&app.database.session().await?).await?;
+        Ok(Self {
+            is_offline: request.offline,
+            former_names,
+            orgs: scopes::organizations(installation),
+            warnings: Vec::from_iter(request.offline.then(|| OFFLINE_WARNING.to_owned())),
+            ..Self::default()
+        })
+    }
+
+    /// Adds a step for each entry that differs. Fails with the problems of all entries.
+    pub(super) async fn complete(
+        mut self,
         app: &App,
         entries: Vec<Entry>,
         resolved: &BTreeMap<String, String>,
         installation: &Installation,
     ) -> Result<Self, AppError> {
-        let mut plan = Self { orgs: scopes::organizations(installation), ..Self::default() };
         let mut problems = Problems::default();
         for mut entry in entries {
             let stored = installation.get(&(entry.kind, entry.name.clone()));
             if entry.kind.is_repository() {
-                plan.new_repositories.insert(entry.name.clone());
+                self.new_repositories.insert(entry.name.clone());
             }
-            if !plan.resolve(&mut entry, resolved, stored, &mut problems) {
+            let mut unvalidated = Unvalidated::default();
+            if self.is_offline {
+                unvalidated = offline::assume_references(&mut entry, stored);
+                self.warnings.append(&mut unvalidated.warnings);
+            } else {
+                let Some(kept) = references::resolve(&mut entry, resolved, stored, &mut problems) else { continue };
+                self.kept.extend(kept);
+            }
+            if !references::keep_omitted(&mut entry, stored, &mut problems) {
                 continue;
             }
-            let checked = Box::pin(plan.check(app, &entry, stored)).await;
+            let checked = if unvalidated.is_whole_table() {
+                self.add_unlisted_org(&entry.values);
+                Ok(entry.kind.without_defaults(entry.values.clone()))
+            } else {
+                Box::pin(self.check(app, &entry, stored)).await
+            };
             match checked {
-                Ok(wanted) if Some(&wanted) == stored => {}
-                Ok(wanted) => plan.steps.push(Step { entry, stored: stored.cloned(), wanted }),
+                Ok(mut wanted) => {
+                    wanted.append(&mut unvalidated.values);
+                    if Some(&wanted) != stored {
+                        self.steps.push(Step { entry, stored: stored.cloned(), wanted });
+                    }
+                }
                 Err(error) => {
                     let (line, text) = entry.locate(&error);
                     problems.add(line, text);
@@ -87,51 +127,12 @@ impl Plan {
                 }
             }
         }
-        problems.into_result(plan)
+        problems.into_result(self)
     }
 
-    /// Fills in the referenced and the kept values. Returns whether all are there.
-    fn resolve(
-        &mut self,
-        entry: &mut Entry,
-        resolved: &BTreeMap<String, String>,
-        stored: Option<&Values>,
-        problems: &mut Problems,
-    ) -> bool {
-        let mut missing = Vec::new();
-        for (key, reference) in &entry.references {
-            // Whitespace is significant only in a request's body.
-            let text = resolved.get(&reference.source.id()).filter(|text| !text.trim().is_empty());
-            match text.map(|text| if key == "body_template" { text.as_str() } else { text.trim() }) {
-                Some(text) => drop(entry.values.insert(key.clone(), text.replace("\r\n", "\n").into())),
-                None => missing.push((key, reference)),
-            }
-        }
-        let is_redirected = entry.values.get("url").zip(stored.and_then(|stored| stored.get("url")));
-        let is_redirected = is_redirected.is_some_and(|(new, old)| !is_same_server(new, old));
-        let mut is_complete = true;
-        for (key, Reference { source, keep, line }) in missing {
-            let is_sent = matches!(key.as_str(), "token" | "ssh_key") || key.starts_with(HEADER_PREFIX);
-            let problem = match (source, stored.and_then(|stored| stored.get(key))) {
-                (Source::File(path), _) => format!("the file {path} is empty"),
-                (Source::Env(name), _) if !keep => format!("the variable {name} is not set"),
-                (Source::Env(name), None) => format!("the variable {name} is not set, and there is no value to keep"),
-                (Source::Env(name), _) if is_redirected && is_sent => {
-                    format!("the variable {name} is not set, and a stored credential is never sent to another server")
-                }
-                (Source::Env(name), Some(value)) => {
-                    entry.values.insert(key.clone(), value.clone());
-                    self.kept.push(name.clone());
-                    continue;
-                }
-            };
-            problems.add(*line, format!("{} {}: {key}: {problem}.", entry.kind, entry.name));
-            is_complete = false;
-        }
-        if let Some(stored) = stored {
-            keep_omitted(&mut entry.values, stored);
-        }
-        is_complete
+    /// Records that a connection with these settings may have any repository of its organization.
+    pub(super) fn add_unlisted_org(&mut self, values: &Values) {
+        self.unlisted_orgs.extend(values.get("org").and_then(Value::as_str).map(str::to_owned));
     }
 
     async fn check(&mut self, app: &App, entry: &Entry, stored: Option<&Values>) -> Result<Values, AppError> {
@@ -143,7 +144,7 @@ impl Plan {
         }
         let wanted = match kind {
             Kind::Repository => repositories::check(app, name, values.clone(), stored, self).await?,
-            Kind::Remote => remotes::check(app, name, values.clone(), stored).await?,
+            Kind::Remote => remotes::check(app, name, values.clone(), stored, self).await?,
             Kind::Forge => forges::check(app, name, values.clone(), stored, self).await?,
             Kind::Endpoint => endpoints::check(app, name, values.clone(), stored, self).await?,
         };
@@ -155,26 +156,4 @@ impl Plan {
             None => Ok(wanted),
         }
     }
-}
-
-fn keep_omitted(values: &mut Values, stored: &Values) {
-    // A rotation continues until the manifest has another secret.
-    let is_rotating = values.get("secret").is_none_or(|secret| Some(secret) == stored.get("secret"));
-    for key in KEPT_IF_OMITTED.into_iter().chain(is_rotating.then_some("secret_next")) {
-        if let Some(value) = stored.get(key) {
-            values.entry(key.into()).or_insert_with(|| value.clone());
-        }
-    }
-}
-
-fn is_same_server(new: &Value, old: &Value) -> bool {
-    let server = |url: &Value| {
-        let text = url.as_str().unwrap_or_default();
-        match Url::parse(text).ok().filter(Url::has_host) {
-            Some(url) => format!("{}://{:?}:{:?}", url.scheme(), url.host_str(), url.port()),
-            // USER@HOST:PATH
-            None => text.split(':').next().unwrap_or_default().to_owned(),
-        }
-    };
-    server(new) == server(old)
 }

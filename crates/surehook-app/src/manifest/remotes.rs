@@ -9,7 +9,7 @@ use surehook_store::manifest;
 use surehook_store::remotes::secrets::{self, SecretKind};
 use surehook_store::remotes::{self as rows, Remote};
 
-use super::plan::Step;
+use super::plan::{Plan, Step};
 use super::repositories::require_unused;
 use super::values::{Values, members, public_certificates, request, take, take_required};
 use super::{Action, Kind, ResourceChange, SettingDifference};
@@ -54,13 +54,19 @@ fn follow_request(name: &str, mut values: Values) -> Result<FollowRemote, AppErr
     Ok(FollowRemote { url, name: Some(name.into()), interval_s, send_existing: false, access: request(&values)? })
 }
 
-pub(super) async fn check(app: &App, name: &str, values: Values, stored: Option<&Values>) -> Result<Values, AppError> {
+pub(super) async fn check(
+    app: &App,
+    name: &str,
+    values: Values,
+    stored: Option<&Values>,
+    plan: &Plan,
+) -> Result<Values, AppError> {
     let (settings, credential) = follow_request(name, values)?.resolve(app)?;
     if stored.is_none() {
         require_unused(app, name).await?;
     }
     let wanted = describe(settings.clone(), credential.clone());
-    if Kind::Remote.needs_probe(stored, &wanted) {
+    if !plan.is_offline && Kind::Remote.needs_probe(stored, &wanted) {
         remotes::probe(app, &settings, credential.as_ref()).await?;
     }
     Ok(wanted)

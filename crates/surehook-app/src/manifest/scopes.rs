@@ -17,6 +17,9 @@ pub(super) const ALLOW_MISSING: &str = "allow_missing";
 /// Follows the name of a deleted repository, so that a new one with that name does not match.
 pub(super) const DELETED_SUFFIX: &str = " (deleted)";
 
+/// Each suggestion compares a name with those of all repositories.
+const SUGGESTIONS_MAX: usize = 50;
+
 /// The organizations of the stored forge connections.
 pub(super) fn organizations(installation: &Installation) -> Vec<String> {
     Vec::from_iter(installation.values().filter_map(|values| Some(values.get("org")?.as_str()?.to_owned())))
@@ -39,20 +42,28 @@ pub(super) async fn check(
     plan: &mut Plan,
 ) -> Result<Option<String>, AppError> {
     // Saving validates globs, and rejects invalid names.
-    if repositories::parse_name(name.trim_end_matches(DELETED_SUFFIX)).is_err()
-        || plan.new_repositories.contains(name)
-        || find_by_name(&app.database, name).await?.is_some()
-    {
+    if repositories::parse_name(name.trim_end_matches(DELETED_SUFFIX)).is_err() {
+        return Ok(None);
+    }
+    if let Some(repository) = find_by_name(&app.database, name).await? {
+        plan.repository_ids.insert(name.to_owned(), repository.repository_id);
+        return Ok(None);
+    }
+    if is_in(name, &plan.unlisted_orgs) {
+        plan.new_repositories.insert(name.to_owned());
+    }
+    if plan.new_repositories.contains(name) {
         return Ok(None);
     }
     let is_stored = stored.is_some_and(|stored| names(stored).contains(&name));
-    if !is_stored && is_new_upstream(app, name, plan).await? {
+    if !is_stored && !plan.is_offline && is_new_upstream(app, name, plan).await? {
         return Ok(None);
     }
-    let similar = repositories::similar(app, name).await?;
-    let suggestion = similar.map(|known| format!(" Did you mean {known}?")).unwrap_or_default();
+    let suggestion = suggestion(app, name, plan).await?;
     let message = format!("There is no repository named {name}.");
-    let cause = if is_in(name, &plan.orgs) {
+    let cause = if plan.is_offline && is_in(name, &plan.orgs) {
+        " Its forge may have it, but was not asked."
+    } else if is_in(name, &plan.orgs) {
         " Its forge connection is paused, excludes it or cannot see it."
     } else if allow_missing || is_stored {
         ""
@@ -62,6 +73,18 @@ pub(super) async fn check(
     };
     plan.missing_repositories.insert(name.to_owned());
     Ok(Some(format!("{message}{cause} The scope is kept, and matches nothing for now.{suggestion}")))
+}
+
+/// A sentence about the repository that a missing name may mean, with a leading space.
+async fn suggestion(app: &App, name: &str, plan: &Plan) -> Result<String, AppError> {
+    if plan.missing_repositories.len() >= SUGGESTIONS_MAX {
+        return Ok(String::new());
+    }
+    if let Some((current, _)) = plan.former_names.iter().find(|(_, names)| names.iter().any(|former| former == name)) {
+        return Ok(format!(" It was renamed to {current}."));
+    }
+    let similar = repositories::similar(app, name).await?;
+    Ok(similar.map(|known| format!(" Did you mean {known}?")).unwrap_or_default())
 }
 
 /// Whether a connection's next listing would find this repository. If so, the plan begins with that listing.
@@ -80,11 +103,13 @@ async fn is_new_upstream(app: &App, name: &str, plan: &mut Plan) -> Result<bool,
     Ok(plan.new_repositories.contains(name))
 }
 
-fn names(endpoint: &Values) -> Vec<&str> {
+/// The scopes of an endpoint.
+pub(super) fn names(endpoint: &Values) -> Vec<&str> {
     let scopes = endpoint.get("repositories").and_then(Value::as_array);
     Vec::from_iter(scopes.into_iter().flatten().filter_map(Value::as_str))
 }
 
-fn is_in(name: &str, orgs: &[String]) -> bool {
+/// Whether a name or glob is in one of these organizations.
+pub(super) fn is_in(name: &str, orgs: &[String]) -> bool {
     orgs.iter().any(|org| name_in(name, org).is_some())
 }

@@ -13,7 +13,7 @@ const URL: &str = "https://bot:hidden-password@127.0.0.1:9/job?token=hidden-quer
 const REPOSITORIES: [&str; 3] = ["acme/api", "acme/old-site", "other/lib"];
 
 /// Returns a manifest with every kind of resource and secret, and adds the files that it names.
-fn full_manifest(site: &mut Site, forge: &MockForge) -> String {
+pub(super) fn full_manifest(site: &mut Site, forge: &MockForge) -> String {
     let openssl = "req -x509 -newkey ed25519 -nodes -subj /CN=client -keyout client.key -out client.pem";
     let output = Command::new("openssl").args(openssl.split(' ')).current_dir(site.app.data()).output().unwrap();
     assert!(output.status.success(), "{output:?}");

@@ -3,6 +3,9 @@
 mod input;
 mod lifecycle;
 mod portability;
+mod renames;
+mod round_trip;
+mod safety;
 
 use serde_json::{Value, json};
 use surehook_app::{App, forges, manifest};

@@ -15,13 +15,13 @@ async fn exclude(site: &Site, glob: &str) {
     site.finish_first_fetches().await;
 }
 
-fn connection(site: &mut Site, forge: &MockForge) -> String {
+pub(super) fn connection(site: &mut Site, forge: &MockForge) -> String {
     site.add_file("token", TOKEN);
     let access = format!("url = '{}'\ntoken = {{ file = 'token' }}\nallow_private = true", forge.url());
     format!("[forges.acme]\nkind = 'gitea'\norg = 'acme'\n{access}\n")
 }
 
-fn endpoint(forge: &MockForge, scopes: &str) -> String {
+pub(super) fn endpoint(forge: &MockForge, scopes: &str) -> String {
     format!("[endpoints.ci]\nurl = '{}/ci'\nallow_private = true\nrepositories = [{scopes}]\n", forge.url())
 }
 

@@ -59,17 +59,13 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     read_limited(std::fs::File::open(path)?, TEXT_FILE_BYTES_MAX)
 }
 
-/// Like [`read_text`], for standard input.
-pub fn read_standard_input() -> io::Result<String> {
-    read_limited(io::stdin(), TEXT_FILE_BYTES_MAX)
-}
-
 /// Reads a secret file. A valid secret is ASCII without outer whitespace, so trimming never changes one.
 pub fn read_secret(file: impl Read) -> io::Result<String> {
     Ok(read_limited(file, SECRET_FILE_BYTES_MAX)?.trim().to_owned())
 }
 
-fn read_limited(file: impl Read, bytes_max: u64) -> io::Result<String> {
+/// Like [`read_text`], for any source and limit.
+pub fn read_limited(file: impl Read, bytes_max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     if file.take(bytes_max + 1).read_to_end(&mut bytes)? as u64 > bytes_max {
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is larger than {bytes_max} bytes")));

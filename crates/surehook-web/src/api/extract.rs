@@ -20,7 +20,8 @@ use crate::WebState;
 use crate::large_bodies::UploadLimit;
 
 /// Twice the largest event payload, to leave room for whitespace and escapes.
-const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 2 * 1024 * 1024, timeout: Duration::from_secs(30) };
+const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
 const DEFAULT_LIMIT: u32 = 50;
 
 /// The access of an admin token. Other tokens are rejected.
@@ -36,7 +37,7 @@ pub(super) struct Query<T>(pub(super) T);
 pub(super) struct Paged<T>(pub(super) T, pub(super) PageRequest);
 
 /// A JSON object, whatever the declared media type. An empty body is an empty object.
-pub(super) struct Body<T>(pub(super) T);
+pub(super) struct Body<T, const BYTES_MAX: usize = BODY_BYTES_MAX>(pub(super) T);
 
 /// The query or body of a request that has no filters or options. Any field is an error.
 #[derive(Deserialize, ToSchema)]
@@ -121,12 +122,13 @@ impl<T: DeserializeOwned> FromRequestParts<WebState> for Paged<T> {
     }
 }
 
-impl<T: DeserializeOwned> FromRequest<WebState> for Body<T> {
+impl<T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<WebState> for Body<T, BYTES_MAX> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &WebState) -> Result<Self, Problem> {
         let (head, body) = request.into_parts();
-        let body = UploadLimit::for_api(BODY_LIMIT).read(body).await?.keep_with(&head.extensions);
+        let limit = BodyLimit { bytes_max: BYTES_MAX, timeout: BODY_TIMEOUT };
+        let body = UploadLimit::for_api(limit).read(body).await?.keep_with(&head.extensions);
         let body = if body.is_empty() { b"{}" } else { &body[..] };
         check_object(body)?;
         let parsed = axum::Json::from_bytes(body);

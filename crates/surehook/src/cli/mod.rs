@@ -341,6 +341,7 @@ async fn dispatch(mut cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result
     match &cli.command {
         // These handle signals themselves.
         Command::Serve(_) | Command::Worker(_) | Command::Demo(_) | Command::Drill(_) => return execute(cli).await,
+        Command::Apply(_) => return execute(cli).await,
         Command::Receive(args) if args.command.is_none() => return execute(cli).await,
         _ => {}
     }
@@ -381,7 +382,7 @@ async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
         Command::Drill(args) => return drill::run(&globals, &args),
         Command::Backup(args) => backup::backup(&globals, args, out).await?,
         Command::Restore(args) => backup::restore(&globals, args, out).await?,
-        Command::Apply(args) => manifest::apply(&globals, args, out).await?,
+        Command::Apply(args) => return manifest::apply(&globals, args, out).await,
         Command::Export => manifest::export(&globals, out).await?,
         Command::Repo(command) => repo::run(&globals, command, out).await?,
         Command::Forge(command) => forge::run(&globals, command, out).await?,

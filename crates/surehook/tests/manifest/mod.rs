@@ -3,6 +3,7 @@
 mod input;
 mod lifecycle;
 mod portability;
+mod safety;
 
 use std::path::PathBuf;
 use std::process::{Command, Output};

@@ -1,35 +1,49 @@
-//! `surehook export` and `surehook apply`. The files and variables that a manifest refers to are read here, also with
-//! `--server`.
+//! `surehook export` and `surehook apply`.
 
-use std::collections::BTreeMap;
+mod interruption;
+mod request;
+
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use clap::Args;
-use surehook_app::manifest::{self, Action, Applied, ApplyManifest, Exported, Kind, ResourceChange, Source};
+use surehook_app::manifest::{Action, Applied, Exported, Kind, ResourceChange};
 use surehook_app::{AppError, ErrorCode};
-use surehook_core::config::{self, input};
 
+use self::interruption::Interruption;
 use super::client::{Client, with_client};
 use super::forge::wait_for_fetches;
 use super::output::{Out, count, warn};
+use super::services::Signals;
 use super::values::read_input;
-use super::{CliError, Globals};
+use super::{CliError, Globals, INTERRUPTED};
 
 /// Options of `apply`.
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  surehook apply -f manifest.toml --dry-run\n  \
+    surehook apply -f pull-request/manifest.toml --offline\n  \
     surehook apply -f manifest.toml --prune --server https://git.example.com\n\n\
     The whole file is validated before anything changes. For its format, see docs/guides/apply.md or run surehook export.")]
 pub struct ApplyArgs {
     /// The TOML manifest, or - for standard input
     #[arg(long, short, value_name = "FILE")]
     file: PathBuf,
-    /// Validate the file and print the differences, without changing anything
+    /// Validate the file and print the differences, without changing anything. This sends the file's tokens to its forges
+    /// and remotes
     #[arg(long)]
     dry_run: bool,
+    /// Like --dry-run, but read no secret and contact no URL of the file. Use it for a file that you do not trust
+    #[arg(long)]
+    offline: bool,
     /// Also remove the endpoints, forges and remotes that the file lacks. Repositories are never removed
     #[arg(long)]
     prune: bool,
+}
+
+impl ApplyArgs {
+    fn is_dry_run(&self) -> bool {
+        self.dry_run || self.offline
+    }
 }
 
 pub(super) async fn export(globals: &Globals, out: Out) -> Result<(), CliError> {
@@ -44,17 +58,41 @@ pub(super) async fn export(globals: &Globals, out: Out) -> Result<(), CliError> 
     out.verbatim(&tables, || text.trim_end().to_owned())
 }
 
-pub(super) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Result<(), CliError> {
+pub(super) async fn apply(globals: &Globals, args: ApplyArgs, out: Out) -> Result<ExitCode, CliError> {
+    let signals = Signals::listen()?;
+    let interruption = Interruption::default();
+    let result = tokio::select! {
+        result = apply_and_print(globals, args, out, &interruption) => result,
+        () = interruption.until_abandoned(signals, globals.server.is_some()) => return Ok(INTERRUPTED.into()),
+    };
+    if !interruption.has_occurred() {
+        return result.map(|()| ExitCode::SUCCESS);
+    }
+    if let Err(error) = result {
+        error.report();
+    }
+    Ok(INTERRUPTED.into())
+}
+
+async fn apply_and_print(
+    globals: &Globals,
+    args: ApplyArgs,
+    out: Out,
+    interruption: &Interruption,
+) -> Result<(), CliError> {
     let label = if args.file == Path::new("-") { "standard input".into() } else { args.file.display().to_string() };
     let label_of_input = label.clone();
-    let request = read_input(move || args.into_request().map_err(|error| in_file(&label_of_input, error))).await?;
+    let options = globals.clone();
+    let request =
+        read_input(move || request::read(&args, &options).map_err(|error| in_file(&label_of_input, error))).await?;
     with_client(globals, async |client| {
-        let applied = client.apply_manifest(request).await.map_err(|error| in_file(&label, error))?;
+        let applied = interruption.apply(client, request).await.map_err(|error| in_file(&label, error))?;
         for warning in &applied.warnings {
             warn(warning);
         }
         out.verbatim(&applied, || describe(&applied))?;
         if !applied.dry_run
+            && !interruption.has_occurred()
             && let Err(error) = fetch_repositories(client, &applied).await
         {
             warn(&format!("the server will fetch the remaining repositories: {error}"));
@@ -81,38 +119,6 @@ async fn fetch_repositories(client: Client<'_>, applied: &Applied) -> Result<(),
         }
     }
     Ok(())
-}
-
-impl ApplyArgs {
-    fn into_request(self) -> Result<ApplyManifest, AppError> {
-        let is_stdin = self.file == Path::new("-");
-        let read = if is_stdin { input::read_standard_input() } else { input::read_text(&self.file) };
-        let manifest =
-            read.map_err(|error| AppError::invalid(format!("Cannot read {}: {error}.", self.file.display())))?;
-        // A pipe has no directory, so its paths are relative to the working directory.
-        let is_stored = !is_stdin && self.file.is_file() && !self.file.starts_with("/dev/stdin");
-        let directory = self.file.parent().filter(|_| is_stored).unwrap_or(Path::new(""));
-        let mut references = BTreeMap::new();
-        let mut problems = BTreeMap::new();
-        for reference in manifest::references(&manifest)? {
-            let value = match &reference.source {
-                Source::Env(name) => config::variable(name),
-                Source::File(path) => {
-                    let line = reference.line;
-                    let path = directory.join(path);
-                    let problem = |error| format!("line {line}: Cannot read {}: {error}.", path.display());
-                    input::read_text(&path).map_err(|error| problems.insert(line, problem(error))).ok()
-                }
-            };
-            references.extend(value.map(|value| (reference.source.id(), value)));
-        }
-        if !problems.is_empty() {
-            return Err(AppError::invalid(Vec::from_iter(problems.into_values()).join("\n"))
-                .code(ErrorCode::InvalidManifest)
-                .hint("Nothing was changed."));
-        }
-        Ok(ApplyManifest { manifest, references, dry_run: self.dry_run, prune: self.prune })
-    }
 }
 
 /// Reports all problems but the last, which it returns. Each names the file.

@@ -1,0 +1,117 @@
+//! Fills in the values that a table does not contain: its references, and the stored values that it keeps.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use surehook_core::model::alert::PAGERDUTY_URL;
+use surehook_core::model::remote::RemoteUrl;
+use surehook_outbox::model::target::PAGERDUTY;
+use url::Url;
+
+use super::document::{Entry, Reference, Source};
+use super::values::{HEADER_PREFIX, Values};
+use super::{Kind, Problems};
+
+/// These have no default to return to: the server generates a secret, and the first push selects a branch.
+const KEPT_IF_OMITTED: [&str; 2] = ["secret", "default_branch"];
+const NEVER_REDIRECTED: &str = "a stored credential is never sent to another server";
+
+/// Fills in the referenced values. Returns the unset variables whose stored values were kept, or `None` if a value is
+/// missing.
+pub(super) fn resolve(
+    entry: &mut Entry,
+    resolved: &BTreeMap<String, String>,
+    stored: Option<&Values>,
+    problems: &mut Problems,
+) -> Option<Vec<String>> {
+    let mut missing = Vec::new();
+    for (key, reference) in &entry.references {
+        match resolved.get(&reference.source.id()).and_then(|text| normalized(key, &reference.source, text)) {
+            Some(text) => drop(entry.values.insert(key.clone(), text.into())),
+            None => missing.push((key, reference)),
+        }
+    }
+    let redirected = stored.filter(|stored| is_redirected(entry, stored));
+    let mut kept = Vec::new();
+    let mut is_complete = true;
+    for (key, Reference { source, keep, line }) in missing {
+        let problem = match (source, stored.and_then(|stored| stored.get(key))) {
+            (Source::File(path), _) => format!("the file {path} is empty"),
+            (Source::Env(name), _) if !keep => format!("the variable {name} is not set"),
+            (Source::Env(name), None) => format!("the variable {name} is not set, and there is no value to keep"),
+            (Source::Env(name), _) if redirected.is_some_and(|stored| is_sent(key, stored)) => {
+                format!("the variable {name} is not set, and {NEVER_REDIRECTED}")
+            }
+            (Source::Env(name), Some(value)) => {
+                entry.values.insert(key.clone(), value.clone());
+                kept.push(name.clone());
+                continue;
+            }
+        };
+        problems.add(*line, format!("{}: {key}: {problem}.", entry.subject()));
+        is_complete = false;
+    }
+    is_complete.then_some(kept)
+}
+
+/// Fills in the stored values that a table keeps by omitting them. Returns false if it must not keep one.
+pub(super) fn keep_omitted(entry: &mut Entry, stored: Option<&Values>, problems: &mut Problems) -> bool {
+    let Some(stored) = stored else { return true };
+    if !entry.values.contains_key("secret") && is_sent("secret", stored) && is_redirected(entry, stored) {
+        let problem = format!("Its format sends the secret itself, and {NEVER_REDIRECTED}. Set secret in this table.");
+        problems.add(entry.line_of("url"), format!("{}: {problem}", entry.subject()));
+        return false;
+    }
+    // A rotation continues until the manifest has another secret.
+    let is_rotating = entry.values.get("secret").is_none_or(|secret| Some(secret) == stored.get("secret"));
+    for key in KEPT_IF_OMITTED.into_iter().chain(is_rotating.then_some("secret_next")) {
+        if let Some(value) = stored.get(key) {
+            entry.values.entry(key.into()).or_insert_with(|| value.clone());
+        }
+    }
+    true
+}
+
+/// Whether the table's URL is on another server than the stored one.
+pub(super) fn is_redirected(entry: &Entry, stored: &Values) -> bool {
+    let has_default_url = text(stored, "format") == Some(PAGERDUTY) && !entry.references.contains_key("url");
+    let wanted = text(&entry.values, "url").or(has_default_url.then_some(PAGERDUTY_URL));
+    // A remote's URL has more spellings, in which the host must be found as it will be for the request.
+    let remote = wanted.filter(|_| entry.kind == Kind::Remote).and_then(|url| RemoteUrl::parse_displayed(url).ok());
+    let wanted = remote.as_ref().map(|(url, _)| url.as_str()).or(wanted);
+    wanted.zip(text(stored, "url")).is_some_and(|(wanted, stored)| server(wanted) != server(stored))
+}
+
+/// Whether the server at the URL receives this value itself. Most formats only sign with their secret.
+pub(super) fn is_sent(key: &str, stored: &Values) -> bool {
+    match key {
+        "token" | "ssh_key" => true,
+        "secret" | "secret_next" => matches!(text(stored, "format"), Some("gitlab" | PAGERDUTY)),
+        _ => key.starts_with(HEADER_PREFIX),
+    }
+}
+
+/// The value that a file or variable stands for. `None` if it counts as unset.
+fn normalized(key: &str, source: &Source, text: &str) -> Option<String> {
+    let is_blank = text.trim().is_empty();
+    match key {
+        // Every byte of a body counts, as with --template-file. A multipart body needs its CRLF.
+        "body_template" if !is_blank || matches!(source, Source::File(_)) => Some(text.to_owned()),
+        _ if is_blank => None,
+        // It may be a template too.
+        "url" => Some(text.trim().to_owned()),
+        _ => Some(text.trim().replace("\r\n", "\n")),
+    }
+}
+
+fn text<'a>(values: &'a Values, key: &str) -> Option<&'a str> {
+    values.get(key)?.as_str()
+}
+
+fn server(url: &str) -> String {
+    match Url::parse(url).ok().filter(Url::has_host) {
+        Some(url) => format!("{}://{:?}:{:?}", url.scheme(), url.host_str(), url.port()),
+        // USER@HOST:PATH
+        None => url.split(':').next().unwrap_or_default().to_owned(),
+    }
+}

@@ -1,0 +1,105 @@
+//! What a manifest must not do: change anything when it is rejected, or send a secret where it does not belong.
+
+use serde_json::json;
+use surehook_testkit::forge::Counts;
+
+use super::lifecycle::full_manifest;
+use super::portability::connection;
+use super::{Site, changes, forge_with};
+use crate::operations::warnings;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_kept_secret_follows_a_changed_url_only_if_it_is_never_sent() {
+    let mut site = Site::new().await;
+    site.add_file("key", "0123456789abcdef0123456789abcdef");
+    for (format, scope, is_sent) in [
+        ("gitlab", "repositories = ['*']", true),
+        ("pagerduty", "alerts = true", true),
+        ("github", "repositories = ['*']", false),
+    ] {
+        let table = format!("[endpoints.{format}]\nformat = '{format}'\n{scope}\nallow_private = true");
+        let given = "secret = { file = 'key' }";
+        site.apply(&format!("{table}\nurl = 'http://127.0.0.1:9/old'\n{given}"), json!({})).await;
+        for kept in ["", "secret = { env = 'UNSET', keep = true }"] {
+            let preview = async |url: &str| {
+                site.try_apply(&format!("{table}\nurl = '{url}'\n{kept}"), json!({ "dry_run": true })).await
+            };
+            preview("http://127.0.0.1:9/new").await.unwrap();
+            for url in ["http://127.0.0.2:9/old", "http://127.0.0.1:8/old", "https://127.0.0.1:9/old"] {
+                let is_refused = preview(url).await.map_err(|error| assert!(error.contains("another server"))).is_err();
+                assert_eq!(is_refused, is_sent, "{format} to {url} with {kept:?}");
+            }
+        }
+        site.apply(&format!("{table}\nurl = 'http://127.0.0.2:9/'\n{given}"), json!({})).await;
+    }
+    // Without a URL, this format has its own.
+    let default_url = "[endpoints.pagerduty]\nformat = 'pagerduty'\nalerts = true";
+    assert!(site.failure(default_url, json!({ "dry_run": true })).await.contains("another server"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_needs_no_references_and_contacts_nothing() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api", "other/lib"]).await;
+    let manifest = full_manifest(&mut site, &forge);
+    let offline = json!({ "offline": true, "references": {} });
+    let preview = site.apply(&manifest, offline.clone()).await;
+    assert_eq!(forge.counts(), Counts::default());
+    assert_eq!(site.audit_entries().await, 0);
+    assert!(!warnings(&preview).iter().any(|warning| warning.contains("acme/")), "{preview}");
+    assert!(!preview.to_string().contains("not-read"), "{preview}");
+    let error = site.failure(&manifest.replace("rate_max_per_s = 5", "rate_max_per_s = -5"), offline.clone()).await;
+    assert!(error.starts_with("line 30: "), "{error}");
+
+    assert_eq!(changes(&preview), changes(&site.apply(&manifest, json!({})).await));
+    let counts = forge.counts();
+    for text in [&manifest, &site.export().await] {
+        assert_eq!(site.apply(text, offline.clone()).await["changes"], json!([]));
+    }
+    // Even the references that a client sends along go nowhere.
+    let other = forge_with(&[]).await;
+    let moved = manifest.replace(&format!("{}/other", forge.url()), &format!("{}/other", other.url()));
+    let preview = site.apply(&moved.replace("\"acme/api\"", "\"acme/new\""), json!({ "offline": true })).await;
+    assert_eq!(changes(&preview), ["update remote vendor/lib", "update endpoint ci-eu"]);
+    assert!(warnings(&preview).contains(&"remote vendor/lib: token will be sent to another server than before."));
+    assert_eq!([forge.counts(), other.counts()], [counts, Counts::default()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_manifest_runs_no_listing() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api"]).await;
+    let connection = connection(&mut site, &forge);
+    site.apply(&connection, json!({})).await;
+    forge.rename("acme/api", "acme/core");
+    site.app
+        .execute("UPDATE forges SET failures = 1, failing_since = now(), problem = 'unreachable', last_error = 'x'")
+        .await;
+    let renamed = "SELECT count(*) FROM repositories WHERE name = 'acme/core'";
+
+    let error = site.failure(&format!("{connection}[endpoints.ci]\nalerts = true"), json!({})).await;
+    assert!(error.ends_with("Nothing was changed."), "{error}");
+    assert_eq!(site.app.count(renamed).await, 0);
+    site.apply(&connection, json!({})).await;
+    assert_eq!(site.app.count(renamed).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_that_was_left_behind_is_taken_over_and_a_lost_one_stops_the_apply() {
+    let site = Site::new().await;
+    // The second expiry was written before the clock was set back.
+    for offset in ["-1 second", "1 day"] {
+        let sql = format!("INSERT INTO manifest_lock VALUES (true, gen_random_uuid(), now() + interval '{offset}')");
+        site.app.execute(&sql).await;
+        site.apply("[repositories.app]", json!({})).await;
+        assert_eq!(site.app.count("SELECT count(*) FROM manifest_lock").await, 0);
+    }
+    let take_over = "
+        CREATE FUNCTION take_over() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN UPDATE manifest_lock SET holder_id = gen_random_uuid(); RETURN NULL; END $$;
+        CREATE TRIGGER take_over AFTER INSERT ON repositories EXECUTE FUNCTION take_over()";
+    site.app.execute(take_over).await;
+    let error = site.failure("[repositories.first]\n[repositories.second]", json!({})).await;
+    assert!(error.starts_with("line 2: ") && error.contains("another one has started"), "{error}");
+    assert_eq!(site.app.count("SELECT count(*) FROM repositories WHERE name = 'second'").await, 0);
+}
