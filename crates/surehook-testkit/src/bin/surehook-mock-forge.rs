@@ -23,15 +23,17 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["create", name] => return json!(forge.create(name)),
         ["fork", source, name] => return json!(forge.fork(source, name)),
         ["commit", name, branch] => return json!(forge.commit(name, branch)),
+        ["branch", name, branch] => return json!(forge.git(name, ["branch", branch, "main"])),
         ["send-hook", event, body] => return json!(forge.send_hook(event, body).await.status),
         ["counts"] => {
             let counts = forge.counts();
-            return json!({ "api": counts.api, "charged": counts.charged, "git": counts.git });
+            return json!({ "api": counts.api, "charged": counts.charged, "git": counts.git, "refused": counts.refused });
         }
         ["publish", name] => forge.update(name, |repository| repository.is_private = false),
         ["status", name, sha, context, state] => forge.add_status(name, sha, context, state),
         ["check-run", name, sha, run, conclusion] => forge.set_check_run(name, sha, run, Some(conclusion)),
         ["hook", url, secret] => forge.set_hook(url, secret),
+        ["pass-time", seconds] => forge.pass_time(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),
         ["throttle", seconds] => forge.throttle(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),
         _ => panic!("unknown command {command:?}"),
     }

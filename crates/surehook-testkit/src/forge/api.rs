@@ -1,7 +1,7 @@
 //! Responds to the mock's requests: faults, authentication, rate limits, routes, paging and ETags.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use base64::Engine as _;
 use jiff::{SignedDuration, Timestamp};
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Dialect::{Gitea, Github, Gitlab};
-use super::{Fault, HOURLY_ALLOWANCE, Repository, State, bodies, hooks, pulls, repositories};
+use super::{Fault, Repository, State, bodies, hooks, pulls, repositories};
 use crate::receiver::{MockResponse, Request};
 
 const USERS: [&str; 2] = ["ada", "bob"];
@@ -100,18 +100,25 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
     if !call.has_token(&state.token) {
         return MockResponse::with_header(401, "WWW-Authenticate", "Basic realm=\"forge\"");
     }
+    if let Some(refusal) = state.meter_git(path) {
+        return refusal;
+    }
+    let is_for_pack = String::from_utf8_lossy(&request.body).contains("command=fetch");
+    let release = (is_for_pack && matches!(state.fault, Some(Fault::SlowPack))).then(|| state.recovered.clone());
     let Some(directory) = named(&state, name).map(|found| found.path.clone()) else { return MockResponse::status(404) };
     drop(state);
-    repositories::serve(&directory, &format!("/{rest}"), query, request)
+    let response = repositories::serve(&directory, &format!("/{rest}"), query, request);
+    match release {
+        Some(release) => response.held_until(&release),
+        None => response,
+    }
 }
 
 /// Applies the rate limits and the ETag.
 fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(&State) -> Option<Reply>) -> Reply {
     let now = Instant::now();
     let seconds_until = |time: Instant| time.saturating_duration_since(now).as_secs() + 1;
-    if state.allowance.1 <= now {
-        state.allowance = (HOURLY_ALLOWANCE, now + Duration::from_secs(3600));
-    }
+    state.renew_allowance();
     let refusal = if state.dialect == Github { 403 } else { 429 };
     let mut reply = if state.throttled_until > now {
         state.counts.refused += 1;
@@ -129,8 +136,8 @@ fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(&State) -> 
             }
             reply.headers.push(("ETag", etag));
         }
-        if reply.code != 304 {
-            state.counts.charged += 1;
+        state.counts.charged += usize::from(reply.code != 304);
+        if reply.code != 304 || state.dialect == Gitlab {
             state.allowance.0 -= 1;
         }
         reply

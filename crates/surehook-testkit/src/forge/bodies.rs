@@ -24,6 +24,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     let (web_url, ssh_url) = (format!("{}/{full_name}", state.url), format!("git@forge.example.com:{full_name}.git"));
     let clone_url = repository.clone_url.clone().unwrap_or_else(|| format!("{web_url}.git"));
     let created_at = repository.created_at.to_string();
+    let activity_at = repository.activity_at.to_string();
     let mut body = json!({ "id": id, "name": name, "default_branch": default_branch, "created_at": created_at });
     if state.dialect == Gitlab {
         let import = if *is_importing {
@@ -39,14 +40,14 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
         let fields = json!({
             "path_with_namespace": full_name, "web_url": web_url, "http_url_to_repo": clone_url, "ssh_url_to_repo": ssh_url,
             "import_status": import, "empty_repo": is_importing, "repository_access_level": "enabled",
-            "created_at": format!("{:.3}", repository.created_at),
+            "created_at": format!("{:.3}", repository.created_at), "last_activity_at": activity_at,
             "marked_for_deletion_on": repository.is_marked_for_deletion.then(|| state.now().strftime("%F").to_string()),
         });
         return merged(body, fields);
     }
     let fields = json!({
         "full_name": full_name, "html_url": web_url, "clone_url": clone_url, "ssh_url": ssh_url, "private": is_private,
-        "fork": parent.is_some(), "owner": user(state, owner),
+        "fork": parent.is_some(), "owner": user(state, owner), "updated_at": activity_at,
     });
     body = merged(body, fields);
     if let Some(parent) = parent {
@@ -63,7 +64,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     REPOSITORY_FLAGS.split(' ').for_each(|flag| body[flag] = json!(false));
     let fields = json!({
         "node_id": format!("R_{id}"), "description": null, "homepage": null, "language": null, "license": null,
-        "mirror_url": is_import.then_some(ELSEWHERE), "pushed_at": created_at, "updated_at": created_at,
+        "mirror_url": is_import.then_some(ELSEWHERE), "pushed_at": activity_at, "updated_at": created_at,
     });
     merged(body, fields)
 }

@@ -6,6 +6,7 @@
 mod api;
 mod bodies;
 mod hooks;
+mod limits;
 mod pulls;
 mod repositories;
 
@@ -20,13 +21,13 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 pub use self::hooks::Delivery;
+use self::limits::{GIT_OPERATIONS_MAX, HOURLY_ALLOWANCE};
 pub use self::pulls::PullRequest;
 pub use self::repositories::Repository;
 use crate::receiver::{MockResponse, Receiver, Request};
 
 /// The token that a new mock accepts.
 pub const TOKEN: &str = "mock-token-0123456789";
-const HOURLY_ALLOWANCE: u32 = 5000;
 
 /// The forge that a mock imitates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +69,8 @@ pub enum Fault {
     Hang,
     /// Every request gets 503.
     Unavailable,
+    /// Git gets no response to its request for a pack until the fault ends, as if the pack took long to prepare.
+    SlowPack,
     /// This page of every list gets 500.
     Page(usize),
     /// Requests whose path and query contain the text get this response.
@@ -81,7 +84,7 @@ pub struct Counts {
     pub api: usize,
     /// Those that GitHub counts against the hourly allowance: all with a valid token, except for 304.
     pub charged: usize,
-    /// Those that a rate limit refused.
+    /// The requests of the API and of Git that a rate limit refused.
     pub refused: usize,
     /// Requests of Git.
     pub git: usize,
@@ -100,6 +103,9 @@ struct State {
     /// The requests that remain, and when the allowance is renewed.
     allowance: (u32, Instant),
     throttled_until: Instant,
+    /// The starts of those in the last minute.
+    git_operations: Vec<Timestamp>,
+    git_operations_max: usize,
     clock_offset: SignedDuration,
     counts: Counts,
     /// The URL and secret.
@@ -147,6 +153,8 @@ impl MockForge {
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),
             throttled_until: Instant::now(),
+            git_operations: Vec::new(),
+            git_operations_max: GIT_OPERATIONS_MAX,
             clock_offset: SignedDuration::ZERO,
             counts: Counts::default(),
             hook: None,
@@ -193,6 +201,7 @@ impl MockForge {
     }
 
     /// Runs Git in a repository, and returns its output without the final newline. Panics if it fails.
+    /// The listing does not show a change that it makes.
     pub fn git(&self, full_name: &str, arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> String {
         repositories::git(&self.path(full_name), arguments)
     }
@@ -200,7 +209,9 @@ impl MockForge {
     /// Adds a commit to a branch, which it creates if necessary, and returns the commit's id.
     pub fn commit(&self, full_name: &str, branch: &str) -> String {
         let number = self.state.lock().next_id();
-        repositories::commit(&self.path(full_name), branch, number)
+        let commit = repositories::commit(&self.path(full_name), branch, number);
+        self.state.lock().note_activity(full_name);
+        commit
     }
 
     /// The repository as the API returns it, for the body of a hook.

@@ -23,6 +23,8 @@ pub struct Repository {
     pub default_branch: String,
     /// When it was created.
     pub created_at: Timestamp,
+    /// Its last push, as the listing shows it.
+    pub activity_at: Timestamp,
     /// The source of a fork.
     pub parent: Option<String>,
     /// A migration from another forge. GitHub shows it as a mirror.
@@ -72,6 +74,7 @@ impl State {
             full_name: full_name.into(),
             default_branch: "main".into(),
             created_at: self.now(),
+            activity_at: self.now(),
             parent: None,
             is_import: false,
             is_importing: false,

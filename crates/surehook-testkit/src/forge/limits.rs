@@ -1,0 +1,69 @@
+//! The mock's rate limits. GitLab's are those of gitlab.com's Free plan, which count Git together with the API.
+
+use std::time::{Duration, Instant};
+
+use jiff::SignedDuration;
+
+use super::{Dialect, MockForge, State};
+use crate::receiver::MockResponse;
+
+pub(super) const HOURLY_ALLOWANCE: u32 = 5000;
+/// In any minute. An operation is one Git command, which makes at least two requests.
+pub(super) const GIT_OPERATIONS_MAX: usize = 100;
+const HOUR: Duration = Duration::from_secs(3600);
+const MINUTE: SignedDuration = SignedDuration::from_mins(1);
+
+impl MockForge {
+    /// Sets how many Git operations GitLab allows in a minute.
+    pub fn set_git_operations_max(&self, operations: usize) {
+        self.state.lock().git_operations_max = operations;
+    }
+
+    /// Advances the forge's clock, and the windows of its rate limits with it.
+    pub fn pass_time(&self, duration: Duration) {
+        let earlier = |time: Instant| time.checked_sub(duration).unwrap_or_else(Instant::now);
+        let mut state = self.state.lock();
+        state.clock_offset += SignedDuration::try_from(duration).expect("a short duration");
+        state.allowance.1 = earlier(state.allowance.1);
+        state.throttled_until = earlier(state.throttled_until);
+    }
+}
+
+impl State {
+    /// Starts a new hour if the previous one has ended.
+    pub(super) fn renew_allowance(&mut self) {
+        let now = Instant::now();
+        if self.allowance.1 <= now {
+            self.allowance = (HOURLY_ALLOWANCE, now + HOUR);
+        }
+    }
+
+    /// Charges a request of Git, or returns its refusal.
+    pub(super) fn meter_git(&mut self, path: &str) -> Option<MockResponse> {
+        if self.dialect != Dialect::Gitlab {
+            return None;
+        }
+        self.renew_allowance();
+        let now = self.now();
+        self.git_operations.retain(|started_at| now.duration_since(*started_at) < MINUTE);
+        let starts_operation = path.ends_with("/info/refs");
+        if self.allowance.0 == 0 || (starts_operation && self.git_operations.len() >= self.git_operations_max) {
+            self.counts.refused += 1;
+            return Some(MockResponse::with_header(429, "Retry-After", "60"));
+        }
+        self.git_operations.extend(starts_operation.then_some(now));
+        self.allowance.0 -= 1;
+        None
+    }
+
+    /// Dates a push for the listing. GitLab does that at most once an hour.
+    pub(super) fn note_activity(&mut self, full_name: &str) {
+        let now = self.now();
+        let is_throttled = self.dialect == Dialect::Gitlab;
+        let repository = self.named(full_name);
+        if !is_throttled || now.duration_since(repository.activity_at) >= SignedDuration::from_hours(1) {
+            // A test pushes several times in a second.
+            repository.activity_at = now.max(repository.activity_at + SignedDuration::from_secs(1));
+        }
+    }
+}
