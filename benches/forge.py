@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Counts the API requests that an idle GitHub organization causes, against the testkit's mock.
 
-The server has default settings. The count starts once every repository is fetched, covers whole listing intervals, and
-is scaled to an hour. GitHub charges every API request except one that gets 304; Git's requests are not API requests.
+The server has default settings. The count starts once every repository is fetched, which the request budget makes take
+over half an hour. It covers whole listing intervals, and is scaled to an hour. GitHub charges every API request except one that gets 304; Git's requests are not API requests.
 The mock is the program surehook-mock-forge beside the binary: cargo build --release -p surehook-testkit.
 
 Prints a Markdown table, and fails if a tenth of the hourly allowance is used.
@@ -41,6 +41,8 @@ def measure(mock: Mock, server: Servers, count: int, seconds: int, options: list
     address = ["--kind=github", f"--url={mock.access['url']}", "--allow-private", "--org=acme"]
     added = server.surehook("forge", "add", "acme", *address, f"--token-file={server.root}/token", *options)
     mock("hook", added["hook_url"], added["hook_secret"])
+    while server.surehook("forge", "show", "acme")["pending"]:
+        time.sleep(10)
     setup, start = mock("counts"), time.monotonic()
     print(f"{count} repositories are followed; counting for {seconds} s", file=sys.stderr)
     time.sleep(seconds)

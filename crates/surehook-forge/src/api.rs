@@ -5,6 +5,7 @@
 
 use std::fmt::Debug;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header};
@@ -18,6 +19,7 @@ use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
 
 use super::cache::{Cache, approximate_bytes};
+use super::meter::{Meter, Refusal};
 use super::rate_limit;
 use super::shorten::{KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, STEP_BYTES, Shortened};
 
@@ -70,11 +72,13 @@ struct Content {
     _memory: Reservation,
 }
 
+#[derive(Clone)]
 pub(super) struct Api {
     pub(super) token: SecretString,
     base: String,
-    http: ApiClient,
-    state: Mutex<State>,
+    http: Arc<ApiClient>,
+    state: Arc<Mutex<State>>,
+    meter: Option<Arc<dyn Meter>>,
 }
 
 #[derive(Default)]
@@ -90,7 +94,18 @@ struct State {
 impl Api {
     pub(super) fn new(settings: &ForgeSettings, token: &SecretString) -> Self {
         let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
-        Self { token: token.clone(), base: settings.url.api(settings.kind), http, state: Mutex::default() }
+        Self {
+            token: token.clone(),
+            base: settings.url.api(settings.kind),
+            http: Arc::new(http),
+            state: Arc::default(),
+            meter: None,
+        }
+    }
+
+    /// Shares the connections, the cache and the rate limit with `self`.
+    pub(super) fn metered(&self, meter: Arc<dyn Meter>) -> Self {
+        Self { meter: Some(meter), ..self.clone() }
     }
 
     pub(super) fn clock(&self) -> Option<Timestamp> {
@@ -258,6 +273,9 @@ impl Api {
         if let Some(wait) = self.remaining_wait() {
             return Err(ForgeError::RateLimited(wait));
         }
+        if let Some(meter) = &self.meter {
+            meter.admit().await?;
+        }
         let mut request = Request::builder()
             .method(&method)
             .uri(format!("{}{route}", self.base))
@@ -281,6 +299,15 @@ impl Api {
         if is_success {
             return Ok(response);
         }
+        let refusal = match status {
+            _ if is_refusal && rate_limit::is_api_only(response.headers()) => None,
+            _ if is_refusal => self.remaining_wait().map(Refusal::RateLimit),
+            StatusCode::UNAUTHORIZED => Some(Refusal::Token),
+            _ => None,
+        };
+        if let (Some(meter), Some(refusal)) = (&self.meter, refusal) {
+            meter.report(refusal).await;
+        }
         let failure = format!("{method} {}: HTTP {}{message}", path_of(route), status.as_u16());
         Err(match status.as_u16() {
             _ if is_refusal => ForgeError::RateLimited(self.remaining_wait().unwrap_or_default()),
@@ -290,6 +317,7 @@ impl Api {
             403 => ForgeError::Rejected(
                 Message::from(format!("the token lacks a permission ({failure})")).about(Setting::Token),
             ),
+            451 => ForgeError::Rejected(format!("the forge has blocked access ({failure})").into()),
             300..=399 => ForgeError::Rejected(
                 format!("redirects are not followed; check the URL and the name ({failure})").into(),
             ),

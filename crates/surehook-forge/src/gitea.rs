@@ -35,6 +35,7 @@ impl Dialect for Gitea {
         let is_migration = text(&fields["original_url"]).is_some();
         Some(ForgeRepository {
             is_copy: fields["fork"] == true || fields["mirror"] == true || is_migration,
+            activity_at: time(&fields["updated_at"]),
             // The API has no state for a migration, but the repository is empty until its refs are copied.
             is_importing: is_migration && fields["empty"] == true,
             ..super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?

@@ -57,6 +57,7 @@ impl Dialect for Github {
         Some(ForgeRepository {
             is_copy: fields["fork"] == true || text(&fields["mirror_url"]).is_some(),
             may_be_import: true,
+            activity_at: time(&fields["pushed_at"]),
             ..repository
         })
     }

@@ -37,6 +37,7 @@ impl Dialect for Gitlab {
         Some(ForgeRepository {
             is_copy: fields["forked_from_project"].is_object() || fields["mirror"] == true || import != "none",
             parent: line(&fields["forked_from_project"]["path_with_namespace"]),
+            activity_at: time(&fields["last_activity_at"]),
             // A pull mirror passes through these states at each update.
             is_importing: matches!(import, "scheduled" | "started")
                 && (fields["mirror"] != true || fields["empty_repo"] == true),

@@ -10,6 +10,7 @@ mod cache;
 mod gitea;
 mod github;
 mod gitlab;
+mod meter;
 mod pull_requests;
 mod rate_limit;
 mod shorten;
@@ -27,6 +28,7 @@ use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeS
 use uuid::Uuid;
 
 use self::api::{Api, Paging};
+pub use self::meter::{Meter, MeterFuture, Refusal};
 pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
 pub use self::shorten::parse_shortened;
 
@@ -78,6 +80,12 @@ impl Client {
         };
         clients.insert(connection_id, client.clone());
         client
+    }
+
+    /// Charges this client's requests to a budget.
+    #[must_use]
+    pub fn metered(self, meter: Arc<dyn Meter>) -> Self {
+        Self { api: Arc::new(self.api.metered(meter)), ..self }
     }
 
     /// Drops the shared clients of all other connections.
@@ -173,6 +181,7 @@ fn repository(url: &ForgeUrl, fields: &Value, names: [&str; 4]) -> Option<ForgeR
         ssh_url,
         default_branch: line(&fields["default_branch"]),
         created_at: time(&fields["created_at"]),
+        activity_at: None,
         is_copy: false,
         may_be_import: false,
         parent: line(&fields["parent"]["full_name"]),

@@ -35,6 +35,11 @@ pub(super) fn wait(headers: &HeaderMap, refusals: u32, now: Option<Timestamp>) -
     requested.max(reset).or(doubled).map(|wait| wait.min(WAIT_MAX))
 }
 
+/// Whether a refusal concerns only an allowance of GitHub's API, and so neither Git nor its other allowances.
+pub(super) fn is_api_only(headers: &HeaderMap) -> bool {
+    headers.contains_key("x-ratelimit-remaining") && is_exhausted(headers)
+}
+
 fn is_exhausted(headers: &HeaderMap) -> bool {
     number(headers, "remaining") == Some(0)
 }

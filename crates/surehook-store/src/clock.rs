@@ -13,8 +13,10 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
             (
                 "next_poll_at",
                 Due {
-                    // The longest backoff of `PollSchedule`.
-                    longest: "greatest(t.interval_s, CASE WHEN t.failures > 0 THEN 900 END) * interval '1 second'",
+                    // The longest backoff of `PollSchedule`, or the connection's sweep.
+                    longest: "greatest(t.interval_s, CASE WHEN t.failures > 0 THEN 900 END,
+                                       (SELECT b.sweep_s FROM forge_budgets AS b WHERE b.connection_id = t.connection_id))
+                              * interval '1 second'",
                     since: Some("last_poll_at"),
                 },
             ),
@@ -48,6 +50,17 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
             ("created_at", Past),
         ],
     },
+    TimeColumns {
+        table: "forge_budgets",
+        rows: "true",
+        columns: &[
+            ("spent_until", Due { longest: "interval '1 hour'", since: None }),
+            ("git_spent_until", Due { longest: "interval '1 hour'", since: None }),
+            ("held_until", Due { longest: "interval '3601 seconds'", since: None }),
+            ("deferred_at", Past),
+        ],
+    },
+    TimeColumns { table: "remote_hints", rows: "true", columns: &[("changed_at", Past), ("unchanged_at", Past)] },
     TimeColumns { table: "forge_recovery", rows: "true", columns: &[("started_at", Past), ("gap_found_at", Past)] },
     TimeColumns { table: "forge_hooks", rows: "t.requested_at IS NOT NULL", columns: &[("requested_at", Past)] },
     TimeColumns {

@@ -97,6 +97,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_unselected_hooks",
     "20261231_installation",
     "20261231_manifests",
+    "20261231_request_budgets",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -5,17 +5,22 @@ use surehook_core::model::build::Update;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
+use crate::forges::hints;
+
 /// The assumed delay of a capture in a repository that another server manages. Its scans are not recorded.
 const IMPORTED_DELAY_S: u32 = 60;
 
 /// Records the period of a successful poll, if it found a push. Call it before the remote's `last_success_at` advances.
 pub(super) async fn record(client: &impl Sql, repository_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "
+    let unchanged_at = hints::unchanged_at();
+    let sql = format!(
+        "
         INSERT INTO poll_periods (repository_id, polled_at, unchanged_at)
-        SELECT repository_id, now(), m.last_success_at FROM remotes AS m JOIN repositories AS r USING (repository_id)
+        SELECT repository_id, now(), {unchanged_at} FROM remotes AS m JOIN repositories AS r USING (repository_id)
          WHERE repository_id = $1 AND r.last_pushed_at > m.last_success_at
-            ON CONFLICT DO NOTHING";
-    client.execute(sql, &[&repository_id]).await.map(drop)
+            ON CONFLICT DO NOTHING"
+    );
+    client.execute(&sql, &[&repository_id]).await.map(drop)
 }
 
 /// Sets `earliest_at` of each push to the last time at which its repository was seen without it.
@@ -24,9 +29,10 @@ pub(super) async fn set_earliest_times(
     repository_id: Uuid,
     updates: &mut [Update],
 ) -> Result<(), DatabaseError> {
+    let unchanged_at = hints::unchanged_at();
     // While the poll is still running, the remote has that time.
     let sql = format!(
-        "SELECT least(p.pushed_at, m.last_success_at,
+        "SELECT least(p.pushed_at, {unchanged_at},
                       (SELECT unchanged_at FROM poll_periods
                         WHERE repository_id = $1 AND polled_at >= p.pushed_at ORDER BY polled_at LIMIT 1),
                       CASE r.origin WHEN 'imported' THEN p.pushed_at - interval '{IMPORTED_DELAY_S} seconds' END)

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashSet;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_app::repositories::lifecycle;
@@ -9,6 +10,8 @@ use surehook_app::{AppError, forges};
 use surehook_testkit::forge::{Dialect, MockForge};
 
 use crate::{TestApp, TestListener, request, view};
+
+const PASS_TIME: &str = include_str!("pass_time.sql");
 
 /// An installation and a forge. A method without a connection's name refers to the connection `acme`.
 pub struct ForgeSite {
@@ -23,7 +26,17 @@ pub struct ForgeSite {
 impl ForgeSite {
     /// Starts a forge without repositories, and adds no connection.
     pub async fn new(test: TestApp, dialect: Dialect) -> Self {
-        Self { test, mock: MockForge::start(dialect).await, dialect, seen_events: RefCell::default() }
+        let mock = MockForge::start(dialect).await;
+        // Most tests run the polls of many minutes at once.
+        mock.set_git_operations_max(usize::MAX);
+        Self { test, mock, dialect, seen_events: RefCell::default() }
+    }
+
+    /// Lets time pass for the forge and for the connection's schedule, and runs what is then due within the budget.
+    pub async fn pass_time(&self, seconds: u64) {
+        self.mock.pass_time(Duration::from_secs(seconds));
+        self.test.execute(&PASS_TIME.replace(":seconds", &seconds.to_string())).await;
+        self.test.run_due_polls().await;
     }
 
     /// Creates a repository in the forge with one commit and these tags, and returns its id.

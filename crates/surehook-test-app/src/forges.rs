@@ -11,6 +11,7 @@ use surehook_app::{AppError, remotes};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{PollMode, Poller};
+use surehook_store::forges::budgets;
 use surehook_store::remotes::polls;
 use surehook_testkit::forge::{MockForge, TOKEN};
 
@@ -18,6 +19,14 @@ use crate::{TestApp, request, view};
 
 /// The first failure of a listing or a poll already has an alert.
 const ALERT_AFTER: Duration = Duration::ZERO;
+const REFILL_BUDGETS: &str = "UPDATE forge_budgets SET spent_until = now(), git_spent_until = now()";
+
+/// Whether a run of polls is limited to what the request budgets have left.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    Budgeted,
+    Unlimited,
+}
 
 impl TestApp {
     /// Adds a connection to a mock, and waits for the first fetches. `settings` is the API's request without `url` and
@@ -50,12 +59,15 @@ impl TestApp {
     pub async fn run_triggered_polls(&self) {
         // A trigger takes effect only a second after the last run.
         self.execute("UPDATE forges SET last_listing_at = last_listing_at - interval '1 minute'").await;
-        while let Some(claim) = listing::claim_due(&self.app).await.expect("the claim succeeds") {
-            // A failure is recorded in the connection.
-            let _ = Box::pin(listing::run(&self.app, &claim, false, ALERT_AFTER)).await;
-        }
+        self.run_due_listings().await;
         self.execute("UPDATE remotes SET last_poll_at = last_poll_at - interval '1 minute'").await;
-        self.poll_due_remotes().await;
+        self.poll_due_remotes(Pace::Unlimited).await;
+    }
+
+    /// Runs the listings, and then the polls, that a server would start now.
+    pub async fn run_due_polls(&self) {
+        self.run_due_listings().await;
+        self.poll_due_remotes(Pace::Budgeted).await;
     }
 
     /// Runs the listings, and then the polls, as if their intervals had passed.
@@ -72,7 +84,14 @@ impl TestApp {
         }
     }
 
-    async fn poll_due_remotes(&self) {
+    async fn run_due_listings(&self) {
+        while let Some(claim) = listing::claim_due(&self.app).await.expect("the claim succeeds") {
+            // A failure is recorded in the connection.
+            let _ = Box::pin(listing::run(&self.app, &claim, false, ALERT_AFTER)).await;
+        }
+    }
+
+    async fn poll_due_remotes(&self, pace: Pace) {
         let poller = Poller {
             storage: self.storage.clone(),
             capturer: Arc::new(Capturer::of_command(&self.database, &self.storage.root)),
@@ -85,13 +104,24 @@ impl TestApp {
             let remote = polls::find_due(&session, storage_id, due.repository_id).await.expect("the remote is read");
             let Some(remote) = remote else { continue };
             let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
+            let mut reservation = None;
+            if let Some(id) = due.connection_id {
+                if pace == Pace::Unlimited {
+                    self.execute(REFILL_BUDGETS).await;
+                }
+                reservation = budgets::reserve(&self.database, id, due.priority).await.expect("the budget is read");
+                if reservation.is_none() {
+                    continue;
+                }
+            }
             // A failure is recorded in the remote.
-            let _ = Box::pin(poller.poll(&remote, mode)).await.expect("the poll is recorded");
+            let _ = Box::pin(poller.poll_reserved(&remote, mode, reservation)).await.expect("the poll is recorded");
         }
     }
 
     async fn finish_first_fetches(&self, mut forge: ForgeView) -> ForgeView {
         while forge.pending > 0 {
+            self.execute(REFILL_BUDGETS).await;
             forge = Box::pin(forges::advance(&self.app, &forge.name)).await.expect("the fetches are recorded");
         }
         forge

@@ -3,7 +3,7 @@
 //! The deadline check then treats them like any others. It waits for a scheduled read after the deadline, so a forge that
 //! cannot be read makes no build missing; a health check reports that instead.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
@@ -20,7 +20,7 @@ use super::seen_by;
 
 /// After this long, the remaining reads are left to the next run, so that the other connections get theirs.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
-/// One failure may concern one commit. After this many in a row, the remaining reads fail without a request.
+/// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
 /// A read outside the schedule is given up after this long, because somebody may be waiting for it.
 const EXTRA_READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -126,21 +126,22 @@ async fn read_connection(
         Err(ReadError::Database(error)) => return Err(error),
         Err(ReadError::Forge(error)) => return forge_statuses::record_failure(database, reads, &error).await,
     };
-    let mut failures = 0;
+    let mut failing = HashSet::new();
     for (index, read) in reads.iter().enumerate() {
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == read.build.endpoint_id) else {
             continue;
         };
         match read_build(database, &mut reader, read, deadline).await {
-            Ok(()) => failures = 0,
+            Ok(()) => failing.clear(),
             Err(ReadError::Database(error)) => return Err(error),
             Err(ReadError::Forge(error)) => {
-                failures += 1;
+                let is_first = failing.is_empty();
+                failing.insert(read.source.repository_id);
                 // A listing shows whether the whole connection fails, or the repository has gone.
-                if failures == 1 && read.build.forge_error.is_none() {
+                if is_first && read.build.forge_error.is_none() {
                     forges::signal(&database.session().await?, connection_id).await?;
                 }
-                if failures == FAILURES_MAX || started.elapsed() >= READ_TIME_MAX {
+                if failing.len() == FAILURES_MAX || started.elapsed() >= READ_TIME_MAX {
                     return forge_statuses::record_failure(database, &reads[index..], &error).await;
                 }
                 forge_statuses::record_failure(database, &reads[index..=index], &error).await?;

@@ -48,10 +48,9 @@ pub(super) struct Reader<'a> {
 
 /// The API of a connection. It fails if this process cannot decrypt the token.
 pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Result<Client, ReadError> {
-    let session = database.session().await?;
-    let forge = forges::find(&session, connection_id).await?;
+    let forge = forges::find(&database.session().await?, connection_id).await?;
     let forge = forge.ok_or_else(|| ForgeError::NotFound("the connection was removed".into()))?;
-    Ok(forge.client(&session).await.map_err(|error| ForgeError::Unreachable(error_chain(&error)))??)
+    Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error)))??)
 }
 
 impl<'a> Reader<'a> {

@@ -8,7 +8,7 @@ use surehook_core::model::remote::PollError;
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
-use surehook_store::forges::{self, Forge};
+use surehook_store::forges::{self, Forge, budgets};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -104,7 +104,8 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
 
 async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, ReconcileError> {
     Coverage::check(&forge.settings)?;
-    let client = forge.client(&app.database.session().await?).await??;
+    let client = forge.client(&app.database).await??;
     let listing = Listing::read(&client, forge.as_of).await?;
+    budgets::set_token_rejected(&app.database.session().await?, forge.connection_id, false).await?;
     Reconciler::new(app, forge, client).await?.run(listing, prune).await
 }

@@ -2,6 +2,7 @@
 //!
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
+mod budget;
 pub mod comparison;
 pub mod listing;
 mod push_hooks;
@@ -18,15 +19,17 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_capture::repository::remote::PollMode;
 use surehook_core::message;
+use surehook_core::model::budget::Priority;
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::Client;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, members, silence};
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, members, silence};
 use surehook_store::storages::{self, StorageStatus};
 use surehook_store::{remotes, repositories};
 use uuid::Uuid;
 
+pub use self::budget::{AUTOMATIC_INTERVAL, ForgeBudget};
 use self::listing::Listing;
 pub(crate) use self::reconcile::Coverage;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
@@ -65,6 +68,8 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
         if !forges::insert(&transaction, (id, name), &settings, listing.listed_at, &existing).await? {
             return Err(AppError::conflict("Another command has just added this connection."));
         }
+        budgets::plan(&transaction, id).await?;
+        budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
         forges::set_secret(&transaction, id, SecretKind::Credential, &token).await?;
         forges::set_secret(&transaction, id, SecretKind::Hook, &hook_secret).await?;
         transaction.commit().await.map_err(AppError::from)
@@ -110,7 +115,9 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
         if forges::lock(&transaction, id).await?.is_none_or(|locked| locked.settings != current) {
             return Err(AppError::conflict(format!("Another command has changed {name}.")).hint("Try again."));
         }
+        budgets::plan(&transaction, id).await?;
         forges::update(&transaction, id, &settings).await?;
+        budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
         if hook_secret.is_some() {
             silence::reset(&transaction, id).await?;
         }
@@ -173,12 +180,15 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
     Ok(WithWarnings { value, warnings })
 }
 
-/// Lets the first fetches make progress: runs a few if no server does, and otherwise waits a moment.
+/// Lets the first fetches make progress: runs a few if no server does and the budget allows, and otherwise waits a moment.
 pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
     let id = find(app, name).await?.connection_id;
     let served = storages::list(&app.database).await?.into_iter().filter(StorageStatus::is_served);
     let served = Vec::from_iter(served.map(|storage| storage.storage_id));
     let session = app.database.session().await?;
+    if budgets::find(&session, id).await?.is_some_and(|account| account.is_token_rejected) {
+        return Err(AppError::unavailable("The forge has rejected the token."));
+    }
     let all = members::of(&session, &[id]).await?;
     let mut unserved = Vec::new();
     let rounds = 1 + all.len() / PROGRESS_SCALE;
@@ -187,18 +197,25 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
         unserved.extend(remote.filter(|remote| !served.contains(&remote.repository.storage_id)));
     }
     drop(session);
-    if unserved.is_empty() {
-        tokio::time::sleep(PROGRESS_EVERY * rounds as u32).await;
-    }
+    let mut has_fetched = false;
     for round in unserved.chunks(FETCHES_MAX) {
         let poller = super::remotes::poller(app).await?;
-        let polled = join_all(round.iter().map(|remote| poller.poll(remote, PollMode::Fetch))).await;
+        let mut polls = Vec::new();
+        for remote in round {
+            let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
+            polls.push(poller.poll_reserved(remote, PollMode::Fetch, Some(reservation)));
+        }
+        has_fetched |= !polls.is_empty();
+        let polled = join_all(polls).await;
         for (remote, outcome) in round.iter().zip(polled) {
             // The failure to move a mirror here is not recorded, so it would stay pending.
             if let (Err(error), true) = (outcome?, remote.repository.storage_id != poller.storage.storage_id) {
                 return Err(AppError::unavailable(format!("Cannot fetch {}: {error}.", remote.repository.name)));
             }
         }
+    }
+    if !has_fetched {
+        tokio::time::sleep(PROGRESS_EVERY * rounds as u32).await;
     }
     show(app, name).await
 }
@@ -270,6 +287,7 @@ async fn saved(
         let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
     }
+    warnings.extend(forge.budget.warning(forge.kind));
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
     Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
 }

@@ -17,7 +17,7 @@ use surehook_git::name::RepoName;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::Listed;
 use surehook_store::forges::members::{self, Member, Stopped};
-use surehook_store::forges::{self, Forge, Unfollowed};
+use surehook_store::forges::{self, Forge, Unfollowed, budgets, hints};
 use surehook_store::remotes::{self, Remote};
 use surehook_store::repositories::{self, NewRepository, Origin};
 use uuid::Uuid;
@@ -163,7 +163,17 @@ impl<'a> Reconciler<'a> {
                 unfollowed.insert(found.id, Unfollowed::Failed { name, reason, first_fetch });
             }
         }
+        self.schedule_polls(listed).await?;
         Ok(Listed { listed_at, listed, missing: missing as i32, unfollowed })
+    }
+
+    /// Fits the sweep to the repositories that are now followed, and makes those due whose entries have changed.
+    async fn schedule_polls(&self, listed: i32) -> Result<(), DatabaseError> {
+        let session = self.app.database.session().await?;
+        let Some(budget) = budgets::plan(&session, self.forge.connection_id).await? else { return Ok(()) };
+        let rechecks = budget.rechecks(self.forge.schedule().after_listing(listed));
+        let wanted = Vec::from_iter(self.wanted.values());
+        hints::save(&session, self.forge, &wanted, rechecks).await
     }
 
     /// Looks up the followed repositories that are not `listed`. Adds those that remain, and stops polling the others.
@@ -194,8 +204,22 @@ impl<'a> Reconciler<'a> {
                 Ok(Some(found)) if found.name_in(&self.forge.settings.org).is_some() => listed.push(found),
                 Ok(Some(found)) => self.transfer(member, &found).await?,
                 Ok(None) => self.stop(member, Stopped::Gone).await?,
-                Err(ForgeError::NotFound(_)) => self.stop(member, self.reason_for_absence(member, prune)).await?,
-                Err(error) => return Err(error.into()),
+                Err(error @ ForgeError::RateLimited(_)) => return Err(error.into()),
+                // It is still polled, and looked up again by the next listing.
+                Err(ForgeError::Unreachable(error))
+                    if !(prune || member.is_removed || names.contains(&member.name)) =>
+                {
+                    tracing::warn!(
+                        forge = self.forge.name,
+                        repository = member.name,
+                        error,
+                        "cannot look up a repository"
+                    );
+                }
+                // The listing has just succeeded, so a rejection concerns this repository alone.
+                Err(ForgeError::NotFound(_) | ForgeError::Rejected(_) | ForgeError::Unreachable(_)) => {
+                    self.stop(member, self.reason_for_absence(member, prune)).await?;
+                }
             }
         }
         Ok(unconfirmed)
@@ -245,7 +269,11 @@ impl<'a> Reconciler<'a> {
             let parent = match &found.parent {
                 Some(parent) => Some(parent.clone()),
                 // GitHub's listing does not name the parent.
-                None => self.client.repository(found.id).await?.and_then(|found| found.parent),
+                None => match self.client.repository(found.id).await {
+                    Err(error @ ForgeError::RateLimited(_)) => return Err(error),
+                    // After any other failure, it is a fork whose parent cannot be compared.
+                    details => details.ok().flatten().and_then(|found| found.parent),
+                },
             };
             let url = parent.and_then(|parent| forge.settings.url.clone_url(&parent, None));
             first.parent_url = url.map(|url| url.as_str().to_owned());

@@ -61,7 +61,7 @@ pub async fn remove_expired(app: &App, retention_days: u16) -> Result<(), AppErr
 async fn run_one(app: &App, run: Run) -> Result<(), AppError> {
     let id = run.connection_id;
     let Some(forge) = forges::find(&app.database.session().await?, id).await? else { return Ok(()) };
-    let client = match forge.client(&app.database.session().await?).await {
+    let client = match forge.client(&app.database).await {
         Ok(Ok(client)) => client,
         Err(error) if error.is_unavailable() || error.sqlstate().is_some() => return Err(error.into()),
         // The connection's listing reports a token that was discarded or cannot be decrypted.

@@ -9,6 +9,7 @@ use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::remote::Transport;
 use utoipa::ToSchema;
 
+use super::budget::AUTOMATIC_INTERVAL;
 use crate::access::Channel;
 use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged, merged_certificates};
 use crate::{App, AppError};
@@ -29,7 +30,7 @@ pub struct AddForge {
     pub org: String,
     /// An access token that can list and clone the repositories.
     pub token: String,
-    /// The time between polls of each repository; 60 by default.
+    /// The time between polls of each repository. The default is 0, which leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Globs of the repositories to leave out, with or without the organization.
     #[serde(default)]
@@ -50,7 +51,7 @@ pub struct UpdateForge {
     /// The new name of an organization that was renamed.
     pub org: Option<String>,
     pub token: Option<String>,
-    /// The time between polls of each repository.
+    /// The time between polls of each repository. 0 leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Replaces all globs.
     pub excludes: Option<Vec<String>>,
@@ -134,7 +135,10 @@ impl UpdateForge {
         let settings = ForgeSettings {
             org: org
                 .map_err(|reason| AppError::invalid(format!("Invalid organization: {reason}.")).about(Setting::Org))?,
-            interval_s: check_interval(self.interval_s.unwrap_or(current.interval_s))?,
+            interval_s: match self.interval_s {
+                Some(AUTOMATIC_INTERVAL) => DEFAULT_INTERVAL_S,
+                given => check_interval(given.unwrap_or(current.interval_s))?,
+            },
             excludes: parse_excludes(self.excludes.as_ref().unwrap_or(&current.excludes))?,
             allow_private: self.allow_private.unwrap_or(current.allow_private),
             ca_certificates: merged_certificates(self.ca_certificates.as_deref(), current.ca_certificates.clone()),

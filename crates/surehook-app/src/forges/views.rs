@@ -10,6 +10,7 @@ use surehook_store::forges::{Forge, Unfollowed, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::budget::ForgeBudget;
 use crate::OpenEnum;
 use crate::remotes::hook::HOOK_PATH;
 
@@ -44,8 +45,10 @@ pub struct ForgeView {
     /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected` or `hooks_silent`.
     #[schema(value_type = String)]
     pub status: OpenEnum<ForgeHealth>,
-    /// The time between polls of each repository.
+    /// The shortest time between regular polls of each repository. `budget.sweep_s` is the actual one.
     pub interval_s: i32,
+    #[serde(default)]
+    pub budget: ForgeBudget,
     /// Globs of the repositories that are left out.
     pub excludes: Vec<String>,
     pub paused: bool,
@@ -122,7 +125,9 @@ impl ForgeView {
     pub(crate) async fn read(client: &impl Sql, forge: Forge) -> Result<Self, DatabaseError> {
         let members = members::of(client, &[forge.connection_id]).await?;
         let silent = silence::repositories(client, forge.connection_id).await?;
-        Ok(Self::new(forge, &members, silent))
+        let mut view = Self::new(forge, &members, silent);
+        view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
+        Ok(view)
     }
 
     fn new(forge: Forge, members: &[Member], silent: Vec<String>) -> Self {
@@ -147,6 +152,7 @@ impl ForgeView {
             org: settings.org,
             status: status.into(),
             interval_s: settings.interval_s,
+            budget: ForgeBudget::default(),
             excludes: settings.excludes,
             paused: settings.paused,
             allow_private: settings.allow_private,

@@ -12,7 +12,7 @@ use super::document::Entry;
 use super::plan::{Plan, Step};
 use super::values::{Values, members, request};
 use super::{Installation, Kind, ResourceChange};
-use crate::forges::{self, AddForge, RemoveForge};
+use crate::forges::{self, AUTOMATIC_INTERVAL, AddForge, RemoveForge};
 use crate::remotes::DEFAULT_INTERVAL_S;
 use crate::{App, AppError, ErrorKind};
 
@@ -48,12 +48,20 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
 fn add_request(name: &str, mut values: Values) -> Result<AddForge, AppError> {
     values.insert("name".into(), name.into());
     values.entry("allow_private".into()).or_insert(false.into());
+    make_default_interval_automatic(&mut values);
     if let Some(kind) = values.get_mut("kind")
         && let Some(text) = kind.as_str()
     {
         *kind = text.to_lowercase().into();
     }
     request(&values)
+}
+
+/// A manifest cannot tell a default from a choice, so the default interval is left to the request budget.
+fn make_default_interval_automatic(values: &mut Values) {
+    if let Some(interval_s) = values.get_mut("interval_s").filter(|interval_s| **interval_s == DEFAULT_INTERVAL_S) {
+        *interval_s = AUTOMATIC_INTERVAL.into();
+    }
 }
 
 /// Identifies an organization. Only one connection can follow it.
@@ -147,6 +155,7 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
     let name = &step.entry.name;
     if step.stored.is_some() {
         let mut changes = step.changes();
+        make_default_interval_automatic(&mut changes);
         if let Some(old_name) = old_name(step.stored.as_ref()) {
             forges::rename(app, old_name, name).await?;
             changes.remove(NAME);

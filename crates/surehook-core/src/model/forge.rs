@@ -153,6 +153,8 @@ pub struct ForgeRepository {
     pub default_branch: Option<String>,
     /// By the forge's clock.
     pub created_at: Option<Timestamp>,
+    /// Its last push or other activity, by the forge's clock. Not every push changes it.
+    pub activity_at: Option<Timestamp>,
     /// A fork, mirror or import, whose first refs were not pushed.
     pub is_copy: bool,
     /// The forge does not mark imports, so it may be one although `is_copy` is false.

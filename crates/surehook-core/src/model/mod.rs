@@ -1,6 +1,7 @@
 //! Types and rules that several layers share. Nothing here performs I/O.
 
 pub mod alert;
+pub mod budget;
 pub mod build;
 pub mod build_alerts;
 pub mod comparison;

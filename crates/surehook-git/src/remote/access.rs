@@ -26,12 +26,13 @@ use crate::command::Git;
 
 /// GitHub requires this name for app tokens. With personal tokens, forges accept any name.
 const DEFAULT_USERNAME: &str = "x-access-token";
-/// The speed limit also ends a stalled process that has outlived the server.
+/// The speed limit ends a stalled download, also one that has outlived the server. Its time must exceed the minutes for
+/// which a forge sends nothing while it prepares a large pack.
 const CONFIG: [(&str, &str); 5] = [
     ("credential.helper", ""),
     ("http.followRedirects", "false"),
     ("http.lowSpeedLimit", "1"),
-    ("http.lowSpeedTime", "120"),
+    ("http.lowSpeedTime", "900"),
     ("pack.threads", "1"),
 ];
 /// Ignores the account's own configuration, keys and known hosts.

@@ -12,6 +12,7 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::process::Stdio;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use command_fds::CommandFdExt as _;
@@ -32,6 +33,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3600);
 const OUTPUT_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The part of a packet trace that is searched for `HEAD`, which a server sends first.
 const TRACE_BYTES_MAX: usize = 64 * 1024;
+/// Over HTTP, a command requests the server's capabilities and then its result.
+const REQUESTS_PER_COMMAND: u32 = 2;
 const FETCH: [&str; 6] =
     ["fetch", "--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc", "--no-recurse-submodules"];
 
@@ -39,6 +42,7 @@ const FETCH: [&str; 6] =
 pub struct Upstream<'a> {
     git: &'a Git,
     access: Access<'a>,
+    requests: AtomicU32,
 }
 
 impl<'a> Upstream<'a> {
@@ -48,7 +52,12 @@ impl<'a> Upstream<'a> {
         settings: &'a RemoteSettings,
         credential: Option<&'a SecretString>,
     ) -> Result<Self, PollError> {
-        Ok(Self { git, access: Access::resolve(settings, credential).await? })
+        Ok(Self { git, access: Access::resolve(settings, credential).await?, requests: AtomicU32::new(0) })
+    }
+
+    /// About how many HTTP requests its commands have made.
+    pub fn requests(&self) -> u32 {
+        self.requests.load(Ordering::Relaxed)
     }
 
     /// Lists branches and tags. The server omits all other refs, such as those of pull requests.
@@ -92,6 +101,8 @@ impl<'a> Upstream<'a> {
         let mut command = self.access.command(self.git, Some(mirror)).map_err(PollError::local)?;
         command.env("GIT_DIR", mirror).stdin(input);
         command.args(FETCH).args(["--stdin", "--update-shallow", "--", self.access.url()]);
+        // The negotiation usually takes one more.
+        self.requests.fetch_add(1, Ordering::Relaxed);
         self.run("fetch", command, FETCH_TIMEOUT).await.map(drop)
     }
 
@@ -103,6 +114,7 @@ impl<'a> Upstream<'a> {
     }
 
     async fn run(&self, name: &'static str, command: Command, timeout: Duration) -> Result<Vec<u8>, PollError> {
+        self.requests.fetch_add(REQUESTS_PER_COMMAND, Ordering::Relaxed);
         let finished = tokio::select! {
             finished = Git::finish_within(name, command, timeout, OUTPUT_BYTES_MAX) => finished,
             Err(error) = self.access.serve_relay() => return Err(error),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::budget::EXTRA_LISTING_BACKLOG_MAX;
 use surehook_core::model::remote::PollError;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
@@ -30,7 +31,7 @@ pub struct Listed {
 
 /// Claims the connection `id`, due or not, or else the one that has been due for longest.
 ///
-/// Signals cause at most one listing per second and per 100 repositories.
+/// Signals cause at most one listing per second and per 100 repositories, and none while the budget is short.
 pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>, DatabaseError> {
     let sql = "
         UPDATE forges AS f
@@ -40,7 +41,9 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
                 WHERE claimed_until < now()
                   AND coalesce(connection_id = $1, NOT paused AND (
                           next_listing_at <= now()
-                          OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100))))
+                          OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100)
+                              AND NOT EXISTS (SELECT FROM forge_budgets AS b WHERE b.connection_id = forges.connection_id
+                                                 AND b.spent_until > now() + make_interval(secs => $4)))))
                 ORDER BY next_listing_at
                 LIMIT 1
                   FOR NO KEY UPDATE SKIP LOCKED)
@@ -53,7 +56,8 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
                  WHERE s.public_url IS NOT NULL
                  ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url";
     let claim_id = Uuid::new_v4();
-    let row = client.query_opt(sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64()]).await?;
+    let backlog_max_s = EXTRA_LISTING_BACKLOG_MAX.as_secs_f64();
+    let row = client.query_opt(sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64(), &backlog_max_s]).await?;
     row.map(|row| Ok(Claim { forge: from_row(&row)?, claim_id })).transpose()
 }
 

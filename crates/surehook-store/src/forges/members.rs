@@ -198,11 +198,12 @@ pub async fn set_object_format(client: &impl Sql, id: Uuid, format: &str) -> Res
     client.execute(sql, &[&id, &format]).await.map(drop)
 }
 
+/// The connection's budget reschedules the polls for a shorter interval.
 pub(super) async fn copy_settings(transaction: &Transaction<'_>, connection_id: Uuid) -> Result<(), DatabaseError> {
     let sql = "UPDATE remotes AS m
                   SET ca_certificates = f.ca_certificates, allow_private = f.allow_private, interval_s = f.interval_s,
                       paused = f.paused OR m.stopped IS NOT NULL,
-                      next_poll_at = CASE WHEN m.paused THEN now() ELSE least(m.next_poll_at, now() + make_interval(secs => f.interval_s)) END
+                      next_poll_at = CASE WHEN m.paused THEN now() ELSE m.next_poll_at END
                  FROM forges AS f WHERE f.connection_id = $1 AND m.connection_id = $1 RETURNING m.repository_id, m.paused";
     for row in transaction.query(sql, &[&connection_id]).await? {
         if row.try_get(1)? {

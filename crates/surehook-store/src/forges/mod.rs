@@ -1,6 +1,8 @@
 //! The table `forges`: connections that follow all repositories of an organization.
 
+pub mod budgets;
 pub mod comparisons;
+pub mod hints;
 pub mod listings;
 pub mod members;
 pub mod pull_requests;
@@ -9,6 +11,7 @@ pub mod silence;
 pub mod unselected_hooks;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use jiff::Timestamp;
 use secrecy::SecretString;
@@ -19,10 +22,11 @@ use surehook_core::model::remote::PollError;
 use surehook_core::model::schedule::PollSchedule;
 use surehook_forge::Client;
 use surehook_outbox::internal::read_row;
-use surehook_outbox::store::{DatabaseError, Sql, Transaction};
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use self::budgets::ApiMeter;
 use super::identity::DEFAULT_PUBLIC_URL;
 use super::remotes::HOOKS_REJECTED_MAX;
 pub use super::remotes::secrets::SecretKind;
@@ -87,9 +91,14 @@ impl Forge {
     }
 
     /// The API client with the stored token, which the whole process shares. The inner error: there is no token.
-    pub async fn client(&self, sql: &impl Sql) -> Result<Result<Client, ForgeError>, DatabaseError> {
-        Ok(match secret(sql, self.connection_id, SecretKind::Credential).await? {
-            Some(token) => Ok(Client::shared(self.connection_id, &self.settings, &token)),
+    ///
+    /// Each request takes a session to charge the connection's budget, so the caller should hold none.
+    pub async fn client(&self, database: &Database) -> Result<Result<Client, ForgeError>, DatabaseError> {
+        let connection_id = self.connection_id;
+        let token = secret(&database.session().await?, connection_id, SecretKind::Credential).await?;
+        let meter = Arc::new(ApiMeter { database: database.clone(), connection_id });
+        Ok(match token {
+            Some(token) => Ok(Client::shared(connection_id, &self.settings, &token).metered(meter)),
             None => Err(ForgeError::Rejected("the token was discarded with a lost master key".into())),
         })
     }

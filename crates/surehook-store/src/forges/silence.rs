@@ -6,6 +6,8 @@ use jiff::Timestamp;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
+use super::hints;
+
 /// This many unreported changes since the last webhook of a connection, or of one repository, are a silence.
 const UNREPORTED_MIN: i64 = 3;
 const STORED_PER_REPOSITORY_MAX: i64 = 10;
@@ -77,16 +79,24 @@ pub async fn refute(
 
 /// Records the branch updates that a poll of a mirror has found, unless a webhook has triggered that poll. Call it
 /// before the poll itself is recorded.
+///
+/// A slow sweep can find a change that preceded the connection's last webhook. It is dated back, so that it is no
+/// evidence that the webhook has gone silent since.
 pub async fn record_polled(client: &impl Sql, repository_id: Uuid, topics: &[HookTopic]) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO forge_unreported_changes (connection_id, upstream_id)
-        SELECT connection_id, m.upstream_id
-          FROM remotes AS m JOIN forge_listeners AS l USING (connection_id), unnest($2::text[]) AS topic
+    let unchanged_at = hints::unchanged_at();
+    let sql = format!("
+        INSERT INTO forge_unreported_changes (connection_id, upstream_id, found_at)
+        SELECT connection_id, m.upstream_id,
+               CASE WHEN m.unchanged_at < least(c.last_hook_at, now() - interval '10 minutes') THEN m.unchanged_at ELSE now() END
+          FROM (SELECT m.repository_id, m.connection_id, m.upstream_id, m.signals, m.failures, {unchanged_at} AS unchanged_at
+                  FROM remotes AS m) AS m
+               JOIN forge_listeners AS l USING (connection_id) JOIN forges AS c USING (connection_id),
+               unnest($2::text[]) AS topic
          WHERE m.repository_id = $1 AND m.signals = 0 AND m.failures = 0 AND topic = ANY (l.topics)
-           AND l.listening_since < m.last_success_at AND l.listening_until > now() - interval '30 seconds'
+           AND l.listening_since < m.unchanged_at AND l.listening_until > now() - interval '30 seconds'
            AND (SELECT count(*) FROM forge_unreported_changes AS u
-                 WHERE u.connection_id = m.connection_id AND u.upstream_id = m.upstream_id) < $3";
-    client.execute(sql, &[&repository_id, &names(topics), &STORED_PER_REPOSITORY_MAX]).await.map(drop)
+                 WHERE u.connection_id = m.connection_id AND u.upstream_id = m.upstream_id) < $3");
+    client.execute(&sql, &[&repository_id, &names(topics), &STORED_PER_REPOSITORY_MAX]).await.map(drop)
 }
 
 /// Records the change of a pull request that a comparison has found, unless its repository has had a webhook since.

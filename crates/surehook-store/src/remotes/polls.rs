@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use surehook_core::model::budget::Priority;
 use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_core::model::schedule::{Jitter, PollSchedule};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::{HOOKS_REJECTED_MAX, Remote, from_row, resolve_alerts};
+use crate::forges::hints::{self, IS_HOOKED};
 use crate::{alerts, forges, poll_periods, reason_codes};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
@@ -19,8 +22,29 @@ const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]
 const IS_DUE: &str = "storage_id = $1 AND NOT paused
     AND (next_poll_at <= now() OR ((signals > 0 OR (state = 'unavailable' AND failures = 0))
                                    AND NOT rate_limited AND last_poll_at < now() - interval '1 second'))";
-/// The most working, and the most failing, remotes of one forge connection that are listed at a time.
+/// The most working, and the most failing, remotes of one forge connection and priority that are listed at a time.
 const LISTED_MAX: usize = 500;
+/// A poll may have been for a push, so its first retries precede the sweep.
+const URGENT_RETRIES_MAX: i32 = 3;
+/// Each remote has a fixed phase within its interval or its connection's sweep, so polls are spread evenly and do not drift.
+const RECORD: &str = "
+    UPDATE remotes AS m
+       SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4, rate_limited = $6,
+           failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
+           is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
+           deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
+           failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
+           last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
+           next_poll_at = coalesce(
+               now() + make_interval(secs => $5::float8),
+               (SELECT date_bin(p.length, now() + p.length, p.origin + make_interval(secs => hashtext(m.repository_id::text) / 1000.0))
+                  FROM (SELECT make_interval(secs => greatest(m.interval_s, max(b.sweep_s))) AS length,
+                               coalesce(max(f.created_at), 'epoch') AS origin
+                          FROM forge_budgets AS b JOIN forges AS f USING (connection_id)
+                         WHERE b.connection_id = m.connection_id) AS p))
+      FROM repositories AS r
+     WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.storage_id = $7 AND r.state IN ('active', 'unavailable', 'held')
+    RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
 
 /// A remote that is due for a poll.
 pub struct Due {
@@ -29,23 +53,40 @@ pub struct Due {
     pub is_failing: bool,
     /// Empty if it does not count against a host's share.
     pub host: String,
+    /// The forge connection whose budget pays for the poll.
+    pub connection_id: Option<Uuid>,
+    pub priority: Priority,
 }
 
 /// The due remotes of a storage, the most urgent first. This reads all remotes, so it must not run for each poll.
 pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, DatabaseError> {
     let sql = format!(
-        "SELECT repository_id, is_failing, {HOST} AS host FROM (
-             SELECT repository_id, is_failing, url, since,
-                    row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing ORDER BY since) AS nth
+        "SELECT repository_id, is_failing, connection_id, priority, {HOST} AS host FROM (
+             SELECT repository_id, is_failing, connection_id, priority, url, since,
+                    row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing, priority
+                                       ORDER BY since) AS nth
                FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
-                            CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since
+                            CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since,
+                            CASE WHEN {IS_HOOKED} THEN 'hook'
+                                 WHEN NOT is_cloned THEN 'first_fetch'
+                                 WHEN failures > {URGENT_RETRIES_MAX} THEN 'sweep'
+                                 WHEN signals > 0 OR failures > 0
+                                      OR (SELECT h.changed_at FROM remote_hints AS h WHERE h.repository_id = m.repository_id) IS NOT NULL
+                                      THEN 'changed'
+                                 ELSE 'sweep' END AS priority
                        FROM remotes AS m
                        JOIN repositories AS r USING (repository_id)
                       WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_DUE}) AS due) AS m
           WHERE nth <= {LISTED_MAX} ORDER BY since"
     );
     let rows = client.query(&sql, &[&storage_id]).await?;
-    rows.iter().map(|row| Ok(read_row!(row => Due { repository_id, is_failing, host }))).collect()
+    let read = |row: &Row| {
+        Ok(read_row!(row => Due {
+            repository_id, is_failing, host, connection_id;
+            priority: row.try_get::<_, &str>("priority")?.parse().unwrap_or(Priority::Sweep),
+        }))
+    };
+    rows.iter().map(read).collect()
 }
 
 /// A listed remote, unless it is no longer due.
@@ -115,38 +156,25 @@ pub async fn record(
     error: Option<&PollError>,
     alert_after: Duration,
 ) -> Result<(), DatabaseError> {
-    // Each remote has a fixed phase within its interval, so polls are spread evenly and do not drift.
-    let sql = "
-        UPDATE remotes AS m
-           SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4, rate_limited = $6,
-               failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
-               is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
-               deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
-               failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
-               last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
-               next_poll_at = coalesce(
-                   now() + make_interval(secs => $5::float8),
-                   date_bin(make_interval(secs => interval_s), now() + make_interval(secs => interval_s),
-                            to_timestamp(hashtext(m.repository_id::text) / 1000.0)))
-          FROM repositories AS r
-         WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.storage_id = $7 AND r.state IN ('active', 'unavailable', 'held')
-        RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
     let id = polled.repository.repository_id;
     let name = &polled.repository.name;
     let schedule = PollSchedule::new(polled.settings.interval_s, polled.failures);
     // The first byte of a version 4 UUID is random.
     let backoff =
         error.and_then(|error| schedule.after_failure(error, Jitter::from_random(Uuid::new_v4().as_bytes()[0])));
-    let backoff_s = backoff.map(|wait| wait.as_secs_f64());
+    let mut wait_s = backoff.map(|wait| wait.as_secs_f64());
     let (problem, message) = error.map(|error| (error.problem.as_str(), error.to_string())).unzip();
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     if error.is_none() {
         poll_periods::record(&transaction, id).await?;
+        if hints::clear(&transaction, id, polled.as_of).await? {
+            wait_s = Some(0.0);
+        }
     }
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
     let row = transaction
-        .query_opt(sql, &[&id, &polled.signals, &problem, &message, &backoff_s, &is_rate_limited, &storage_id])
+        .query_opt(RECORD, &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id])
         .await?;
     let Some(row) = row else { return Ok(()) };
     if let Some(error) = error {
@@ -179,17 +207,24 @@ pub async fn record(
 }
 
 /// The lag leaves out first fetches, which queue up, and the polls of a forge whose failure has its own alert.
+///
+/// A poll that waits for its connection's budget is late only after a whole sweep, and at least an hour.
 pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
     let sql = "
         SELECT count(*) AS followed,
                count(*) FILTER (WHERE paused) AS paused,
                count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
-               greatest(extract(epoch FROM now() - min(next_poll_at) FILTER (
+               greatest(extract(epoch FROM now() - min(
+                   CASE WHEN b.deferred_at > next_poll_at
+                        THEN least(b.deferred_at, next_poll_at + make_interval(secs => greatest(b.sweep_s, 3600)))
+                        ELSE next_poll_at END
+               ) FILTER (
                    WHERE NOT paused AND is_cloned
                      AND NOT EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0)
                )), 0)::bigint AS lag_s
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
+          LEFT JOIN forge_budgets AS b ON b.connection_id = m.connection_id
          WHERE r.state IN ('active', 'unavailable', 'held')
            AND stopped IS NULL";
     let row = client.query_one(sql, &[]).await?;

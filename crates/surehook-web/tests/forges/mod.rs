@@ -1,6 +1,7 @@
 //! Forge connections, with their inbound hooks and alerts, against the mock of each forge.
 
 mod alerts;
+mod budget;
 mod build_results;
 mod builds;
 mod hooks;

@@ -1,4 +1,5 @@
-//! Polls followed repositories when they are due, a bounded number at a time. The schedule is in the database.
+//! Polls followed repositories when they are due, a bounded number at a time. The schedule is in the database,
+//! as is the request budget of each forge connection.
 //! Also adopts the repositories that no server polls, and takes over some from servers that poll more.
 
 use std::collections::{HashMap, VecDeque};
@@ -6,12 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_capture::repository::remote::{PollMode, Poller, Synced};
+use surehook_core::model::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
 };
 use surehook_outbox::{Database, DatabaseError};
+use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::remotes::polls::{self, Due};
 use surehook_store::remotes::{self, Remote};
 use surehook_store::storages;
@@ -181,11 +184,20 @@ impl Follower {
         sharing.balance_at = Instant::now() + BALANCE_EVERY;
         storages::retire_unused(&self.database).await?;
         let surplus = storages::mirror_to_take(&self.database, storage_id).await?;
-        if let Some(id) = surplus.filter(|id| free > 0 && !ids.contains(id))
-            && let Some(remote) = remotes::find(&self.database.session().await?, id).await?
-        {
-            let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote)).id();
-            running.remotes.insert(task, Due { repository_id: id, is_failing: false, host: String::new() });
+        let Some(repository_id) = surplus.filter(|id| free > 0 && !ids.contains(id)) else { return Ok(()) };
+        let found = remotes::find(&self.database.session().await?, repository_id).await?;
+        let Some(remote) = found else { return Ok(()) };
+        let connection_id = remote.connection_id;
+        let due = Due {
+            repository_id,
+            is_failing: false,
+            host: String::new(),
+            connection_id,
+            priority: Priority::FirstFetch,
+        };
+        if let Admission::Granted(reservation) = admit(&self.database, &due).await? {
+            let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote, reservation)).id();
+            running.remotes.insert(task, due);
             sharing.taking = Some(task);
         }
         Ok(())
@@ -204,22 +216,44 @@ impl Follower {
             };
             let next = running.waiting.iter().position(can_start);
             let Some(due) = next.and_then(|at| running.waiting.remove(at)) else { break };
-            let session = self.database.session().await?;
-            if let Some(remote) = polls::find_due(&session, self.poller.storage.storage_id, due.repository_id).await? {
-                let due = Due { is_failing: remote.failures > 0, ..due };
-                let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote)).id();
-                running.remotes.insert(task, due);
-            }
+            let storage_id = self.poller.storage.storage_id;
+            let found = polls::find_due(&self.database.session().await?, storage_id, due.repository_id).await?;
+            let Some(remote) = found else { continue };
+            let Admission::Granted(reservation) = admit(&self.database, &due).await? else {
+                // The next tick lists them again.
+                running
+                    .waiting
+                    .retain(|other| other.connection_id != due.connection_id || other.priority < due.priority);
+                continue;
+            };
+            let due = Due { is_failing: remote.failures > 0, ..due };
+            let task = running.tasks.spawn(poll(self.poller.clone(), self.metrics.clone(), remote, reservation)).id();
+            running.remotes.insert(task, due);
         }
         Ok(())
     }
 }
 
+/// Whether a poll may start now.
+enum Admission {
+    /// A remote without a connection has no budget, and needs no reservation.
+    Granted(Option<Reservation>),
+    Deferred,
+}
+
+async fn admit(database: &Database, due: &Due) -> Result<Admission, DatabaseError> {
+    let Some(connection_id) = due.connection_id else { return Ok(Admission::Granted(None)) };
+    Ok(match budgets::reserve(database, connection_id, due.priority).await? {
+        Some(reservation) => Admission::Granted(Some(reservation)),
+        None => Admission::Deferred,
+    })
+}
+
 /// Returns whether the poll succeeded.
-async fn poll(poller: Poller, metrics: Metrics, remote: Remote) -> bool {
+async fn poll(poller: Poller, metrics: Metrics, remote: Remote, reservation: Option<Reservation>) -> bool {
     let repository = &remote.repository.name;
     let mode = if remote.signals > 0 { PollMode::Fetch } else { PollMode::Check };
-    let result = match poller.poll(&remote, mode).await {
+    let result = match poller.poll_reserved(&remote, mode, reservation).await {
         Ok(Ok(Synced { updated: 0, deleted: 0, .. })) => PollResult::Unchanged,
         Ok(Ok(Synced { updated, deleted, .. })) => {
             tracing::info!(repository, updated, deleted, "fetched from the remote");

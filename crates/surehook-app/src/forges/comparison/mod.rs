@@ -80,7 +80,7 @@ pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError>
     let outcome = if run.selections.is_empty() {
         Ok(IDLE_INTERVAL)
     } else {
-        let client = forge.client(&app.database.session().await?).await?;
+        let client = forge.client(&app.database).await?;
         match client {
             Ok(client) => Comparer { app, forge: &forge, client, run, repositories, interval }.run().await,
             Err(error) => Err(ComparisonError::Forge(forge.settings.org.clone(), error)),
@@ -150,11 +150,11 @@ impl Comparer<'_> {
     /// Returns the wait until the next run.
     async fn run(&self) -> Result<Duration, ComparisonError> {
         let started = std::time::Instant::now();
-        let (listed, intervals) = self.list().await?;
+        let mut errors = Vec::new();
+        let (listed, intervals) = self.list(&mut errors).await?;
         let started_by_forge = self.client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
         let skew = started_by_forge.map(|at| at.duration_since(self.run.started_at));
         let skew = skew.filter(|skew| skew.abs() > CLOCK_ERROR).unwrap_or(SignedDuration::ZERO);
-        let mut errors = Vec::new();
         let mut is_waiting = false;
         let mut candidates = self.candidates(listed).await?;
         candidates.retain(|candidate| {
@@ -173,7 +173,7 @@ impl Comparer<'_> {
                 // One that cannot be read must not hold up the others.
                 Err(error) => errors.push(error),
             }
-            if errors.len() == FAILED_READS_PER_RUN_MAX {
+            if errors.len() >= FAILED_READS_PER_RUN_MAX {
                 break;
             }
         }
@@ -192,7 +192,8 @@ impl Comparer<'_> {
     }
 
     /// Returns the pull requests that may have changed, and the number of intervals that the requests are worth.
-    async fn list(&self) -> Result<(Vec<ListedPull>, u32), ComparisonError> {
+    /// The failures of single repositories are added to `errors`.
+    async fn list(&self, errors: &mut Vec<ComparisonError>) -> Result<(Vec<ListedPull>, u32), ComparisonError> {
         let since = self.run.listed_until.and_then(|until| {
             let second = until.as_second() - OVERLAP_S;
             Timestamp::from_second(second - second.rem_euclid(ROUNDING_S)).ok()
@@ -205,8 +206,15 @@ impl Comparer<'_> {
         }
         let mut listed = Vec::new();
         for ComparedRepository { upstream_id, name, .. } in &self.repositories {
-            let pulls = self.client.pull_requests_of(*upstream_id, name, since).await;
-            listed.extend(pulls.map_err(|error| ComparisonError::Forge(name.clone(), error))?);
+            match self.client.pull_requests_of(*upstream_id, name, since).await {
+                Ok(pulls) => listed.extend(pulls),
+                Err(error @ ForgeError::RateLimited(_)) => return Err(ComparisonError::Forge(name.clone(), error)),
+                Err(error) => errors.push(ComparisonError::Forge(name.clone(), error)),
+            }
+            // So many failures concern the token or the forge.
+            if errors.len() == FAILED_READS_PER_RUN_MAX {
+                return Err(errors.remove(0));
+            }
         }
         let intervals = self.repositories.len().div_ceil(REPOSITORIES_PER_INTERVAL).max(1);
         Ok((listed, intervals.try_into().unwrap_or(1)))

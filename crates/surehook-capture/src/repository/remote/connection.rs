@@ -95,7 +95,8 @@ impl Poller {
         let session = self.storage.database.session().await?;
         let found = forges::of_repository(&session, remote.repository.repository_id).await?;
         let Some((forge, upstream_id)) = found else { return Ok(None) };
-        Ok(forge.client(&session).await?.ok().map(|client| (client, upstream_id)))
+        drop(session);
+        Ok(forge.client(&self.storage.database).await?.ok().map(|client| (client, upstream_id)))
     }
 
     /// Judges the refs of a new clone in `path`, which has no reflogs.

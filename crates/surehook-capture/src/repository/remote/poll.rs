@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use secrecy::SecretString;
+use surehook_core::model::budget::GIT_REFUSAL_HOLD;
 use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
+use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::forges::{self, members};
 use surehook_store::remotes::secrets::{self, SecretKind};
 use surehook_store::remotes::{self, Remote, polls};
@@ -60,9 +62,32 @@ pub struct Poller {
 impl Poller {
     /// Returns the outcome that was recorded, or the error that prevented recording it. A remote of another storage moves
     /// to this one if the poll succeeds; otherwise nothing is recorded.
+    ///
+    /// The poll is charged to its connection's budget, but does not wait for it.
     pub async fn poll(&self, remote: &Remote, mode: PollMode) -> Result<Result<Synced, PollError>, DatabaseError> {
-        let synced = self.sync(remote, mode).await;
+        self.poll_reserved(remote, mode, None).await
+    }
+
+    /// Like [`Self::poll`], with the requests that the caller has reserved in the connection's budget.
+    pub async fn poll_reserved(
+        &self,
+        remote: &Remote,
+        mode: PollMode,
+        reservation: Option<Reservation>,
+    ) -> Result<Result<Synced, PollError>, DatabaseError> {
+        let mut requests = 0;
+        let synced = self.sync(remote, mode, &mut requests).await;
         let database = &self.storage.database;
+        if let Some(connection_id) = remote.connection_id {
+            let session = database.session().await?;
+            if synced.as_ref().is_err_and(|error| error.is_rate_limited) {
+                budgets::hold(&session, connection_id, GIT_REFUSAL_HOLD).await?;
+            }
+            match reservation {
+                Some(reservation) => reservation.settle(&session, requests).await?,
+                None => budgets::charge_git(&session, connection_id, requests.into()).await?,
+            }
+        }
         let storage_id = self.storage.storage_id;
         if let Ok(Synced { set_aside, .. }) = &synced
             && *set_aside != remote.set_aside
@@ -87,14 +112,27 @@ impl Poller {
         Ok(outcome)
     }
 
-    async fn sync(&self, remote: &Remote, mode: PollMode) -> Result<Synced, PollError> {
-        let id = remote.repository.repository_id;
-        let path = remote.repository.git_dir(&self.storage.root);
+    /// Sets `requests` to the number that Git has made, even if it fails.
+    async fn sync(&self, remote: &Remote, mode: PollMode, requests: &mut u32) -> Result<Synced, PollError> {
         let credential = self.credential(remote).await.map_err(PollError::local)?;
         // A new credential must not be sent to the old URL.
         self.require_unchanged(remote).await?;
         let git = self.storage.git_as_owner()?;
         let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
+        let synced = self.sync_with(remote, &git, &upstream, mode).await;
+        *requests = upstream.requests();
+        synced
+    }
+
+    async fn sync_with(
+        &self,
+        remote: &Remote,
+        git: &Git,
+        upstream: &Upstream<'_>,
+        mode: PollMode,
+    ) -> Result<Synced, PollError> {
+        let id = remote.repository.repository_id;
+        let path = remote.repository.git_dir(&self.storage.root);
         let opened = in_directory(&path, move |path| Ok(directory::open(path, id).is_ok()));
         let is_here = remote.repository.storage_id == self.storage.storage_id && opened.await?;
         if remote.first_fetch.is_some() {
@@ -102,13 +140,13 @@ impl Poller {
                 return if is_here && remote.is_cloned {
                     Ok(Synced::default())
                 } else {
-                    self.rebuild(remote, &git, &upstream, mode).await
+                    self.rebuild(remote, git, upstream, mode).await
                 };
             };
-            return self.rebuild(&self.with_hash(remote, value.kind()).await?, &git, &upstream, mode).await;
+            return self.rebuild(&self.with_hash(remote, value.kind()).await?, git, upstream, mode).await;
         }
         if !is_here {
-            return self.rebuild(remote, &git, &upstream, mode).await;
+            return self.rebuild(remote, git, upstream, mode).await;
         }
         if mode == PollMode::Check && self.is_captured(remote).await? {
             let plan = self.compare(remote, &upstream.list_refs().await?, mode.prune(remote)).await?;
@@ -119,9 +157,9 @@ impl Poller {
         }
         self.preemption.ask(id);
         let mirror = Mirror::lock(&path, id).await?;
-        match self.fetch(remote, &mirror, &git, &upstream, mode).await? {
+        match self.fetch(remote, &mirror, git, upstream, mode).await? {
             Some(synced) => Ok(synced),
-            None => self.rebuild(remote, &git, &upstream, mode).await,
+            None => self.rebuild(remote, git, upstream, mode).await,
         }
     }
 

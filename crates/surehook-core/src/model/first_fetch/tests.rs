@@ -199,6 +199,7 @@ fn repository() -> ForgeRepository {
         ssh_url: None,
         default_branch: Some("main".into()),
         created_at: None,
+        activity_at: None,
         is_copy: false,
         may_be_import: false,
         parent: None,

@@ -338,6 +338,7 @@ kinds! {
     /// Followed repositories are not polled on time.
     PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved], remedy: [
         "Check that the server is running; workers do not poll. If it is, raise follow.polls_max.",
+        "If a forge connection has used up its request budget for an hour, exclude repositories or choose its --interval.",
     ];
     /// The latest inbound hooks of a followed repository were rejected, so its webhooks wait for a poll.
     HooksRejected = "hooks_rejected", Some(Warning), explained_by: [], remedy: [

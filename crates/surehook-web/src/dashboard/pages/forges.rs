@@ -136,7 +136,8 @@ fn settings(forge: &ForgeView) -> Markup {
         ("Kind", forge.kind.as_str().render()),
         ("URL", forge.url.render()),
         ("Organization", forge.org.render()),
-        ("Poll interval", ui::duration(i64::from(forge.interval_s) * 1000).render()),
+        ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).render()),
+        ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).render()),
         ("Excluded names", forge.excludes.join(", ").render()),
     ])
 }

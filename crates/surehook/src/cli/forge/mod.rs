@@ -8,18 +8,20 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
-use surehook_app::forges::{AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
+use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
 use surehook_app::{AppError, WithWarnings};
 use surehook_core::model::forge::ForgeKind;
 
 use super::client::{Client, with_client};
 use super::follow::read_file;
-use super::output::{Out, tabulate, warn};
+use super::output::{Out, span_words, tabulate, warn};
 use super::values::{parse_s, read_secret_file};
 use super::{CliError, Globals};
 
 /// The time between lines of progress, if they cannot overwrite each other.
 const LOG_EVERY: Duration = Duration::from_secs(5);
+/// A command does not wait for first fetches that the budget makes take longer than this.
+const FETCH_WAIT_MAX_S: u64 = 20 * 60;
 const WARNINGS_MAX: usize = 10;
 
 /// Forge connections.
@@ -31,7 +33,7 @@ pub enum ForgeCommand {
         surehook forge add acme --kind github --org acme --token-file token.txt\n  \
         surehook forge add acme --kind gitea --url https://git.example.com --org acme --token-file token.txt --exclude 'old-*'\n\n\
         Existing branches and tags send no webhooks. The command returns once each repository is fetched. If it is \
-        interrupted, the server fetches the rest.")]
+        interrupted, or the request budget makes that take over 20 minutes, the server fetches the rest.")]
     Add(AddArgs),
     /// List forge connections
     #[command(after_help = "Example:\n  surehook forge list")]
@@ -115,8 +117,9 @@ pub struct SetArgs {
 
 #[derive(Debug, Args)]
 struct SettingsArgs {
-    /// Time between polls of each repository [default: 60s]
-    #[arg(long, value_name = "DURATION", value_parser = parse_s)]
+    /// Time between polls of each repository, even beyond the request budget [default: auto, which is 60s for a small
+    /// organization]
+    #[arg(long, value_name = "DURATION", value_parser = parse_interval)]
     interval: Option<i32>,
     /// Leave out the repositories that match; can be repeated. Replaces the earlier list, and '' empties it
     #[arg(long, value_name = "GLOB")]
@@ -193,6 +196,15 @@ pub(super) async fn wait_for_fetches(client: Client<'_>, mut forge: ForgeView) -
     if forge.pending == 0 {
         return Ok(forge);
     }
+    if forge.budget.first_fetches_s > FETCH_WAIT_MAX_S {
+        warn(&format!(
+            "the server will fetch {} repositories within the request budget, which takes about {}; see: surehook forge show {}",
+            forge.pending,
+            span_words(forge.budget.first_fetches_s),
+            forge.name
+        ));
+        return Ok(forge);
+    }
     let is_terminal = std::io::stderr().is_terminal();
     let mut logged_at = None::<Instant>;
     loop {
@@ -225,6 +237,16 @@ async fn fetched(client: Client<'_>, mut saved: WithWarnings<SavedForge>) -> Wit
 
 async fn read_token(file: PathBuf) -> Result<String, CliError> {
     Ok(read_secret_file(file).await?.expose_secret().to_owned())
+}
+
+fn parse_interval(text: &str) -> Result<i32, String> {
+    if text == "auto" {
+        return Ok(AUTOMATIC_INTERVAL);
+    }
+    match parse_s(text)? {
+        0 => Err("expected auto, or between 1 second and 1 day".into()),
+        interval_s => Ok(interval_s),
+    }
 }
 
 fn parse_kind(text: &str) -> Result<ForgeKind, &'static str> {

@@ -2,17 +2,18 @@
 
 use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
 
-use crate::cli::output::{Row, cell, count, properties, when, when_or};
+use crate::cli::output::{Row, cell, count, properties, span_words, when, when_or};
 
 pub(super) const NONE: &str = "There are no forge connections. To add one, see: surehook forge add --help";
 const LISTED_MAX: usize = 20;
 
 pub(super) fn added(saved: &SavedForge) -> String {
-    let ForgeView { org, url, interval_s, repositories, .. } = &saved.forge;
+    let ForgeView { org, url, budget, repositories, .. } = &saved.forge;
     format!(
-        "Following {} of {org} at {url}. The server polls each every {interval_s} s, and finds new ones.\n\
+        "Following {} of {org} at {url}. The server polls each every {}, and finds new ones.\n\
          Send their webhooks with: surehook endpoint add ci --repo '{org}/*' --url URL{}",
         count(*repositories, "repository", "repositories"),
+        span_words(budget.sweep_s.into()),
         hook(saved)
     )
 }
@@ -65,12 +66,19 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("repositories", format!("{} followed{}", forge.repositories, String::from_iter(others))),
         ("excludes", if forge.excludes.is_empty() { "-".into() } else { forge.excludes.join(" ") }),
         ("private addresses", if forge.allow_private { "allowed" } else { "blocked" }.into()),
-        ("interval", format!("{} s", forge.interval_s)),
+        ("interval", span_words(forge.budget.sweep_s.into())),
+        ("longest delay", format!("{}, for a push without a webhook", span_words(forge.budget.longest_delay_s.into()))),
+        ("request budget", format!("{} an hour", forge.budget.requests_per_hour)),
         ("last listing", when(forge.last_success_at, now)),
         ("next listing", when_or(forge.next_listing_at, now, "-")),
         ("hook URL", forge.hook_url.clone()),
         ("last inbound webhook", when_or(forge.last_hook_at, now, "never")),
     ];
+    rows.extend(forge.budget.excess(forge.kind).map(|excess| ("warning", excess)));
+    rows.extend(forge.budget.held_until.map(|until| ("rate limit ends", when(until, now))));
+    rows.extend(
+        (forge.pending > 0).then(|| ("first fetches", format!("about {}", span_words(forge.budget.first_fetches_s)))),
+    );
     rows.extend(forge.hook_error.clone().map(|error| ("inbound webhooks rejected", error)));
     if let Some(error) = &forge.last_error {
         rows.extend([("failed listings", forge.failures.to_string()), ("last error", error.clone())]);
