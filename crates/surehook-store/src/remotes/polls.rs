@@ -68,11 +68,11 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
                FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
                             CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since,
                             CASE WHEN {IS_HOOKED} THEN 'hook'
-                                 WHEN NOT is_cloned THEN 'first_fetch'
                                  WHEN failures > {URGENT_RETRIES_MAX} THEN 'sweep'
-                                 WHEN signals > 0 OR failures > 0
-                                      OR (SELECT h.changed_at FROM remote_hints AS h WHERE h.repository_id = m.repository_id) IS NOT NULL
-                                      THEN 'changed'
+                                 WHEN (SELECT h.changed_at FROM remote_hints AS h WHERE h.repository_id = m.repository_id)
+                                      IS NOT NULL THEN 'changed'
+                                 WHEN NOT is_cloned THEN 'first_fetch'
+                                 WHEN signals > 0 OR failures > 0 THEN 'changed'
                                  ELSE 'sweep' END AS priority
                        FROM remotes AS m
                        JOIN repositories AS r USING (repository_id)

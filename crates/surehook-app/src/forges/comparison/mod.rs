@@ -11,7 +11,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::relayed_events;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forge::{ForgeError, ForgeKind};
 use surehook_forge::{Client, ListedPull};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints;
@@ -39,6 +39,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// If each repository needs its own request, each this many add one interval between runs.
 const REPOSITORIES_PER_INTERVAL: usize = 50;
+/// The same on GitLab, where it must leave most of the connection's request budget to the polls.
+const GITLAB_REPOSITORIES_PER_INTERVAL: usize = 15;
 /// With [`GRACE`] between runs, this stays below GitHub's 900 requests a minute.
 const READS_PER_RUN_MAX: usize = 100;
 const FAILED_READS_PER_RUN_MAX: usize = 5;
@@ -216,7 +218,11 @@ impl Comparer<'_> {
                 return Err(errors.remove(0));
             }
         }
-        let intervals = self.repositories.len().div_ceil(REPOSITORIES_PER_INTERVAL).max(1);
+        let per_interval = match self.forge.settings.kind {
+            ForgeKind::Gitlab => GITLAB_REPOSITORIES_PER_INTERVAL,
+            ForgeKind::Github | ForgeKind::Gitea => REPOSITORIES_PER_INTERVAL,
+        };
+        let intervals = self.repositories.len().div_ceil(per_interval).max(1);
         Ok((listed, intervals.try_into().unwrap_or(1)))
     }
 
