@@ -22,6 +22,7 @@ use super::cache::{Cache, approximate_bytes};
 use super::meter::{Meter, Refusal};
 use super::rate_limit;
 use super::shorten::{KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, STEP_BYTES, Shortened};
+use super::token::TokenExpiry;
 
 /// For one request, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,6 +76,7 @@ struct Content {
 #[derive(Clone)]
 pub(super) struct Api {
     pub(super) token: SecretString,
+    pub(super) token_expiry: Arc<TokenExpiry>,
     base: String,
     http: Arc<ApiClient>,
     state: Arc<Mutex<State>>,
@@ -96,6 +98,7 @@ impl Api {
         let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
         Self {
             token: token.clone(),
+            token_expiry: Arc::default(),
             base: settings.url.api(settings.kind),
             http: Arc::new(http),
             state: Arc::default(),
@@ -342,6 +345,7 @@ impl Api {
     fn observe(&self, headers: &HeaderMap, is_refusal: bool) {
         let parser = jiff::fmt::rfc2822::DateTimeParser::new();
         let date = text(headers, "date").and_then(|date| parser.parse_timestamp(date).ok());
+        self.token_expiry.observe(headers, date);
         let mut state = self.state.lock();
         state.date = date.map(|date| (date, Instant::now())).or(state.date);
         state.refusals = if is_refusal { state.refusals.saturating_add(1) } else { 0 };

@@ -38,6 +38,9 @@ impl Dialect for Gitea {
             activity_at: time(&fields["updated_at"]),
             // The API has no state for a migration, but the repository is empty until its refs are copied.
             is_importing: is_migration && fields["empty"] == true,
+            is_private: fields["private"] != false
+                || matches!(fields["owner"]["visibility"].as_str(), Some("limited" | "private")),
+            has_code: fields["has_code"] != false,
             ..super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?
         })
     }

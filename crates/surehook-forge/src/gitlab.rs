@@ -41,6 +41,8 @@ impl Dialect for Gitlab {
             // A pull mirror passes through these states at each update.
             is_importing: matches!(import, "scheduled" | "started")
                 && (fields["mirror"] != true || fields["empty_repo"] == true),
+            is_private: fields["visibility"] != "public",
+            has_code: fields["repository_access_level"] != "disabled",
             ..super::repository(url, fields, ["path_with_namespace", "http_url_to_repo", "web_url", "ssh_url_to_repo"])?
         })
     }
@@ -70,11 +72,12 @@ impl Dialect for Gitlab {
         })
     }
 
-    fn has_repository(&self, fields: &Value) -> bool {
-        // GitLab renames a deleted project, and keeps listing it until it is erased.
-        let is_deleted =
-            ["marked_for_deletion_on", "marked_for_deletion_at"].iter().any(|name| fields[*name].is_string());
-        fields["repository_access_level"] != "disabled" && !is_deleted
+    /// GitLab renames a deleted project or group. The projects of such a group have no other mark.
+    fn is_deleted(&self, fields: &Value) -> bool {
+        let is_renamed =
+            |name: &str| name.rsplit_once("-deletion_scheduled-").is_some_and(|(_, id)| id.parse::<u64>().is_ok());
+        ["marked_for_deletion_on", "marked_for_deletion_at"].iter().any(|name| fields[*name].is_string())
+            || fields["path_with_namespace"].as_str().is_some_and(|path| path.split('/').any(is_renamed))
     }
 }
 
@@ -100,7 +103,8 @@ mod tests {
 
     #[test]
     fn a_project_that_awaits_deletion_is_absent() {
-        assert!(Gitlab.has_repository(&json!({ "marked_for_deletion_on": null })));
-        assert!(!Gitlab.has_repository(&json!({ "marked_for_deletion_on": "2026-01-31" })));
+        assert!(!Gitlab.is_deleted(&json!({ "marked_for_deletion_on": null })));
+        assert!(Gitlab.is_deleted(&json!({ "marked_for_deletion_on": "2026-01-31" })));
+        assert!(Gitlab.is_deleted(&json!({ "path_with_namespace": "acme/sub-deletion_scheduled-7/app" })));
     }
 }

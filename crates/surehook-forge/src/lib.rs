@@ -16,6 +16,7 @@ mod rate_limit;
 mod shorten;
 #[cfg(test)]
 mod tests;
+mod token;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -48,9 +49,9 @@ trait Dialect: Sync {
     /// `None` if it is not a report of a build.
     fn status(&self, fields: &Value) -> Option<ForgeStatus>;
 
-    /// Whether Git can fetch it.
-    fn has_repository(&self, _fields: &Value) -> bool {
-        true
+    /// Whether the forge only lists it until it is erased.
+    fn is_deleted(&self, _fields: &Value) -> bool {
+        false
     }
 }
 
@@ -124,6 +125,14 @@ impl Client {
         Ok(listed)
     }
 
+    /// Whether the owner is an organization or group, and not a user.
+    pub async fn is_organization(&self) -> Result<bool, ForgeError> {
+        match self.api.get(&self.dialect().organization_route(&self.settings.org), |_| Some(())).await {
+            Err(ForgeError::NotFound(_)) => Ok(false),
+            found => found.map(|_| true),
+        }
+    }
+
     /// The repository with this id, whoever owns it now. `None` if it is deleted, or hidden from the token.
     pub async fn repository(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
         match self.look_up(id).await {
@@ -154,10 +163,10 @@ impl Client {
         Ok(found.into_values().collect())
     }
 
-    /// `None` if it is invalid, and `Some(None)` for a project without a repository.
+    /// `None` if it is invalid, and `Some(None)` for a deleted one.
     fn parse_repository(&self, fields: &Value) -> Option<Option<ForgeRepository>> {
         let repository = self.dialect().repository(&self.settings.url, fields)?;
-        Some(self.dialect().has_repository(fields).then_some(repository))
+        Some((!self.dialect().is_deleted(fields)).then_some(repository))
     }
 
     fn dialect(&self) -> &'static dyn Dialect {
@@ -173,12 +182,16 @@ impl Client {
 fn repository(url: &ForgeUrl, fields: &Value, names: [&str; 4]) -> Option<ForgeRepository> {
     let [full_name, clone_url, web_url, ssh_url] = names.map(|name| line(&fields[name]));
     let full_name = full_name?;
-    let web_url = web_url.filter(|url| url.starts_with("https://") || url.starts_with("http://"));
+    let is_http = |url: &String| url.starts_with("https://") || url.starts_with("http://");
+    let has_no_credentials =
+        |url: &String| url::Url::parse(url).is_ok_and(|url| url.username().is_empty() && url.password().is_none());
+    let web_url = web_url.filter(is_http);
     Some(ForgeRepository {
         id: fields["id"].as_i64().filter(|id| *id > 0)?,
         clone_url: url.clone_url(&full_name, clone_url.as_deref())?,
         web_url: web_url.unwrap_or_else(|| format!("{}/{full_name}", url.as_str())),
         ssh_url,
+        public_clone_url: clone_url.filter(is_http).filter(has_no_credentials),
         default_branch: line(&fields["default_branch"]),
         created_at: time(&fields["created_at"]),
         activity_at: None,
@@ -186,6 +199,8 @@ fn repository(url: &ForgeUrl, fields: &Value, names: [&str; 4]) -> Option<ForgeR
         may_be_import: false,
         parent: line(&fields["parent"]["full_name"]),
         is_importing: false,
+        is_private: fields["private"] != false,
+        has_code: true,
         full_name,
     })
 }

@@ -61,6 +61,7 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
         ],
     },
     TimeColumns { table: "remote_hints", rows: "true", columns: &[("changed_at", Past), ("unchanged_at", Past)] },
+    TimeColumns { table: "forge_unlisted_repositories", rows: "true", columns: &[("reported_at", Past)] },
     TimeColumns { table: "forge_recovery", rows: "true", columns: &[("started_at", Past), ("gap_found_at", Past)] },
     TimeColumns { table: "forge_hooks", rows: "t.requested_at IS NOT NULL", columns: &[("requested_at", Past)] },
     TimeColumns {

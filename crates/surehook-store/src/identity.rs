@@ -23,7 +23,10 @@ pub(super) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 pub(super) const SELECT: &str = "
     SELECT r.name, r.created_at, coalesce(r.forge_id, m.upstream_id, r.detected_forge_id, r.number) AS forge_id,
            coalesce(r.web_url, m.web_url, forge.web_url, hosted.web_url) AS web_url,
-           coalesce(r.clone_url, m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
+           coalesce(r.clone_url,
+                    (SELECT listed.clone_url FROM forge_identities AS listed
+                      WHERE listed.repository_id = m.repository_id AND listed.upstream_id = m.upstream_id),
+                    m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
            coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
            m.url IS NOT NULL AS is_mirror
       FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id),

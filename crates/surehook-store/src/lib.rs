@@ -98,11 +98,16 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_installation",
     "20261231_manifests",
     "20261231_request_budgets",
+    "20261231_forge_identities",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
-const SUREHOOK_SERVER: &[Migration] =
-    migrations!["20261226_search", "20261226_remote_encryption", "20261230_forge_encryption"];
+const SUREHOOK_SERVER: &[Migration] = migrations![
+    "20261226_search",
+    "20261226_remote_encryption",
+    "20261230_forge_encryption",
+    "20261231_forge_name_case"
+];
 
 /// The tables of a server or worker.
 pub const COMPONENTS: &[Component<'_>] =

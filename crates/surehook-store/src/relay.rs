@@ -52,8 +52,15 @@ pub struct RelayHealth {
 /// Stores the id of a webhook. Returns `false` for a duplicate, after waiting for the transaction that stores the original.
 pub async fn store_id(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<bool, DatabaseError> {
     let sql = "INSERT INTO forge_hooks AS h (connection_id, delivery_id, state) VALUES ($1, $2, 'stored')
-               ON CONFLICT (connection_id, delivery_id) DO UPDATE SET state = 'stored', changed_at = now() WHERE h.state <> 'stored'";
+               ON CONFLICT (connection_id, delivery_id) DO UPDATE SET state = 'stored', is_dropped = false, changed_at = now()
+               WHERE h.state <> 'stored' OR h.is_dropped";
     Ok(client.execute(sql, &[&connection_id, &delivery_id]).await? == 1)
+}
+
+/// Marks a stored id whose event was not kept, so that a redelivery is judged again.
+pub async fn mark_dropped(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_hooks SET is_dropped = true WHERE connection_id = $1 AND delivery_id = $2";
+    client.execute(sql, &[&connection_id, &delivery_id]).await.map(drop)
 }
 
 /// Deletes the ids that are older than the retention period, and too old for a forge to repeat.

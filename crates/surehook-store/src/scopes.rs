@@ -22,12 +22,13 @@ const MATCHES: &str = "
                               FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS s (scope, nth)),
     keys AS (SELECT repository_id, name, key, n
                FROM live, (SELECT DISTINCT coalesce(length(prefix), -1) AS n FROM scopes) AS lengths,
-                    LATERAL (SELECT CASE WHEN n < 0 THEN repository_id::text ELSE left(name, n) END AS key) AS k
+                    LATERAL (SELECT CASE WHEN n < 0 THEN repository_id::text ELSE lower(left(name, n)) END AS key) AS k
               WHERE n <= length(name)),
     matches AS MATERIALIZED (
         SELECT s.scope_id, k.repository_id
-          FROM keys AS k JOIN scopes AS s ON coalesce(s.prefix, s.scope ->> 'aggregate_id') = k.key
-         WHERE outbox_scope_matches(s.scope, k.repository_id::text, k.name))";
+          FROM keys AS k JOIN scopes AS s ON coalesce(lower(s.prefix), s.scope ->> 'aggregate_id') = k.key
+         WHERE outbox_scope_matches(s.scope, k.repository_id::text, k.name)
+            OR (outbox_scope_matches_any_case(s.scope, k.name) AND outbox_ignores_case(k.name)))";
 
 /// A scope of an endpoint that no push can reach.
 #[derive(Clone, Debug)]
@@ -174,8 +175,10 @@ pub async fn unmatched_globs(
     let sql = "WITH names AS MATERIALIZED (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached')
                                            UNION ALL SELECT unnest($2::text[]))
                SELECT s.scope ->> 'glob' FROM jsonb_array_elements($1::text::jsonb) AS s (scope)
-                WHERE NOT EXISTS (SELECT FROM names WHERE starts_with(name, s.scope ->> 'prefix')
-                                                      AND outbox_scope_matches(s.scope, '', name))";
+                WHERE NOT EXISTS (SELECT FROM names WHERE starts_with(lower(name), lower(s.scope ->> 'prefix'))
+                                     AND (outbox_scope_matches(s.scope, '', name)
+                                          OR (outbox_scope_matches_any_case(s.scope, name)
+                                              AND (name = ANY ($2::text[]) OR outbox_ignores_case(name)))))";
     let rows = session.query(sql, &[&scopes.to_string(), &Vec::from_iter(planned)]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

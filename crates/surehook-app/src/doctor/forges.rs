@@ -8,7 +8,7 @@ use surehook_store::forges;
 
 use super::Finding;
 use crate::AppError;
-use crate::forges::{ForgeHealth, ForgeView};
+use crate::forges::{ForgeHealth, ForgeView, expiry_notice};
 use crate::wording::{count, when};
 
 /// A forge may fail for this long after a build's deadline before that is a problem.
@@ -34,8 +34,12 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
             findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
             continue;
         }
-        let problems =
-            [with_overdue_builds(listing(&forge, failure_persists), &forge, overdue), skipped(&forge), hooks(&forge)];
+        let problems = [
+            with_overdue_builds(listing(&forge, failure_persists), &forge, overdue),
+            skipped(&forge),
+            hooks(&forge),
+            expiry(&forge),
+        ];
         findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
         findings.extend(problems.into_iter().flatten().map(Finding::problem));
     }
@@ -54,6 +58,13 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     }
     let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
     Some(Problem { is_tentative: !failure_persists, ..problem(kind, forge, forge.last_error.as_ref()?) })
+}
+
+/// It has a subject of its own, so that its open alert does not hide a rejection.
+fn expiry(forge: &ForgeView) -> Option<Problem> {
+    let notice = expiry_notice(forge.token_expires_at, forge.as_of)?;
+    let subject = format!("{}/token", forge.connection_id);
+    Some(Problem { subject, ..problem(Kind::ForgeRejected, forge, &notice) })
 }
 
 /// Builds that cannot be decided share the alert of a failing listing, and open it at once.

@@ -12,8 +12,8 @@ use surehook_store::forges::{self, Forge, budgets};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-use super::listing_error;
-use super::reconcile::{Coverage, ReconcileError, Reconciler};
+use super::reconcile::{ReconcileError, Reconciler};
+use super::{Coverage, listing_error};
 use crate::{App, AppError};
 
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);

@@ -2,8 +2,10 @@
 //!
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
+mod access;
 mod budget;
 pub mod comparison;
+mod coverage;
 pub mod listing;
 mod push_hooks;
 mod reconcile;
@@ -29,9 +31,10 @@ use surehook_store::storages::{self, StorageStatus};
 use surehook_store::{remotes, repositories};
 use uuid::Uuid;
 
+pub(crate) use self::access::expiry_notice;
 pub use self::budget::{AUTOMATIC_INTERVAL, ForgeBudget};
+pub(crate) use self::coverage::Coverage;
 use self::listing::Listing;
-pub(crate) use self::reconcile::Coverage;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
 use super::remotes::hook::generate_secret;
@@ -72,10 +75,12 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
         budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
         forges::set_secret(&transaction, id, SecretKind::Credential, &token).await?;
         forges::set_secret(&transaction, id, SecretKind::Hook, &hook_secret).await?;
-        transaction.commit().await.map_err(AppError::from)
+        transaction.commit().await?;
+        Ok(access::visibility_warning(&settings, &listing.repositories))
     };
-    app.audited("forge.add", name, audit_details(&settings), insert).await?;
+    let visibility = app.audited("forge.add", name, audit_details(&settings), insert).await?;
     let mut saved = saved(app, id, name, true, Some(hook_secret)).await?;
+    saved.warnings.extend(visibility);
     saved.warnings.extend(exposure(&settings));
     Ok(saved)
 }
@@ -103,12 +108,14 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
     let access = |of: &ForgeSettings| (of.org.clone(), of.allow_private, of.ca_certificates.clone());
     let changes_access = new_token.is_some() || access(&settings) != access(&current);
     let save = async {
+        let mut visibility = None;
         if changes_access {
             let token = match &new_token {
                 Some(token) => token.clone(),
                 None => token(app, id).await?,
             };
-            Client::new(&settings, &token).repositories().await.map_err(|error| listing_error(&error))?;
+            let listed = Client::new(&settings, &token).repositories().await.map_err(|error| listing_error(&error))?;
+            visibility = access::visibility_warning(&settings, &listed);
         }
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
@@ -120,20 +127,26 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
         budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
         if hook_secret.is_some() {
             silence::reset(&transaction, id).await?;
+            forges::access::forget_hook_source(&transaction, id).await?;
+        }
+        if new_token.is_some() {
+            forges::access::set_token_expiry(&transaction, id, None).await?;
         }
         for (kind, secret) in [(SecretKind::Credential, &new_token), (SecretKind::Hook, &hook_secret)] {
             if let Some(secret) = secret {
                 forges::set_secret(&transaction, id, kind, secret).await?;
             }
         }
-        transaction.commit().await.map_err(AppError::from)
+        transaction.commit().await?;
+        Ok(visibility)
     };
     let mut details = audit_details(&settings);
     details["token_changed"] = new_token.is_some().into();
     details["hook_rotated"] = hook_secret.is_some().into();
-    app.audited("forge.update", name, details, save).await?;
+    let visibility = app.audited("forge.update", name, details, save).await?;
     let changes_coverage = !settings.paused && (changes_access || settings.excludes != current.excludes);
     let mut saved = saved(app, id, name, changes_coverage, hook_secret).await?;
+    saved.warnings.extend(visibility);
     saved.warnings.extend(new_token.and(exposure(&settings)));
     let dropped =
         current.excludes.iter().filter(|glob| !settings.excludes.is_empty() && !settings.excludes.contains(glob));
@@ -223,7 +236,11 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
 /// Lists a connection if its last listing left repositories unregistered. A failure is recorded in the connection.
 pub(crate) async fn resume_listing(app: &App, name: &str) -> Result<(), AppError> {
     let forge = find(app, name).await?;
-    let is_left = |state: &Unfollowed| matches!(state, Unfollowed::Waiting(_) | Unfollowed::Failed { .. });
+    let is_left = |state: &Unfollowed| match state {
+        Unfollowed::Waiting(first) => !first.awaits_code,
+        Unfollowed::Failed { .. } => true,
+        Unfollowed::Excluded | Unfollowed::Elsewhere => false,
+    };
     if !forge.settings.paused && (forge.failures > 0 || forge.unfollowed.values().any(is_left)) {
         let _ = listing::run_now(app, forge.connection_id, false).await;
     }
@@ -242,7 +259,11 @@ pub(crate) async fn token(app: &App, connection_id: Uuid) -> Result<SecretString
 pub(crate) async fn preview(settings: &ForgeSettings, token: &SecretString) -> Result<Vec<String>, AppError> {
     let listed = Client::new(settings, token).repositories().await;
     let coverage = Coverage::of(settings);
-    let names = listed.map_err(|error| listing_error(&error))?.into_iter().map(|found| found.full_name);
+    let names = listed
+        .map_err(|error| listing_error(&error))?
+        .into_iter()
+        .filter(|found| found.has_code)
+        .map(|found| found.full_name);
     Ok(names.filter(|name| coverage.includes(name)).collect())
 }
 
@@ -286,6 +307,7 @@ async fn saved(
     if needs_listing {
         let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
+        warnings.extend(expiry_notice(forge.token_expires_at, forge.as_of).map(Warning::from));
     }
     warnings.extend(forge.budget.warning(forge.kind));
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());

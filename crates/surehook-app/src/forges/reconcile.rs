@@ -1,15 +1,16 @@
-//! Makes the repositories of a connection match a listing. The forge's id identifies a repository, and its name follows.
+//! Makes the repositories of a connection match a listing. The forge's id and creation time identify a
+//! repository, and its name follows.
 //!
 //! Each repository is changed on its own, so a failure affects no other, and the next listing completes an interrupted one.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::json;
 use surehook_capture::repository::hosted::Storage;
-use surehook_core::model::filter::Pattern;
 use surehook_core::model::first_fetch::{FirstFetch, Provenance};
-use surehook_core::model::forge::{ForgeError, ForgeRepository, ForgeSettings, name_in};
+use surehook_core::model::forge::{ForgeError, ForgeRepository, name_in};
+use surehook_core::model::forge_identity::ForgeIdentity;
 use surehook_core::model::remote::RemoteUrl;
 use surehook_forge::Client;
 use surehook_git::backend::ObjectFormat;
@@ -17,53 +18,18 @@ use surehook_git::name::RepoName;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::Listed;
 use surehook_store::forges::members::{self, Member, Stopped};
-use surehook_store::forges::{self, Forge, Unfollowed, budgets, hints};
+use surehook_store::forges::{self, Forge, Unfollowed, budgets, hints, identities};
 use surehook_store::remotes::{self, Remote};
 use surehook_store::repositories::{self, NewRepository, Origin};
 use uuid::Uuid;
 
 use super::listing::Listing;
+use super::{Coverage, access};
 use crate::repositories::lifecycle::{self, DeleteRepository};
 use crate::{App, AppError};
 
 /// More repositories than this can go at once without confirmation only if most remain.
 const GONE_AT_ONCE_MAX: usize = 5;
-
-/// Which repositories a connection is to follow.
-pub(crate) struct Coverage {
-    org: String,
-    excludes: Vec<Pattern>,
-}
-
-impl Coverage {
-    /// Fails if a stored exclusion is invalid. A listing would then follow the repositories that it should leave out.
-    pub(super) fn check(settings: &ForgeSettings) -> Result<(), AppError> {
-        for glob in &settings.excludes {
-            if let Err(reason) = Pattern::path(&glob.to_ascii_lowercase()) {
-                return Err(AppError::invalid(format!("The exclusion {glob:?} is invalid: {reason}."))
-                    .hint("Set the connection's exclusions again."));
-            }
-        }
-        Ok(())
-    }
-
-    /// Ignores the exclusions that [`Self::check`] rejects.
-    pub(crate) fn of(settings: &ForgeSettings) -> Self {
-        let excludes = settings.excludes.iter().filter_map(|glob| Pattern::path(&glob.to_ascii_lowercase()).ok());
-        Self { org: settings.org.to_ascii_lowercase(), excludes: excludes.collect() }
-    }
-
-    /// Whether a repository belongs to the organization and is not excluded. Case is ignored, as forges do.
-    pub(crate) fn includes(&self, full_name: &str) -> bool {
-        let full_name = full_name.to_ascii_lowercase();
-        let name = name_in(&full_name, &self.org);
-        let is_excluded = |name: &str, glob: &Pattern| {
-            // `acme*` would otherwise match every full name in the organization acme.
-            glob.covers(name) || (glob.covers(&full_name) && !glob.covers(&self.org))
-        };
-        name.is_some_and(|name| !self.excludes.iter().any(|glob| is_excluded(name, glob)))
-    }
-}
 
 /// Why a listing failed as a whole.
 #[derive(Debug, thiserror::Error)]
@@ -89,6 +55,8 @@ pub(super) struct Reconciler<'a> {
     siblings: BTreeMap<Uuid, Coverage>,
     /// The repositories of all of them, by their id in the forge.
     members: BTreeMap<i64, Member>,
+    /// By the id of their mirror.
+    identities: HashMap<Uuid, ForgeIdentity>,
     /// The repositories to follow.
     wanted: BTreeMap<i64, ForgeRepository>,
 }
@@ -107,32 +75,25 @@ impl<'a> Reconciler<'a> {
         let mut all = members::of(&session, &ids).await?;
         // If overlapping connections have the same repository, this one's wins.
         all.sort_by_key(|member| member.connection_id == forge.connection_id);
+        let mirror_ids = Vec::from_iter(all.iter().map(|member| member.repository_id));
+        let identities = identities::of(&session, forge.connection_id, &mirror_ids).await?;
         let members = all.into_iter().map(|member| (member.upstream_id, member)).collect();
-        Ok(Self { app, forge, client, storage, siblings, members, wanted: BTreeMap::new() })
+        Ok(Self { app, forge, client, storage, siblings, members, identities, wanted: BTreeMap::new() })
     }
 
     pub(super) async fn run(mut self, listing: Listing, prune: bool) -> Result<Listed, ReconcileError> {
         let Listing { mut repositories, listed_at } = listing;
-        let missing = self.confirm_absences(&mut repositories, prune).await?;
-        let coverage = Coverage::of(&self.forge.settings);
-        let listed = repositories.len() as i32;
-        let mut unfollowed = BTreeMap::new();
-        for found in repositories {
-            let known = self.members.get(&found.id);
-            let member = known.filter(|member| member.stopped.is_none());
-            let sibling = member.and_then(|member| self.siblings.get(&member.connection_id));
-            if sibling.is_some_and(|sibling| sibling.includes(&found.full_name)) {
-                unfollowed.insert(found.id, Unfollowed::Elsewhere);
-            } else if coverage.includes(&found.full_name) {
-                self.wanted.insert(found.id, found);
-            } else {
-                let member = known.filter(|member| matches!(member.stopped, None | Some(Stopped::Hidden)));
-                if let Some(member) = member.filter(|member| member.connection_id == self.forge.connection_id) {
-                    self.stop(member, Stopped::Excluded).await?;
-                }
-                unfollowed.insert(found.id, Unfollowed::Excluded);
+        access::record_expiry(self.app, self.forge, &self.client).await?;
+        access::look_up_unlisted(self.app, self.forge, &self.client, &mut repositories, prune).await?;
+        for found in &repositories {
+            if let Some(member) = self.members.get(&found.id).filter(|member| self.is_other(member, found)) {
+                self.release_id(member, found, prune).await?;
+                self.members.remove(&found.id);
             }
         }
+        let missing = self.confirm_absences(&mut repositories, prune).await?;
+        let listed = repositories.len() as i32;
+        let mut unfollowed = self.select(repositories).await?;
         // Renames come first, because they free names.
         let mut ordered: Vec<&ForgeRepository> = self.wanted.values().collect();
         ordered.sort_by_key(|found| !self.members.contains_key(&found.id));
@@ -141,8 +102,9 @@ impl<'a> Reconciler<'a> {
             let (first_fetch, outcome) = match self.members.get(&found.id) {
                 Some(member) => (None, self.update(member, found).await),
                 None => {
-                    let first_fetch = self.first_fetch(found).await?;
-                    if found.is_importing {
+                    let mut first_fetch = self.first_fetch(found).await?;
+                    first_fetch.awaits_code = !found.has_code;
+                    if found.is_importing || !found.has_code {
                         unfollowed.insert(found.id, Unfollowed::Waiting(first_fetch));
                         continue;
                     }
@@ -176,6 +138,46 @@ impl<'a> Reconciler<'a> {
         hints::save(&session, self.forge, &wanted, rechecks).await
     }
 
+    /// Keeps the repositories to follow in `wanted`, and stops polling the others. Returns why those are not followed.
+    async fn select(&mut self, listed: Vec<ForgeRepository>) -> Result<BTreeMap<i64, Unfollowed>, DatabaseError> {
+        let coverage = Coverage::of(&self.forge.settings);
+        let mut unfollowed = BTreeMap::new();
+        for found in listed {
+            let known = self.members.get(&found.id);
+            let member = known.filter(|member| member.stopped.is_none());
+            let sibling = member.and_then(|member| self.siblings.get(&member.connection_id));
+            let is_covered = coverage.includes(&found.full_name);
+            if sibling.is_some_and(|sibling| sibling.includes(&found.full_name)) {
+                unfollowed.insert(found.id, Unfollowed::Elsewhere);
+            } else if is_covered && (found.has_code || known.is_none()) {
+                self.wanted.insert(found.id, found);
+            } else {
+                let member = known.filter(|member| matches!(member.stopped, None | Some(Stopped::Hidden)));
+                if let Some(member) = member.filter(|member| member.connection_id == self.forge.connection_id) {
+                    // Unlike an excluded one, a repository whose code returns sends what has changed.
+                    self.stop(member, if is_covered { Stopped::Gone } else { Stopped::Excluded }).await?;
+                }
+                unfollowed.insert(found.id, Unfollowed::Excluded);
+            }
+        }
+        Ok(unfollowed)
+    }
+
+    /// Whether the id of `member` now belongs to another repository.
+    fn is_other(&self, member: &Member, found: &ForgeRepository) -> bool {
+        let identity = self.identities.get(&member.repository_id);
+        identity.is_some_and(|known| known.is_other(Some(&found.full_name), found.created_at))
+    }
+
+    /// Treats a mirror whose id `successor` has taken like any whose repository has disappeared.
+    async fn release_id(&self, member: &Member, successor: &ForgeRepository, prune: bool) -> Result<(), DatabaseError> {
+        if member.stopped.is_none() {
+            self.stop(member, self.reason_for_absence(member, prune)).await?;
+        }
+        tracing::warn!(repository = member.name, successor = successor.full_name, "the forge has reused an id");
+        identities::release_id(&self.app.database.session().await?, member.repository_id, successor).await
+    }
+
     /// Looks up the followed repositories that are not `listed`. Adds those that remain, and stops polling the others.
     ///
     /// If all or most are absent, the token has more likely lost access. Returns how many are left for an operator.
@@ -201,6 +203,7 @@ impl<'a> Reconciler<'a> {
         let unconfirmed = total - absent.len();
         for member in absent {
             match self.client.look_up(member.upstream_id).await {
+                Ok(Some(found)) if self.is_other(member, &found) => self.release_id(member, &found, prune).await?,
                 Ok(Some(found)) if found.name_in(&self.forge.settings.org).is_some() => listed.push(found),
                 Ok(Some(found)) => self.transfer(member, &found).await?,
                 Ok(None) => self.stop(member, Stopped::Gone).await?,
@@ -261,8 +264,11 @@ impl<'a> Reconciler<'a> {
             Some(Unfollowed::Waiting(first) | Unfollowed::Failed { first_fetch: Some(first), .. }) => {
                 return Ok(first.clone());
             }
-            Some(_) => return Ok(FirstFetch::existing(found, forge.as_of)),
-            None => {}
+            // A later one was not the repository that the previous listing had under this id.
+            Some(_) if found.created_at.is_none_or(|at| at <= forge.listed_at) => {
+                return Ok(FirstFetch::existing(found, forge.as_of));
+            }
+            _ => {}
         }
         let mut first = FirstFetch::found(found, [forge.first_listed_at, forge.listed_at], forge.as_of);
         if first.provenance == Provenance::Copy && Some(first.since) == found.created_at {
@@ -294,6 +300,8 @@ impl<'a> Reconciler<'a> {
             let was_excluded = member.stopped == Some(Stopped::Excluded);
             let first_fetch = was_excluded.then(|| FirstFetch::existing(found, self.forge.as_of));
             self.link(member.repository_id, None, found, first_fetch.as_ref()).await?;
+        } else if self.identities.get(&member.repository_id).is_some_and(|known| known.lacks(found)) {
+            identities::save(&self.app.database.session().await?, member.repository_id, found).await?;
         }
         renamed
     }
@@ -310,6 +318,11 @@ impl<'a> Reconciler<'a> {
         let name = parse_name(&found.full_name)?;
         let base_url = self.forge.settings.url.as_str();
         let released = members::find_released(&self.app.database.session().await?, base_url, found.id).await?;
+        let released = match released {
+            Some(id) => self.is_mirror_of(id, found).await?.then_some(id),
+            None => None,
+        };
+        self.trash_other_spellings(found).await?;
         match (self.free_name(found).await?, released) {
             (Some(id), _) => self.link(id, None, found, None).await?,
             // It was renamed while no connection followed it.
@@ -323,6 +336,23 @@ impl<'a> Reconciler<'a> {
         Ok(())
     }
 
+    /// Whether a mirror with the id of `found`, which a removed connection left, is that of `found`.
+    async fn is_mirror_of(&self, id: Uuid, found: &ForgeRepository) -> Result<bool, DatabaseError> {
+        let identity = identities::find(&self.app.database.session().await?, self.forge.connection_id, id).await?;
+        Ok(identity.is_some_and(|known| !known.is_other(Some(&found.full_name), found.created_at)))
+    }
+
+    /// In the forge, a new repository also replaces those that had its name in another case.
+    async fn trash_other_spellings(&self, found: &ForgeRepository) -> Result<(), AppError> {
+        let mirrors = identities::named(&self.app.database.session().await?, &found.full_name).await?;
+        for mirror in mirrors {
+            if mirror.connection_id == self.forge.connection_id && mirror.is_stopped && mirror.name != found.full_name {
+                self.trash(mirror.repository_id, &mirror.name).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes the name of `found` available, unless a mirror of `found` has it. Returns that one's id.
     async fn free_name(&self, found: &ForgeRepository) -> Result<Option<Uuid>, AppError> {
         let Some(holder) = repositories::find_by_name(&self.app.database, &found.full_name).await? else {
@@ -332,8 +362,9 @@ impl<'a> Reconciler<'a> {
         let remote = remotes::find(&self.app.database.session().await?, id).await?.ok_or_else(name_taken)?;
         let is_ours =
             |connection: Uuid| connection == self.forge.connection_id || self.siblings.contains_key(&connection);
+        let is_same = self.is_mirror_of(id, found).await?;
         let is_replaced = match (remote.connection_id, remote.upstream_id) {
-            (None, Some(upstream_id)) if upstream_id == found.id => return Ok(Some(id)),
+            (None, Some(upstream_id)) if upstream_id == found.id && is_same => return Ok(Some(id)),
             (None, None) if has_url(&remote, found) => return Ok(Some(id)),
             // The mirror that a removed connection left.
             (None, _) => has_url(&remote, found),
@@ -350,10 +381,13 @@ impl<'a> Reconciler<'a> {
         if !is_replaced {
             return Err(name_taken());
         }
-        lifecycle::delete(self.app, &holder.name, DeleteRepository { expected_id: Some(id), ..Default::default() })
-            .await?;
-        tracing::info!(repository = holder.name, "moved a mirror to the trash, because a new repository has its name");
-        Ok(None)
+        self.trash(id, &holder.name).await.map(|()| None)
+    }
+
+    async fn trash(&self, id: Uuid, name: &str) -> Result<(), AppError> {
+        lifecycle::delete(self.app, name, DeleteRepository { expected_id: Some(id), ..Default::default() }).await?;
+        tracing::info!(repository = name, "moved a mirror to the trash, because a new repository has its name");
+        Ok(())
     }
 
     async fn rename(&self, id: Uuid, name: &str) -> Result<(), AppError> {
@@ -405,9 +439,9 @@ impl<'a> Reconciler<'a> {
 /// Whether a remote has one of the clone URLs of `found`, in any spelling.
 fn has_url(remote: &Remote, found: &ForgeRepository) -> bool {
     let page = |url: &RemoteUrl| url.web_url().map(|url| url.to_ascii_lowercase());
-    let ssh_url = found.ssh_url.as_deref().and_then(|url| RemoteUrl::parse(url).ok());
-    page(&remote.settings.url)
-        .is_some_and(|ours| [page(&found.clone_url), ssh_url.as_ref().and_then(page)].contains(&Some(ours)))
+    let listed = |url: Option<&str>| page(&RemoteUrl::parse(url?).ok()?);
+    let theirs = [page(&found.clone_url), listed(found.ssh_url.as_deref()), listed(found.public_clone_url.as_deref())];
+    page(&remote.settings.url).is_some_and(|ours| theirs.contains(&Some(ours)))
 }
 
 fn parse_name(name: &str) -> Result<RepoName, AppError> {

@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, Hook, HookDelivery};
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
-use surehook_store::forges::{self, silence};
+use surehook_store::forges::{self, access, silence};
 use surehook_store::relay::{self, ID_BYTES_MAX, Position, Run};
 use uuid::Uuid;
 
@@ -67,11 +67,14 @@ async fn run_one(app: &App, run: Run) -> Result<(), AppError> {
         // The connection's listing reports a token that was discarded or cannot be decrypted.
         Ok(Err(_)) | Err(_) => return Ok(()),
     };
-    let has_hook = run.last_hook_at.is_some() || run.position.hook_id.is_some();
-    let error = match (Recovery { app, client, id }).run(run).await {
+    let had_hook = run.last_hook_at.is_some() || run.position.hook_id.is_some();
+    let recovery = Recovery { app, client, id };
+    let outcome = recovery.run(run).await;
+    let has_hook = had_hook && recovery.can_be_repaired(outcome.as_ref().err()).await?;
+    let error = match outcome {
         Ok(()) => None,
         Err(Failure::Database(error)) => return Err(error.into()),
-        // A connection needs no webhook.
+        // A connection needs no webhook of the organization.
         Err(_) if !has_hook => None,
         // If it lasts, the connection's listings report it.
         Err(Failure::Forge(ForgeError::RateLimited(_))) => return Ok(()),
@@ -107,6 +110,19 @@ impl Recovery<'_> {
             self.request(hook.id, now).await?;
         }
         if hook.is_active { Ok(()) } else { Err(Failure::Inactive) }
+    }
+
+    /// False if the failure shows only that there is no webhook of the organization, and none is expected. GitHub
+    /// has none for a user, and only an owner can add one.
+    async fn can_be_repaired(&self, failure: Option<&Failure>) -> Result<bool, DatabaseError> {
+        if !matches!(failure, Some(Failure::Forbidden(_) | Failure::NoHook | Failure::Inactive)) {
+            return Ok(true);
+        }
+        if !access::expects_organization_hook(&self.app.database.session().await?, self.id).await? {
+            return Ok(false);
+        }
+        let may_be_user = matches!(failure, Some(Failure::Forbidden(ForgeError::NotFound(_))));
+        Ok(!may_be_user || self.client.is_organization().await.unwrap_or(true))
     }
 
     /// Adapts the position to a webhook that is new, and records a period that can no longer be listed.

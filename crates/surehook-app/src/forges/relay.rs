@@ -13,7 +13,7 @@ use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence::{self, HookTopic};
-use surehook_store::forges::{self, Forge, SecretKind, members, pushers};
+use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, pushers};
 use surehook_store::relay::{self, ID_BYTES_MAX};
 use surehook_store::remotes;
 use uuid::Uuid;
@@ -114,6 +114,10 @@ impl ConnectionHook {
             // Before the poll is triggered, so that its capture finds the account.
             note_contents(&session, &forge, upstream_id, &request).await?;
         }
+        if forge.settings.kind == ForgeKind::Github {
+            let source = headers.get("x-github-hook-installation-target-type");
+            access::record_hook_source(&session, id, source.is_none_or(|source| source == "organization")).await?;
+        }
         let target = locate(&session, &forge, &request).await?;
         silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;
 
@@ -134,6 +138,9 @@ impl ConnectionHook {
             (true, None, _) if request.is_ref_update() => HookOutcome::RefUpdate,
             (true, None, _) => HookOutcome::OtherEvent,
         };
+        if matches!(outcome, HookOutcome::OtherRepository | HookOutcome::Unselected) {
+            relay::mark_dropped(&transaction, id, &request.delivery_id).await?;
+        }
         transaction.commit().await?;
         drop(session);
         if matches!(outcome, HookOutcome::Stored) {
@@ -243,10 +250,10 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
     let mut needs_listing =
         LISTING_EVENTS.contains(&request.name.as_str()) || (request.is_ref_update() && name.is_none());
     let mut target = None;
-    if let Some(upstream_id) = subject.and_then(|subject| subject.id) {
-        let (repository_id, mirror_name) = forges::repository_of(client, id, upstream_id).await?.unzip();
+    if let Some((upstream_id, subject)) = subject.and_then(|subject| subject.id).zip(subject) {
+        let (repository_id, mirror_name) = mirror_of(client, id, upstream_id, subject).await?.unzip();
         let is_in_org = |name: &&str| name_in(name, &forge.settings.org).is_some();
-        match repository_id.zip(subject.and_then(|subject| subject.change.as_ref())) {
+        match repository_id.zip(subject.change.as_ref()) {
             Some((_, Change::Transferred(name))) if is_in_org(&name.as_str()) => needs_listing = true,
             Some((repository_id, Change::Deleted | Change::Transferred(_))) => {
                 members::record_removal(client, repository_id).await?;
@@ -267,6 +274,15 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
             }
             (None, None) => None,
         };
+        // Before the listing is triggered, which looks for it.
+        match (&subject.change, &current) {
+            (Some(Change::Deleted), _) => access::record_removed(client, id, upstream_id).await?,
+            (Some(Change::Transferred(name)), _) if !is_in_org(&name.as_str()) => {
+                access::record_removed(client, id, upstream_id).await?;
+            }
+            (_, Some(name)) => needs_listing |= access::record_reported(client, id, upstream_id, name).await?,
+            (_, None) => {}
+        }
         if let Some(current) = current {
             needs_listing |= name.is_some() && name != mirror_name.as_deref();
             if request.is_ref_update() {
@@ -279,6 +295,19 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
         forges::signal(client, id).await?;
     }
     Ok(target)
+}
+
+/// The id and name of the mirror of a webhook's repository. `None` also if only its id is the same.
+async fn mirror_of(
+    client: &impl Sql,
+    connection_id: Uuid,
+    upstream_id: i64,
+    subject: &Subject,
+) -> Result<Option<(Uuid, String)>, DatabaseError> {
+    let Some((id, name)) = forges::repository_of(client, connection_id, upstream_id).await? else { return Ok(None) };
+    let identity = identities::find(client, connection_id, id).await?;
+    let is_other = identity.is_some_and(|known| known.is_other(subject.full_name.as_deref(), subject.created_at()));
+    Ok((!is_other).then_some((id, name)))
 }
 
 /// GitLab's system hooks name their event only in the body.

@@ -5,17 +5,20 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::remote::RemoteProblem;
 use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
 use surehook_store::forges::{Forge, Unfollowed, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::Coverage;
 use super::budget::ForgeBudget;
 use crate::OpenEnum;
 use crate::remotes::hook::HOOK_PATH;
 
 /// A listing that is later than this is reported as overdue.
 const OVERDUE_AFTER_S: i64 = 300;
+const PENDING_NAMES_MAX: usize = 4;
 
 /// The health of a forge connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -58,16 +61,22 @@ pub struct ForgeView {
     pub repositories: usize,
     /// How many of them await their first fetch.
     pub pending: usize,
+    /// The first four of those, by name.
+    #[serde(default)]
+    pub pending_names: Vec<String>,
     /// How many of them the last listing lacked, if that needs confirmation.
     pub missing: i32,
-    /// The number of repositories that are left out.
+    /// The number of repositories that are left out: by an exclusion, as the fork of a security advisory, or for lack of code.
     pub excluded: usize,
     /// The number of repositories that the forge is still importing.
     pub importing: usize,
     /// The mirrors of repositories that were deleted or transferred. They are not polled.
     pub gone: Vec<String>,
-    /// The repositories that cannot be followed, renamed or fetched, or that the token no longer sees.
+    /// The repositories that cannot be followed, renamed or fetched, or that the token does not see.
     pub skipped: Vec<SkippedRepository>,
+    /// Null if the token does not expire, or the forge does not say.
+    #[serde(default)]
+    pub token_expires_at: Option<Timestamp>,
     /// The URL to which the forge can send its webhooks.
     pub hook_url: String,
     /// When the last valid inbound webhook arrived.
@@ -125,14 +134,18 @@ impl ForgeView {
     pub(crate) async fn read(client: &impl Sql, forge: Forge) -> Result<Self, DatabaseError> {
         let members = members::of(client, &[forge.connection_id]).await?;
         let silent = silence::repositories(client, forge.connection_id).await?;
-        let mut view = Self::new(forge, &members, silent);
+        let mut invisible = access::invisible(client, forge.connection_id).await?;
+        let coverage = Coverage::of(&forge.settings);
+        invisible.retain(|repository| coverage.includes(&repository.name));
+        let mut view = Self::new(forge, &members, silent, invisible);
         view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
+        view.token_expires_at = access::token_expiry(client, view.connection_id).await?;
         Ok(view)
     }
 
-    fn new(forge: Forge, members: &[Member], silent: Vec<String>) -> Self {
+    fn new(forge: Forge, members: &[Member], silent: Vec<String>, invisible: Vec<InvisibleRepository>) -> Self {
         let Forge { connection_id, settings, unfollowed, next_listing_at, as_of, .. } = forge;
-        let skipped = skipped(unfollowed.values(), members);
+        let skipped = skipped(unfollowed.values(), members, invisible);
         let status = match &forge.last_error {
             _ if settings.paused => ForgeHealth::Paused,
             _ if as_of.duration_since(next_listing_at).as_secs() > OVERDUE_AFTER_S => ForgeHealth::Overdue,
@@ -144,6 +157,13 @@ impl ForgeView {
             None => ForgeHealth::Healthy,
         };
         let gone = members.iter().filter(|member| member.stopped == Some(Stopped::Gone));
+        let pending_names = members.iter().filter(|member| member.is_pending).map(|member| member.name.clone());
+        let is_importing = |state: &&Unfollowed| matches!(state, Unfollowed::Waiting(first) if !first.awaits_code);
+        let is_excluded = |state: &&Unfollowed| match state {
+            Unfollowed::Excluded => true,
+            Unfollowed::Waiting(first) => first.awaits_code,
+            Unfollowed::Elsewhere | Unfollowed::Failed { .. } => false,
+        };
         Self {
             connection_id,
             name: forge.name,
@@ -158,11 +178,13 @@ impl ForgeView {
             allow_private: settings.allow_private,
             repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
             pending: members.iter().filter(|member| member.is_pending).count(),
+            pending_names: pending_names.take(PENDING_NAMES_MAX).collect(),
             missing: forge.missing,
-            excluded: unfollowed.values().filter(|state| matches!(state, Unfollowed::Excluded)).count(),
-            importing: unfollowed.values().filter(|state| matches!(state, Unfollowed::Waiting(_))).count(),
+            excluded: unfollowed.values().filter(is_excluded).count(),
+            importing: unfollowed.values().filter(is_importing).count(),
             gone: gone.map(|member| member.name.clone()).collect(),
             skipped,
+            token_expires_at: None,
             hook_url: format!("{}{HOOK_PATH}/{connection_id}", forge.public_url),
             last_hook_at: forge.last_hook_at,
             hooks_rejected: forge.hooks_rejected,
@@ -179,7 +201,11 @@ impl ForgeView {
     }
 }
 
-fn skipped<'a>(unfollowed: impl Iterator<Item = &'a Unfollowed>, members: &[Member]) -> Vec<SkippedRepository> {
+fn skipped<'a>(
+    unfollowed: impl Iterator<Item = &'a Unfollowed>,
+    members: &[Member],
+    invisible: Vec<InvisibleRepository>,
+) -> Vec<SkippedRepository> {
     let unregistered = unfollowed.filter_map(|state| match state {
         Unfollowed::Failed { name, reason, .. } => {
             Some(SkippedRepository { name: name.clone(), reason: reason.clone(), is_persistent: true })
@@ -193,8 +219,17 @@ fn skipped<'a>(unfollowed: impl Iterator<Item = &'a Unfollowed>, members: &[Memb
     let hidden = members.iter().filter(|member| member.stopped == Some(Stopped::Hidden));
     let hidden = hidden.map(|member| SkippedRepository {
         name: member.name.clone(),
-        reason: "the token no longer sees it; restore its access, or confirm that it was deleted".into(),
+        reason: if member.upstream_id < 0 {
+            "the forge has given its id to another repository; create it again, or confirm that it was deleted".into()
+        } else {
+            "the token no longer sees it; restore its access, or confirm that it was deleted".into()
+        },
         is_persistent: !member.awaits_hook,
     });
-    unregistered.chain(unfetched).chain(hidden).collect()
+    let invisible = invisible.into_iter().map(|repository| SkippedRepository {
+        name: repository.name,
+        reason: "webhooks name it, but the token does not see it; approve the token, or give it access".into(),
+        is_persistent: !repository.awaits_hook,
+    });
+    unregistered.chain(unfetched).chain(hidden).chain(invisible).collect()
 }

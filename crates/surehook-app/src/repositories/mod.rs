@@ -16,6 +16,7 @@ use surehook_core::model::message::{Setting, Warning};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
 use surehook_git::protection;
+use surehook_store::forges::identities;
 use surehook_store::identity::{self, Overrides, RepositoryIdentity};
 use surehook_store::repositories::{self, Repository};
 use surehook_store::repository_access::{self, AccessSettings};
@@ -189,10 +190,20 @@ pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<
 /// Finds a repository by its name, with or without `.git`.
 pub(super) async fn find(app: &App, name: &str) -> Result<Repository, AppError> {
     let name = without_suffix(name);
-    match repositories::find_by_name(&app.database, name).await? {
+    match find_in_any_case(app, name).await? {
         Some(repository) => Ok(repository),
         None => Err(unknown(app, name).await),
     }
+}
+
+/// The repository with this name, or else the only one of a forge connection that has it in another case.
+pub(super) async fn find_in_any_case(app: &App, name: &str) -> Result<Option<Repository>, AppError> {
+    if let Some(repository) = repositories::find_by_name(&app.database, name).await? {
+        return Ok(Some(repository));
+    }
+    let mirrors = identities::named(&app.database.session().await?, name).await?;
+    let [mirror] = mirrors.as_slice() else { return Ok(None) };
+    Ok(repositories::find_by_id(&app.database, mirror.repository_id).await?)
 }
 
 /// The error for a name that no repository has, with a suggestion.

@@ -37,7 +37,8 @@ const HARMLESS: &[(&str, &str)] = &[
         "it is compared with the forge's clock",
         "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until
          forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at
-         remote_hints.activity_at remote_hints.blind_until",
+         remote_hints.activity_at remote_hints.blind_until
+         forge_identities.created_at forge_access.token_expires_at",
     ),
     ("its query ignores a time that is too far ahead", "inbox_reports.due_at manifest_lock.expires_at"),
 ];

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use jiff::Timestamp;
 use percent_encoding::percent_decode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -154,6 +155,7 @@ pub struct Subject {
     #[serde(alias = "path_with_namespace")]
     pub full_name: Option<String>,
     web_url: Option<String>,
+    created_at: Option<Box<RawValue>>,
     #[serde(skip)]
     pub change: Option<Change>,
 }
@@ -202,10 +204,25 @@ impl Subject {
             Forge::GitHub | Forge::Gitea => repository,
             Forge::GitLab => match project {
                 Some(project) => Some(Self { id: project.id.or(project_id), ..project }),
-                None => project_id.map(|id| Self { id: Some(id), full_name: None, web_url: None, change: None }),
+                None => project_id.map(|id| Self {
+                    id: Some(id),
+                    full_name: None,
+                    web_url: None,
+                    created_at: None,
+                    change: None,
+                }),
             },
         };
         Ok(subject.map(|subject| Self { change, ..subject }))
+    }
+
+    /// GitHub's pushes have it in seconds, and its other events and Gitea's as text. GitLab's do not have it.
+    pub fn created_at(&self) -> Option<Timestamp> {
+        let json = self.created_at.as_ref()?.get();
+        match json.parse() {
+            Ok(seconds) => Timestamp::from_second(seconds).ok(),
+            Err(_) => serde_json::from_str::<String>(json).ok()?.parse().ok(),
+        }
     }
 
     fn site_url(&self) -> Option<&str> {

@@ -47,6 +47,9 @@ pub struct FirstFetch {
     /// The refs for which the forge has sent a push webhook since the listing.
     #[serde(default)]
     pub(crate) pushed: Vec<String>,
+    /// The repository has no code, so there is nothing to fetch yet.
+    #[serde(default)]
+    pub awaits_code: bool,
 }
 
 /// A ref of the first fetch.
@@ -83,7 +86,14 @@ impl FirstFetch {
     /// For a repository that was not to be followed until `now`.
     pub fn existing(repository: &ForgeRepository, now: Timestamp) -> Self {
         let provenance = if repository.is_copy { Provenance::Copy } else { Provenance::Existing };
-        Self { provenance, since: now, parent_url: None, may_be_import: repository.may_be_import, pushed: Vec::new() }
+        Self {
+            provenance,
+            since: now,
+            parent_url: None,
+            may_be_import: repository.may_be_import,
+            pushed: Vec::new(),
+            awaits_code: !repository.has_code,
+        }
     }
 
     /// For a repository that no earlier listing had. The first and the previous listing started at these times.

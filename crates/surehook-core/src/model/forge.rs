@@ -149,6 +149,8 @@ pub struct ForgeRepository {
     pub web_url: String,
     /// Like `web_url`.
     pub ssh_url: Option<String>,
+    /// Like `web_url`. It differs from `clone_url` if the connection uses an internal address.
+    pub public_clone_url: Option<String>,
     /// Without `refs/heads/`.
     pub default_branch: Option<String>,
     /// By the forge's clock.
@@ -163,6 +165,10 @@ pub struct ForgeRepository {
     pub parent: Option<String>,
     /// The forge is still copying its refs.
     pub is_importing: bool,
+    /// A token without access to its owner would not see it.
+    pub is_private: bool,
+    /// False if it has only issues or a wiki, so that Git cannot fetch it.
+    pub has_code: bool,
 }
 
 impl ForgeRepository {
@@ -176,6 +182,14 @@ impl ForgeRepository {
 pub fn name_in<'a>(full_name: &'a str, org: &str) -> Option<&'a str> {
     let (owner, rest) = full_name.split_at_checked(org.len())?;
     rest.strip_prefix('/').filter(|_| owner.eq_ignore_ascii_case(org))
+}
+
+/// Whether GitHub would give this name to the temporary fork of a security advisory: `NAME-ghsa-xxxx-xxxx-xxxx`.
+/// Nothing else marks such a fork.
+pub fn is_advisory_fork(full_name: &str) -> bool {
+    let is_group = |group: &str| group.len() == 4 && group.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let id = full_name.rsplit_once("-ghsa-").map(|(_, id)| id);
+    id.is_some_and(|id| id.split('-').count() == 3 && id.split('-').all(is_group))
 }
 
 /// A commit status or a check run. Its text is as the forge returned it.
@@ -268,6 +282,14 @@ mod tests {
             assert!(ForgeUrl::parse(text).is_err(), "{text}");
         }
         assert_eq!("Forgejo".parse::<ForgeKind>().map(ForgeKind::as_str), Ok("gitea"));
+    }
+
+    #[test]
+    fn only_a_whole_advisory_id_marks_its_fork() {
+        assert!(is_advisory_fork("acme/api-ghsa-2c4f-xq9r-77vw"));
+        for name in ["acme/ghsa-2c4f-xq9r-77vw", "acme/api-ghsa-scan", "acme/api-ghsa-2c4f-xq9r-77vw-notes"] {
+            assert!(!is_advisory_fork(name), "{name}");
+        }
     }
 
     #[test]

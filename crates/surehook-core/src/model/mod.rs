@@ -10,6 +10,7 @@ pub mod event;
 pub mod filter;
 pub mod first_fetch;
 pub mod forge;
+pub mod forge_identity;
 pub mod json;
 pub mod maintenance;
 pub mod message;

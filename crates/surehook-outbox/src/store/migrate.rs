@@ -67,6 +67,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261230_relayed_events",
     "20261231_expected_pull_requests",
     "20261231_gone_endpoints",
+    "20261231_caseless_names",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -132,16 +132,21 @@ pub async fn link(
     transaction
         .execute(sql, &[&id, &connection_id, upstream_id, &clone_url.as_str(), web_url, ssh_url, &first_fetch])
         .await?;
+    super::identities::save(transaction, id, upstream).await?;
     secrets::write(transaction, id, SecretKind::Credential, None).await?;
     resolve_alerts(transaction, id, None).await?;
     Ok(true)
 }
 
-/// Gives a repository the endpoints of the deleted mirrors that had its name. Returns the endpoints' names.
+/// Gives a repository the endpoints of the deleted mirrors that had its name, in any case if they belonged to its
+/// connection. Returns the endpoints' names.
 pub async fn take_over_endpoints(transaction: &Transaction<'_>, id: Uuid) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT repository_id::text FROM remotes AS m JOIN repositories AS r USING (repository_id)
-                WHERE r.state = 'deleted' AND m.upstream_id IS NOT NULL
-                  AND r.name = (SELECT name FROM repositories WHERE repository_id = $1)";
+    let sql = r#"
+        SELECT repository_id::text FROM remotes AS m JOIN repositories AS r USING (repository_id)
+         WHERE r.state = 'deleted' AND m.upstream_id IS NOT NULL
+           AND lower(r.name COLLATE "C") = (SELECT lower(name COLLATE "C") FROM repositories WHERE repository_id = $1)
+           AND (r.name = (SELECT name FROM repositories WHERE repository_id = $1)
+                OR m.connection_id = (SELECT connection_id FROM remotes WHERE repository_id = $1))"#;
     let rows = transaction.query(sql, &[&id]).await?;
     let replaced = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<String>, _>>()?;
     if replaced.is_empty() {

@@ -1,8 +1,10 @@
 //! The table `forges`: connections that follow all repositories of an organization.
 
+pub mod access;
 pub mod budgets;
 pub mod comparisons;
 pub mod hints;
+pub mod identities;
 pub mod listings;
 pub mod members;
 pub mod pull_requests;
@@ -74,7 +76,7 @@ pub enum Unfollowed {
     Excluded,
     /// Another connection follows it.
     Elsewhere,
-    /// The forge is still importing it, or the connection has only just been added.
+    /// The forge is still importing it, it has no code, or the connection has only just been added.
     Waiting(FirstFetch),
     /// Without a `first_fetch` it is followed, but not under this name.
     Failed {

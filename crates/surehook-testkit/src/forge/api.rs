@@ -89,9 +89,13 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
             true => metered(&mut state, &call, |state| dispatch(shared, state, &call, route)),
             false => Reply::error(401, "Bad credentials"),
         };
+        let expiry = state.expiry_header();
         let date = state.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
-        let headers =
-            reply.headers.into_iter().chain([("Date", date), ("Content-Type", "application/json".to_owned())]);
+        let headers = reply
+            .headers
+            .into_iter()
+            .chain(expiry)
+            .chain([("Date", date), ("Content-Type", "application/json".to_owned())]);
         let headers = headers.map(|(name, value)| (name.to_owned(), value)).collect();
         let body = if reply.code == 304 { Vec::new() } else { reply.body.to_string().into_bytes() };
         return MockResponse::Status { code: reply.code, headers, body };
@@ -105,7 +109,9 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
     }
     let is_for_pack = String::from_utf8_lossy(&request.body).contains("command=fetch");
     let release = (is_for_pack && matches!(state.fault, Some(Fault::SlowPack))).then(|| state.recovered.clone());
-    let Some(directory) = named(&state, name).map(|found| found.path.clone()) else { return MockResponse::status(404) };
+    let Some(directory) = named(&state, name).filter(|found| found.has_code).map(|found| found.path.clone()) else {
+        return MockResponse::status(404);
+    };
     drop(state);
     let response = repositories::serve(&directory, &format!("/{rest}"), query, request);
     match release {
@@ -156,6 +162,9 @@ fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &
     let by_id = |id: &str| visible(state).find(|repository| repository.id.to_string() == id);
     let by_name = |owner: &str, name: &str| named(state, &format!("{owner}/{name}"));
     let is_hook = |org: &str, id: &str| is_organization(state, org) && state.hook.is_some() && id == "1";
+    if let Some((code, message)) = state.token_refusal(route) {
+        return Some(Reply::error(code, message));
+    }
     let segments = Vec::from_iter(route.split('/').skip(1));
     Some(match (state.dialect, call.request.method.as_str(), &segments[..]) {
         (Github | Gitea, "GET", &["orgs", org, "repos"]) | (Gitlab, "GET", &["groups", org, "projects"]) => {
@@ -196,6 +205,9 @@ fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &
             let _redelivery =
                 tokio::spawn(async move { hooks::send(&shared, first.guid, first.event, first.body, true).await });
             Reply { code: 202, ..Reply::ok(json!({})) }
+        }
+        (Gitlab, "GET", &["personal_access_tokens", "self"]) => {
+            Reply::ok(json!({ "expires_at": state.grant.expires_at.map(|at| at.strftime("%F").to_string()) }))
         }
         (_, "GET", segments) => pull_requests(state, call, segments)?,
         _ => return None,
@@ -247,7 +259,7 @@ fn search(state: &State, call: &Call<'_>, owner: &str, since: Option<&str>) -> R
 }
 
 fn visible(state: &State) -> impl Iterator<Item = &Repository> {
-    state.repositories.iter().filter(|repository| !repository.is_hidden)
+    state.repositories.iter().filter(|repository| state.token_sees(repository))
 }
 
 fn named<'a>(state: &'a State, full_name: &str) -> Option<&'a Repository> {

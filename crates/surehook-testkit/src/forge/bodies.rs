@@ -39,7 +39,9 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
         }
         let fields = json!({
             "path_with_namespace": full_name, "web_url": web_url, "http_url_to_repo": clone_url, "ssh_url_to_repo": ssh_url,
-            "import_status": import, "empty_repo": is_importing, "repository_access_level": "enabled",
+            "import_status": import, "empty_repo": is_importing,
+            "repository_access_level": if repository.has_code { "enabled" } else { "disabled" },
+            "visibility": if *is_private { "private" } else { "public" },
             "created_at": format!("{:.3}", repository.created_at), "last_activity_at": activity_at,
             "marked_for_deletion_on": repository.is_marked_for_deletion.then(|| state.now().strftime("%F").to_string()),
         });
@@ -56,6 +58,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     }
     if state.dialect == Gitea {
         let original_url = if *is_import { ELSEWHERE } else { "" };
+        body["has_code"] = repository.has_code.into();
         return merged(body, json!({ "mirror": false, "empty": is_importing, "original_url": original_url }));
     }
     let url = format!("{}/api/v3/repos/{full_name}", state.url);

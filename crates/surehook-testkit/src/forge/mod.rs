@@ -9,6 +9,7 @@ mod hooks;
 mod limits;
 mod pulls;
 mod repositories;
+mod tokens;
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
@@ -24,6 +25,8 @@ pub use self::hooks::Delivery;
 use self::limits::{GIT_OPERATIONS_MAX, HOURLY_ALLOWANCE};
 pub use self::pulls::PullRequest;
 pub use self::repositories::Repository;
+use self::tokens::TokenGrant;
+pub use self::tokens::TokenKind;
 use crate::receiver::{MockResponse, Receiver, Request};
 
 /// The token that a new mock accepts.
@@ -95,6 +98,7 @@ struct State {
     url: String,
     directory: tempfile::TempDir,
     token: String,
+    grant: TokenGrant,
     repositories: Vec<Repository>,
     last_id: i64,
     page_size_max: usize,
@@ -146,6 +150,7 @@ impl MockForge {
             url: server.url(""),
             directory: tempfile::Builder::new().prefix("surehook-forge-").tempdir().expect("a temporary directory"),
             token: TOKEN.into(),
+            grant: TokenGrant::default(),
             repositories: Vec::new(),
             last_id: 100,
             page_size_max: if dialect == Dialect::Gitea { 50 } else { 100 },

@@ -33,6 +33,8 @@ pub struct Repository {
     pub is_importing: bool,
     /// Git needs the token either way.
     pub is_private: bool,
+    /// If false, it has only issues, and Git does not find it. GitHub does not show that.
+    pub has_code: bool,
     /// If false, listings omit it, as when a page shifts.
     pub is_listed: bool,
     /// The token has no access, so the API and Git respond as if it did not exist.
@@ -79,6 +81,7 @@ impl State {
             is_import: false,
             is_importing: false,
             is_private: true,
+            has_code: true,
             is_listed: true,
             is_hidden: false,
             is_marked_for_deletion: false,

@@ -12,13 +12,14 @@ use secrecy::SecretString;
 use surehook_core::model::cursor::Cursor;
 use surehook_core::model::first_fetch::{FetchedRef, FirstFetch, InParent, Verdict};
 use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forge_identity::ForgeIdentity;
 use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_forge::Client;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Transaction;
-use surehook_store::forges::{self, members, silence};
+use surehook_store::forges::{self, identities, members, silence};
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::Repository;
 use surehook_store::{evidence, lifecycle};
@@ -64,9 +65,11 @@ impl Poller {
     pub(super) async fn require_same_repository(&self, remote: &Remote) -> Result<(), PollError> {
         let Some((client, id)) = self.client(remote).await.map_err(PollError::local)? else { return Ok(()) };
         let url = &remote.settings.url;
+        let identity = self.identity(remote).await.map_err(PollError::local)?;
+        let is_other = |created_at| identity.as_ref().is_some_and(|known| known.is_other(None, created_at));
         let has_moved = async {
             Ok::<_, ForgeError>(match client.repository(id).await? {
-                Some(found) => found.clone_url != *url,
+                Some(found) => found.clone_url != *url || is_other(found.created_at),
                 None => client.repositories().await?.iter().any(|other| other.clone_url == *url && other.id != id),
             })
         };
@@ -86,6 +89,11 @@ impl Poller {
         let topics = plan.hook_topics(default_branch.as_deref());
         let session = self.storage.database.session().await.map_err(PollError::local)?;
         silence::record_polled(&session, remote.repository.repository_id, &topics).await.map_err(PollError::local)
+    }
+
+    async fn identity(&self, remote: &Remote) -> Result<Option<ForgeIdentity>, DatabaseError> {
+        let Some(connection_id) = remote.connection_id else { return Ok(None) };
+        identities::find(&self.storage.database.session().await?, connection_id, remote.repository.repository_id).await
     }
 
     async fn client(&self, remote: &Remote) -> Result<Option<(Client, i64)>, DatabaseError> {

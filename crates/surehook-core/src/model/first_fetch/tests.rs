@@ -197,6 +197,7 @@ fn repository() -> ForgeRepository {
         clone_url: RemoteUrl::parse("https://forge.example.com/acme/app.git").unwrap(),
         web_url: "https://forge.example.com/acme/app".into(),
         ssh_url: None,
+        public_clone_url: None,
         default_branch: Some("main".into()),
         created_at: None,
         activity_at: None,
@@ -204,5 +205,7 @@ fn repository() -> ForgeRepository {
         may_be_import: false,
         parent: None,
         is_importing: false,
+        is_private: true,
+        has_code: true,
     }
 }

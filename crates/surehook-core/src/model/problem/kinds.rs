@@ -348,7 +348,7 @@ kinds! {
 
     // Forge connections
 
-    /// Two consecutive listings of a forge connection failed because of the token, organization, address or certificate.
+    /// Two consecutive listings of a forge connection failed because of the token, organization, address or certificate, or its token expires within a week.
     ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "Renew the token: surehook forge set {name} --token-file FILE",
@@ -361,12 +361,12 @@ kinds! {
         "If the listing is overdue, check that the server is running; workers do not list.",
         "Polling continues and catches up on its own. Retry now: surehook forge sync {name}",
     ];
-    /// A forge connection cannot follow, rename or fetch some of its repositories, or its token no longer sees them.
+    /// A forge connection cannot follow, rename or fetch some of its repositories, or its token does not see them.
     ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable], remedy: [
         "List them with their causes: surehook forge show {name}",
         "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
         "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",
-        "If all of those were: surehook forge sync {name} --prune",
+        "If all that it does not see were: surehook forge sync {name} --prune",
     ];
     /// The inbound hooks of a forge connection are rejected or have stopped, so pushes and pull requests are late, and other events are lost.
     ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [

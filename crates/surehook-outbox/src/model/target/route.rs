@@ -1,5 +1,6 @@
 //! Builds signed requests. The parts that depend only on the endpoint's settings are computed once.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -159,7 +160,9 @@ impl Route {
         }
         event_headers::add(&mut headers, delivery).map_err(|error| format!("event headers: {error}"))?;
         let own = envelope::headers(delivery.delivery_id, now_s, &body, &self.secrets);
-        let forge = self.forge.map(|forge| forge.headers(delivery.delivery_id, delivery.event_id, &body, secret));
+        let forge = self.forge.map(|forge| {
+            forge.headers(delivery.delivery_id, delivery.event_id, &signed_by(forge, &headers, &body), secret)
+        });
         for (name, mut value) in own.into_iter().chain(forge.unwrap_or_default()) {
             match (name, &self.signature_prefix) {
                 // Already set, to the default or by the rendering.
@@ -178,6 +181,21 @@ impl Route {
         *request.headers_mut() = headers;
         Ok(request)
     }
+}
+
+/// The bytes that a forge signs. For a form, Gitea signs the value of `payload`, and GitHub the whole body.
+fn signed_by<'a>(forge: Forge, headers: &HeaderMap, body: &'a [u8]) -> Cow<'a, [u8]> {
+    let is_form = headers.get(header::CONTENT_TYPE).is_some_and(|value| value == "application/x-www-form-urlencoded");
+    let Some(value) = body.strip_prefix(b"payload=").filter(|_| forge == Forge::Gitea && is_form) else {
+        return Cow::Borrowed(body);
+    };
+    let mut decoded = Vec::with_capacity(value.len() + 1);
+    for word in value.split(|byte| *byte == b'+') {
+        decoded.extend(percent_encoding::percent_decode(word));
+        decoded.push(b' ');
+    }
+    decoded.pop();
+    Cow::Owned(decoded)
 }
 
 /// The error omits the path, which may hold a token.

@@ -1,10 +1,11 @@
 //! `surehook forge`: connections that follow all repositories of an organization.
 
+mod steps;
 mod text;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
@@ -206,19 +207,35 @@ pub(super) async fn wait_for_fetches(client: Client<'_>, mut forge: ForgeView) -
         return Ok(forge);
     }
     let is_terminal = std::io::stderr().is_terminal();
-    let mut logged_at = None::<Instant>;
-    loop {
-        let total = forge.repositories;
-        let is_done = forge.pending == 0;
-        if is_terminal || is_done || logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
-            let end = if is_terminal && !is_done { '\r' } else { '\n' };
-            eprint!("Fetching repositories: {} of {total}{end}", total - forge.pending);
-            logged_at = Some(Instant::now());
+    let print = |forge: &ForgeView| match (is_terminal, forge.pending) {
+        // The escape sequence erases the rest of a longer line.
+        (true, 0) => eprintln!("{}\x1b[K", text::progress(forge)),
+        (true, _) => eprint!("{}\x1b[K\r", text::progress(forge)),
+        (false, _) => eprintln!("{}", text::progress(forge)),
+    };
+    print(&forge);
+    let name = forge.name.clone();
+    let fetch = async {
+        while forge.pending > 0 {
+            forge = client.advance_forge(&name).await?;
+            if is_terminal || forge.pending == 0 {
+                print(&forge);
+            }
         }
-        if is_done {
-            break;
+        Ok::<_, AppError>(())
+    };
+    // One step can take as long as the largest repository, which is the one to name.
+    let report = async {
+        loop {
+            tokio::time::sleep(LOG_EVERY).await;
+            if let Ok(current) = client.show_forge(&name).await {
+                print(&current);
+            }
         }
-        forge = client.advance_forge(&forge.name).await?;
+    };
+    tokio::select! {
+        fetched = Box::pin(fetch) => fetched?,
+        () = Box::pin(report) => {}
     }
     for skipped in forge.skipped.iter().filter(|skipped| !skipped.is_persistent).take(WARNINGS_MAX) {
         warn(&format!("{} will be retried: {}", skipped.name, skipped.reason));

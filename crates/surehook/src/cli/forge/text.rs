@@ -2,20 +2,27 @@
 
 use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
 
+use super::steps::{self, HookSetup};
 use crate::cli::output::{Row, cell, count, properties, span_words, when, when_or};
 
 pub(super) const NONE: &str = "There are no forge connections. To add one, see: surehook forge add --help";
 const LISTED_MAX: usize = 20;
 
 pub(super) fn added(saved: &SavedForge) -> String {
-    let ForgeView { org, url, budget, repositories, .. } = &saved.forge;
+    let ForgeView { kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
+    let hook = HookSetup { kind: *kind, url: hook_url, secret: saved.hook_secret.as_deref().unwrap_or_default() };
     format!(
-        "Following {} of {org} at {url}. The server polls each every {}, and finds new ones.\n\
-         Send their webhooks with: surehook endpoint add ci --repo '{org}/*' --url URL{}",
+        "Following {} of {org} at {url}. The server polls each every {}, and finds new ones.\n\n{}",
         count(*repositories, "repository", "repositories"),
         span_words(budget.sweep_s.into()),
-        hook(saved)
+        steps::after_adding(org, &hook)
     )
+}
+
+pub(super) fn progress(forge: &ForgeView) -> String {
+    let ForgeView { repositories, pending, pending_names, .. } = forge;
+    let waiting = pending_names.first().map(|name| format!(", waiting for {name}")).unwrap_or_default();
+    format!("Fetching repositories: {} of {repositories}{waiting}", repositories - pending)
 }
 
 pub(super) fn updated(saved: &SavedForge) -> String {
@@ -79,6 +86,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
     rows.extend(
         (forge.pending > 0).then(|| ("first fetches", format!("about {}", span_words(forge.budget.first_fetches_s)))),
     );
+    rows.extend(forge.token_expires_at.map(|at| ("token expires", when(at, now))));
     rows.extend(forge.hook_error.clone().map(|error| ("inbound webhooks rejected", error)));
     if let Some(error) = &forge.last_error {
         rows.extend([("failed listings", forge.failures.to_string()), ("last error", error.clone())]);
@@ -103,7 +111,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
 fn hook(saved: &SavedForge) -> String {
     let Some(secret) = &saved.hook_secret else { return String::new() };
     format!(
-        "\n\nTo fetch right after each push, add this webhook to the organization. The secret is not shown again.\n  \
+        "\n\nSet the new secret in the forge's webhook. It is not shown again.\n  \
          URL:    {}\n  Secret: {secret}",
         saved.forge.hook_url
     )

@@ -1,0 +1,85 @@
+//! The table `forge_identities`, and the mirrors whose id or name in the forge belongs to another repository.
+
+use std::collections::HashMap;
+
+use surehook_core::model::forge::ForgeRepository;
+use surehook_core::model::forge_identity::ForgeIdentity;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// A mirror of a connection.
+pub struct NamedMirror {
+    pub repository_id: Uuid,
+    pub connection_id: Uuid,
+    pub name: String,
+    pub is_stopped: bool,
+}
+
+/// The identities of these mirrors. The last listing of the connection gives the difference between the clocks.
+pub async fn of(
+    client: &impl Sql,
+    connection_id: Uuid,
+    repository_ids: &[Uuid],
+) -> Result<HashMap<Uuid, ForgeIdentity>, DatabaseError> {
+    let sql = "
+        SELECT r.repository_id, r.name, i.created_at, i.clone_url AS public_clone_url,
+               r.created_at + (f.listed_at - f.last_success_at) AS mirrored_at
+          FROM forges AS f, repositories AS r
+          JOIN remotes AS m ON m.repository_id = r.repository_id
+          LEFT JOIN forge_identities AS i ON i.repository_id = m.repository_id AND i.upstream_id = m.upstream_id
+         WHERE f.connection_id = $1 AND r.repository_id = ANY ($2)";
+    let read = |row: &Row| -> Result<(Uuid, ForgeIdentity), DatabaseError> {
+        let identity = read_row!(row => ForgeIdentity { name, created_at, mirrored_at, public_clone_url });
+        Ok((row.try_get("repository_id")?, identity))
+    };
+    client.query(sql, &[&connection_id, &repository_ids]).await?.iter().map(read).collect()
+}
+
+/// Like [`of`], for one mirror.
+pub async fn find(
+    client: &impl Sql,
+    connection_id: Uuid,
+    repository_id: Uuid,
+) -> Result<Option<ForgeIdentity>, DatabaseError> {
+    Ok(of(client, connection_id, &[repository_id]).await?.remove(&repository_id))
+}
+
+pub async fn save(client: &impl Sql, repository_id: Uuid, upstream: &ForgeRepository) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_identities (repository_id, upstream_id, created_at, clone_url) VALUES ($1, $2, $3, $4)
+            ON CONFLICT (repository_id) DO UPDATE SET upstream_id = $2, created_at = $3, clone_url = $4";
+    let ForgeRepository { id, created_at, public_clone_url, .. } = upstream;
+    client.execute(sql, &[&repository_id, id, created_at, public_clone_url]).await.map(drop)
+}
+
+/// Takes the id from a stopped mirror, because `successor` has it now, and forgets the old repository's pull requests.
+/// The mirror gets a negative id, which no forge lists.
+pub async fn release_id(
+    client: &impl Sql,
+    repository_id: Uuid,
+    successor: &ForgeRepository,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH released AS (
+            UPDATE remotes AS m SET upstream_id = -r.number FROM repositories AS r
+             WHERE m.repository_id = $1 AND r.repository_id = $1 AND m.upstream_id = $2
+            RETURNING m.connection_id)
+        DELETE FROM forge_pull_requests
+         WHERE connection_id IN (SELECT connection_id FROM released) AND upstream_id = $2 AND updated_at < $3";
+    client.execute(sql, &[&repository_id, &successor.id, &successor.created_at]).await.map(drop)
+}
+
+/// The mirrors of all connections that have this name in any case.
+pub async fn named(client: &impl Sql, name: &str) -> Result<Vec<NamedMirror>, DatabaseError> {
+    let sql = r#"
+        SELECT repository_id, m.connection_id, r.name, m.stopped IS NOT NULL AS is_stopped
+          FROM repositories AS r JOIN remotes AS m USING (repository_id)
+         WHERE lower(r.name COLLATE "C") = $1 AND r.state NOT IN ('deleted', 'detached')
+           AND m.connection_id IS NOT NULL"#;
+    let read = |row: &Row| -> Result<NamedMirror, DatabaseError> {
+        Ok(read_row!(row => NamedMirror { repository_id, connection_id, name, is_stopped }))
+    };
+    client.query(sql, &[&name.to_ascii_lowercase()]).await?.iter().map(read).collect()
+}

@@ -1,0 +1,99 @@
+//! The steps that complete a new connection, in the words of its forge. Pure.
+
+use surehook_core::model::forge::ForgeKind;
+use url::{Host, Url};
+
+/// A connection's webhook.
+pub(super) struct HookSetup<'a> {
+    pub(super) kind: ForgeKind,
+    pub(super) url: &'a str,
+    pub(super) secret: &'a str,
+}
+
+/// Numbered steps for the organization `org`.
+pub(super) fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
+    let host = Url::parse(hook.url).ok().and_then(|url| url.host().map(|host| host.to_owned()));
+    let mut steps = Vec::new();
+    if host.as_ref().is_some_and(is_local) {
+        steps.push(
+            "The URL below works only on this machine. If the forge runs elsewhere, set public_url in surehook's\n\
+             configuration, or pass --public-url, restart the server, and take the new URL from: surehook forge show"
+                .to_owned(),
+        );
+    }
+    if let (ForgeKind::Gitea, Some(host)) = (hook.kind, &host) {
+        let entry = if is_local(host) { "loopback".to_owned() } else { host.to_string() };
+        steps.push(format!(
+            "Gitea sends webhooks only to public addresses. If surehook has none, add it in app.ini and restart Gitea:\n  \
+             [webhook]\n  ALLOWED_HOST_LIST = external, {entry}"
+        ));
+    }
+    steps.push(webhook(org, hook));
+    steps.push(format!(
+        "Send the pushes to your CI:\n  \
+         surehook endpoint add ci --repo '{org}/*' --format {} --url URL\n\
+         For pull requests too, add: --event-type push --event-type pull_request",
+        hook.kind
+    ));
+    steps.push(
+        "Turn off the CI's own webhook in the forge, or every push is built twice. If the CI registers it by itself, as\n\
+         Jenkins does with \"Manage hooks\", turn that off too."
+            .to_owned(),
+    );
+    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
+    Vec::from_iter(numbered).join("\n\n")
+}
+
+fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
+    let HookSetup { kind, url, secret } = hook;
+    let place = match kind {
+        ForgeKind::Github => format!("the organization {org}. A user's account needs one in each repository"),
+        ForgeKind::Gitea => format!("{org}, with the type Gitea"),
+        ForgeKind::Gitlab => format!("the group {org}. On GitLab Free, and for a user, add it to each project"),
+    };
+    let fields = match kind {
+        ForgeKind::Github => {
+            "Content type: application/json\n  Events: Pushes, Pull requests, Repositories, Statuses and Check runs"
+        }
+        ForgeKind::Gitea => "Content type: application/json\n  Events: All Events",
+        ForgeKind::Gitlab => {
+            "Events: Push (all branches), Tag push, Merge request and Pipeline; in a group, also Project"
+        }
+    };
+    format!(
+        "Add a webhook in the settings of {place}.\nThe secret is not shown again.\n  \
+         URL:    {url}\n  Secret: {secret}\n  {fields}"
+    )
+}
+
+fn is_local(host: &Host) -> bool {
+    match host {
+        Host::Domain(name) => name == "localhost" || name.ends_with(".localhost"),
+        Host::Ipv4(address) => address.is_loopback() || address.is_unspecified(),
+        Host::Ipv6(address) => address.is_loopback() || address.is_unspecified(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_steps_that_apply_are_listed() {
+        use ForgeKind::{Gitea, Github, Gitlab};
+        let optional = ["public_url", "external, loopback", "external, hooks.lan", "application/json", "GitLab Free"];
+        for (kind, host, expected) in [
+            (Github, "hooks.lan", &["application/json"][..]),
+            (Github, "localhost:8080", &["public_url", "application/json"]),
+            (Gitea, "hooks.lan:8080", &["external, hooks.lan", "application/json"]),
+            (Gitea, "[::1]", &["public_url", "external, loopback", "application/json"]),
+            (Gitlab, "0.0.0.0", &["public_url", "GitLab Free"]),
+        ] {
+            let url = format!("http://{host}/-/hooks/1");
+            let steps = after_adding("acme", &HookSetup { kind, url: &url, secret: "s3cret" });
+            assert_eq!(Vec::from_iter(optional.into_iter().filter(|text| steps.contains(text))), expected, "{steps}");
+            assert!(steps.contains(&format!("--repo 'acme/*' --format {kind} ")), "{steps}");
+            assert!(steps.contains(&url) && steps.contains("Secret: s3cret"), "{steps}");
+        }
+    }
+}
