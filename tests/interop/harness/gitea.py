@@ -18,7 +18,7 @@ SETTINGS = """
 [server]
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = {port}
-ROOT_URL = http://127.0.0.1:{port}/
+ROOT_URL = {public_url}/
 OFFLINE_MODE = true
 DISABLE_SSH = true
 [database]
@@ -60,11 +60,11 @@ class Gitea:
 
 
 @contextmanager
-def start(log: Path) -> Iterator[Gitea]:
+def start(log: Path, port: int = 0, public_url: str = "") -> Iterator[Gitea]:
     with tempfile.TemporaryDirectory(prefix="surehook-gitea.", dir="/var/tmp") as home:
-        port = free_port()
+        port = port or free_port()
         settings = Path(home, "app.ini")
-        settings.write_text(SETTINGS.format(port=port))
+        settings.write_text(SETTINGS.format(port=port, public_url=public_url or f"http://127.0.0.1:{port}"))
         options: dict[str, Any] = {"cwd": home, "env": environment(HOME=home, GITEA_WORK_DIR=home)}
         if os.geteuid() == 0:
             # Gitea must run as an unprivileged user.

@@ -156,7 +156,8 @@ pub(super) async fn check(
     match &mut trial.settings.repositories {
         Some(scopes) => {
             for scope in scopes.iter_mut() {
-                let repository = scope.strip_suffix(".git").unwrap_or(scope).to_owned();
+                let repository = scope.strip_suffix(".git").unwrap_or(scope);
+                let repository = super::scopes::spelled_as_in_forge(app, repository, stored, plan).await?;
                 let warning = super::scopes::check(app, &repository, stored, allow_missing, plan).await?;
                 if warning.is_some() || plan.new_repositories.contains(&repository) {
                     *scope = "*".into();

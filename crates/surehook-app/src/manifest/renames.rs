@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use surehook_core::model::message::Warning;
+use surehook_outbox::internal::endpoints::Selector;
 use surehook_store::former_names::{self, FormerNames};
 use uuid::Uuid;
 
 use super::document::Entry;
 use super::scopes;
+use super::values::Values;
 use super::{Installation, Kind};
 use crate::{App, AppError};
 
@@ -44,8 +46,10 @@ pub(super) fn follow(entries: &mut [Entry], installation: &Installation, former:
     for (_, names) in former.iter_mut().filter(|(current, _)| current_tables.contains(*current)) {
         names.retain(|name| !current_tables.contains(name));
     }
+    let orgs = scopes::organizations(installation);
     for entry in entries.iter_mut().filter(|entry| entry.kind == Kind::Endpoint) {
         let stored = installation.get(&(Kind::Endpoint, entry.name.clone()));
+        respell(entry, stored, &former, &orgs);
         let listed = BTreeSet::from_iter(scopes::names(&entry.values).into_iter().map(without_suffix));
         let mut selected = BTreeSet::from_iter(stored.into_iter().flat_map(scopes::names));
         selected.extend(listed.iter().filter_map(|name| renamed_tables.get(*name)).map(String::as_str));
@@ -61,6 +65,22 @@ pub(super) fn follow(entries: &mut [Entry], installation: &Installation, former:
         }
     }
     warnings
+}
+
+/// A forge ignores case, so its repositories' current and former names count in any case. Gives them their own.
+fn respell(entry: &mut Entry, stored: Option<&Values>, former: &FormerNames, orgs: &[String]) {
+    let mut known = Vec::from_iter(stored.into_iter().flat_map(scopes::names));
+    known.retain(|name| scopes::is_in(name, orgs) && !Selector::is_glob(name));
+    let earlier = known.iter().filter_map(|name| former.get(*name)).flatten().map(String::as_str);
+    let known = Vec::from_iter(known.iter().copied().chain(earlier));
+    for scope in entry.values.get_mut("repositories").and_then(Value::as_array_mut).into_iter().flatten() {
+        let Some(name) = scope.as_str().map(without_suffix) else { continue };
+        if !known.contains(&name)
+            && let Some(spelling) = known.iter().find(|known| known.eq_ignore_ascii_case(name))
+        {
+            *scope = Value::from(*spelling);
+        }
+    }
 }
 
 /// Replaces the scopes whose repositories were renamed after the validation, as the apply's own listings can do.

@@ -33,6 +33,27 @@ pub(super) fn needs_allow_missing(endpoint: &Values, installation: &Installation
     names(endpoint).iter().any(|name| !(Selector::is_glob(name) || has_table(name) || is_in(name, orgs)))
 }
 
+/// The name that a forge's repository has there, if the scope has it in another case. Any other scope is unchanged.
+pub(super) async fn spelled_as_in_forge(
+    app: &App,
+    name: &str,
+    stored: Option<&Values>,
+    plan: &mut Plan,
+) -> Result<String, AppError> {
+    if !is_in(name, &plan.orgs) || repositories::parse_name(name).is_err() || plan.new_repositories.contains(name) {
+        return Ok(name.to_owned());
+    }
+    if let Some(repository) = repositories::find_in_any_case(app, name).await? {
+        return Ok(repository.name);
+    }
+    let is_stored = stored.is_some_and(|stored| names(stored).contains(&name));
+    if !is_stored && !plan.is_offline && !is_in(name, &plan.unlisted_orgs) {
+        is_new_upstream(app, name, plan).await?;
+    }
+    let listed = plan.new_repositories.iter().find(|listed| listed.eq_ignore_ascii_case(name));
+    Ok(listed.map_or(name, String::as_str).to_owned())
+}
+
 /// Checks one scope of an endpoint. Returns a warning if no repository will have this name.
 pub(super) async fn check(
     app: &App,

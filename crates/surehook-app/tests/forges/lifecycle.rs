@@ -27,16 +27,16 @@ async fn remove(site: &ForgeSite, options: Value) -> Value {
     view(Box::pin(forges::remove(&site.test.app, "acme", request(options))).await.unwrap())
 }
 
-async fn id_of(site: &ForgeSite, name: &str) -> Uuid {
+pub(super) async fn id_of(site: &ForgeSite, name: &str) -> Uuid {
     remotes::show(&site.test.app, name).await.unwrap().repository_id
 }
 
 /// Adds an endpoint whose deliveries are only counted.
-async fn add_endpoint(site: &ForgeSite, name: &str, repository: &str) {
+pub(super) async fn add_endpoint(site: &ForgeSite, name: &str, repository: &str) {
     site.test.add_endpoint(name, &format!("{}/{name}", site.mock.url()), json!({ "repository": repository })).await;
 }
 
-async fn deliveries(site: &ForgeSite, endpoint: &str) -> i64 {
+pub(super) async fn deliveries(site: &ForgeSite, endpoint: &str) -> i64 {
     let sql = "SELECT coalesce(sum(last_seq), 0)::bigint FROM outbox_lanes JOIN endpoints AS e USING (endpoint_id)";
     site.test.count(&format!("{sql} WHERE e.name = '{endpoint}'")).await
 }

@@ -2,6 +2,7 @@
 
 mod absences;
 mod first_pushes;
+mod identities;
 mod lifecycle;
 mod listings;
 

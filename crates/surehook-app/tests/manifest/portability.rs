@@ -104,3 +104,18 @@ async fn renaming_a_connection_keeps_its_identity_and_secrets() {
     assert_eq!(after["interval_s"], 600);
     assert_eq!(site.apply(&renamed, json!({ "prune": true })).await["changes"], json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_names_the_repositories_of_a_forge_in_any_case() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["Acme/API"]).await;
+    let manifest = format!("{}{}", connection(&mut site, &forge), endpoint(&forge, "'acme/api', 'acme/a*'"));
+    let applied = site.apply(&manifest, json!({})).await;
+    assert!(!warnings(&applied).concat().to_lowercase().contains("no repository"), "{applied}");
+    assert_eq!(site.exported_tables().await["endpoints"]["ci"]["repositories"], json!(["Acme/API", "acme/a*"]));
+    assert_eq!(site.apply(&manifest, json!({})).await["changes"], json!([]));
+
+    forge.rename("Acme/API", "Acme/Core");
+    site.run(async |app| forges::sync(app, "acme", SyncForge::default()).await).unwrap();
+    assert_eq!(site.apply(&manifest, json!({})).await["changes"], json!([]));
+}

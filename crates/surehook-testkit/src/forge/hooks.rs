@@ -46,7 +46,7 @@ pub(super) async fn send(
     let github =
         format!("X-GitHub-Event: {event}\r\nX-GitHub-Delivery: {guid}\r\nX-Hub-Signature-256: sha256={signature}");
     let headers = match dialect {
-        Dialect::Github => github,
+        Dialect::Github => format!("{github}\r\nX-GitHub-Hook-Installation-Target-Type: {}", state.lock().hook_source),
         Dialect::Gitea => format!(
             "{github}\r\nX-Gitea-Event: {event}\r\nX-Gitea-Event-Type: {event}\r\nX-Gitea-Delivery: {guid}\r\nX-Gitea-Signature: {signature}"
         ),

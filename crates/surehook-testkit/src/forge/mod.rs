@@ -114,6 +114,7 @@ struct State {
     counts: Counts,
     /// The URL and secret.
     hook: Option<(String, String)>,
+    hook_source: &'static str,
     deliveries: Vec<Delivery>,
 }
 
@@ -163,6 +164,7 @@ impl MockForge {
             clock_offset: SignedDuration::ZERO,
             counts: Counts::default(),
             hook: None,
+            hook_source: "organization",
             deliveries: Vec::new(),
         }));
         let served = Arc::clone(&state);
@@ -297,6 +299,11 @@ impl MockForge {
     /// Configures the organization's one hook.
     pub fn set_hook(&self, url: &str, secret: &str) {
         self.state.lock().hook = Some((url.into(), secret.into()));
+    }
+
+    /// Sets what GitHub says the hook belongs to: `organization`, `repository` or `integration`.
+    pub fn set_hook_source(&self, source: &'static str) {
+        self.state.lock().hook_source = source;
     }
 
     /// Sends a signed hook once, and logs it. `event` is the value of the event header, such as `pull_request` or

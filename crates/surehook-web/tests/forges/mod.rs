@@ -1,5 +1,6 @@
 //! Forge connections, with their inbound hooks and alerts, against the mock of each forge.
 
+mod access;
 mod alerts;
 mod budget;
 mod build_results;

@@ -213,10 +213,46 @@ async fn a_form_from_gitea_keeps_its_bytes_and_headers_in_a_replay_and_a_backfil
     for request in site.receiver.wait_for(3).await {
         assert_eq!(request.text(), form);
         let names = ["content-type", "x-gitea-event", "x-gitea-event-type", "x-gitea-signature"];
-        let signature = sign(SECRET, form.as_bytes());
+        assert_eq!(request.header("x-signature").unwrap(), sign(SECRET, form.as_bytes()));
+        let signature = sign(SECRET, json.as_bytes());
         let expected = ["application/x-www-form-urlencoded", "pull_request", "pull_request_sync", signature.as_str()];
         assert_eq!(names.map(|name| request.header(name).unwrap()), expected);
     }
+}
+
+#[tokio::test]
+async fn an_event_that_an_exclusion_dropped_is_relayed_when_it_is_redelivered() {
+    let site = RelaySite::new(Dialect::Github).await;
+    let RelaySite { test, forge, .. } = &site;
+    site.set_hook(&site.secret);
+    let dropped = forge.send_hook("release", site.body("acme/secret", 1)).await;
+    site.recover().await;
+    assert_eq!(site.redelivery_requests(), 0, "it is not missing");
+    forge.resend(&dropped).await;
+    assert_eq!(test.count(RELAYED).await, 0);
+
+    test.update_forge("acme", json!({ "excludes": [] })).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(forge.resend(&dropped).await.status, 202);
+        assert_eq!(test.count(RELAYED).await, 1);
+    }
+}
+
+#[tokio::test]
+async fn an_event_of_a_repository_with_a_reused_id_does_not_reach_the_earlier_ones_endpoints() {
+    let site = RelaySite::new(Dialect::Gitea).await;
+    let RelaySite { test, forge, .. } = &site;
+    let _worker = test.start_worker();
+    site.set_hook(&site.secret);
+    for (name, scope) in [("app", "acme/app"), ("all", "acme/*")] {
+        site.add(name, scope, json!({ "format": "gitea", "event_types": ["release"] })).await;
+    }
+    forge.send_hook("release", site.body("acme/app", 1)).await;
+    forge.update("acme/app", |repository| repository.created_at += SignedDuration::from_mins(1));
+    forge.rename("acme/app", "acme/web");
+    forge.send_hook("release", site.body("acme/web", 2)).await;
+    test.drained().await;
+    assert_eq!([site.numbers("app"), site.numbers("all")], [vec![1], vec![1, 2]]);
 }
 
 #[tokio::test]
