@@ -33,6 +33,7 @@ CREATE TABLE forge_unlisted_repositories (
     name text NOT NULL,
     state text NOT NULL CHECK (state IN ('reported', 'invisible', 'removed')),
     reported_at timestamptz NOT NULL DEFAULT now(),
+    pushed_refs text[] NOT NULL DEFAULT '{}',
     PRIMARY KEY (connection_id, upstream_id)
 );
 
@@ -42,6 +43,7 @@ COMMENT ON COLUMN forge_unlisted_repositories.upstream_id IS 'The id of the repo
 COMMENT ON COLUMN forge_unlisted_repositories.name IS 'Its full name in the latest webhook. Empty if only its removal was reported.';
 COMMENT ON COLUMN forge_unlisted_repositories.state IS 'reported: not looked up yet. invisible: the token cannot see it. removed: a webhook reported its deletion or transfer, so late ones are ignored for a day.';
 COMMENT ON COLUMN forge_unlisted_repositories.reported_at IS 'When the first webhook arrived, or that of its removal.';
+COMMENT ON COLUMN forge_unlisted_repositories.pushed_refs IS 'The refs that those webhooks reported. Its first fetch sends them.';
 
 ALTER TABLE forge_hooks ADD COLUMN is_dropped boolean NOT NULL DEFAULT false;
 COMMENT ON COLUMN forge_hooks.is_dropped IS 'It was acknowledged without its event, as for an excluded repository. Recovery does not request it, but a redelivery is not a duplicate.';

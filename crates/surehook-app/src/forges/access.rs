@@ -1,5 +1,7 @@
 //! What a connection's token can see, and for how long.
 
+use std::collections::BTreeMap;
+
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings};
 use surehook_core::model::message::Warning;
@@ -45,14 +47,17 @@ pub(super) async fn record_expiry(app: &App, forge: &Forge, client: &Client) -> 
 
 /// Looks up the repositories that webhooks have named and `listed` lacks. Adds those that the listing has only missed,
 /// and records those that the token cannot see. `prune` confirms that the latter have gone.
+///
+/// Returns the refs that the webhooks reported, by the id of their repository.
 pub(super) async fn look_up_unlisted(
     app: &App,
     forge: &Forge,
     client: &Client,
     listed: &mut Vec<ForgeRepository>,
     prune: bool,
-) -> Result<(), DatabaseError> {
+) -> Result<BTreeMap<i64, Vec<String>>, DatabaseError> {
     let id = forge.connection_id;
+    let pushed_refs = access::pushed_refs(&app.database.session().await?, id).await?;
     let listed_ids = Vec::from_iter(listed.iter().map(|found| found.id));
     access::forget_unlisted(&app.database.session().await?, id, &listed_ids, prune).await?;
     let reported = access::to_look_up(&app.database.session().await?, id, LOOK_UPS_MAX).await?;
@@ -73,5 +78,5 @@ pub(super) async fn look_up_unlisted(
             Err(ForgeError::Unreachable(_)) => {}
         }
     }
-    Ok(())
+    Ok(pushed_refs)
 }

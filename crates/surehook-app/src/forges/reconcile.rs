@@ -84,7 +84,8 @@ impl<'a> Reconciler<'a> {
     pub(super) async fn run(mut self, listing: Listing, prune: bool) -> Result<Listed, ReconcileError> {
         let Listing { mut repositories, listed_at } = listing;
         access::record_expiry(self.app, self.forge, &self.client).await?;
-        access::look_up_unlisted(self.app, self.forge, &self.client, &mut repositories, prune).await?;
+        let pushed_refs =
+            access::look_up_unlisted(self.app, self.forge, &self.client, &mut repositories, prune).await?;
         for found in &repositories {
             if let Some(member) = self.members.get(&found.id).filter(|member| self.is_other(member, found)) {
                 self.release_id(member, found, prune).await?;
@@ -104,6 +105,7 @@ impl<'a> Reconciler<'a> {
                 None => {
                     let mut first_fetch = self.first_fetch(found).await?;
                     first_fetch.awaits_code = !found.has_code;
+                    first_fetch.add_pushed(pushed_refs.get(&found.id).map(Vec::as_slice).unwrap_or_default());
                     if found.is_importing || !found.has_code {
                         unfollowed.insert(found.id, Unfollowed::Waiting(first_fetch));
                         continue;

@@ -284,6 +284,11 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
             (_, None) => {}
         }
         if let Some(current) = current {
+            if let (None, Some(Change::Pushed(name))) = (repository_id, &subject.change)
+                && is_storable(&name.as_str())
+            {
+                access::record_push(client, id, upstream_id, name).await?;
+            }
             needs_listing |= name.is_some() && name != mirror_name.as_deref();
             if request.is_ref_update() {
                 needs_listing |= !forges::signal_repository(client, id, upstream_id).await?;

@@ -44,7 +44,7 @@ pub struct FirstFetch {
     /// The forge does not mark imports.
     #[serde(default)]
     pub(crate) may_be_import: bool,
-    /// The refs for which the forge has sent a push webhook since the listing.
+    /// The refs for which the forge has sent a push webhook.
     #[serde(default)]
     pub(crate) pushed: Vec<String>,
     /// The repository has no code, so there is nothing to fetch yet.
@@ -115,6 +115,13 @@ impl FirstFetch {
     pub fn after_empty(&self) -> Self {
         let provenance = if self.provenance == Provenance::Copy { Provenance::Copy } else { Provenance::New };
         Self { provenance, ..self.clone() }
+    }
+
+    /// Adds the refs whose push webhooks arrived before the repository had a mirror.
+    pub fn add_pushed(&mut self, names: &[String]) {
+        self.pushed.extend_from_slice(names);
+        self.pushed.sort_unstable();
+        self.pushed.dedup();
     }
 
     /// One verdict for each ref.

@@ -1,6 +1,8 @@
 //! What a connection's token and webhook reach: the token's expiry, the repositories that only webhooks have shown,
 //! and the kind of GitHub's webhook.
 
+use std::collections::BTreeMap;
+
 use jiff::Timestamp;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
@@ -9,6 +11,8 @@ use uuid::Uuid;
 
 /// For each connection, and for removed repositories and the others separately.
 const UNLISTED_MAX: i64 = 1000;
+/// For each of them.
+const PUSHED_REFS_MAX: i32 = 100;
 
 /// A repository that a signed webhook has named, and that the token cannot see.
 pub struct InvisibleRepository {
@@ -80,6 +84,26 @@ pub async fn record_reported(
            AND (SELECT count(*) FROM forge_unlisted_repositories WHERE connection_id = $1 AND state <> 'removed') < $4
             ON CONFLICT (connection_id, upstream_id) DO UPDATE SET name = excluded.name WHERE u.name <> excluded.name";
     Ok(client.execute(sql, &[&connection_id, &upstream_id, &name, &UNLISTED_MAX]).await? == 1)
+}
+
+/// Adds a ref to those that were pushed to a repository that [`record_reported`] has stored.
+pub async fn record_push(
+    client: &impl Sql,
+    connection_id: Uuid,
+    upstream_id: i64,
+    ref_name: &str,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        UPDATE forge_unlisted_repositories SET pushed_refs = array_append(pushed_refs, $3::text)
+         WHERE connection_id = $1 AND upstream_id = $2 AND $3::text <> ALL (pushed_refs) AND cardinality(pushed_refs) < $4";
+    client.execute(sql, &[&connection_id, &upstream_id, &ref_name, &PUSHED_REFS_MAX]).await.map(drop)
+}
+
+/// Those refs, by the id of their repository.
+pub async fn pushed_refs(client: &impl Sql, connection_id: Uuid) -> Result<BTreeMap<i64, Vec<String>>, DatabaseError> {
+    let sql = "SELECT upstream_id, pushed_refs FROM forge_unlisted_repositories
+                WHERE connection_id = $1 AND state <> 'removed' AND pushed_refs <> '{}'";
+    client.query(sql, &[&connection_id]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Records that a webhook has reported the deletion or transfer of a repository, which explains its absence.

@@ -53,6 +53,7 @@ async fn a_repository_that_only_webhooks_show_has_an_alert_until_the_token_sees_
     assert_eq!(site.sync().await["status"], "incomplete");
     site.mock.set_token_kind(TokenKind::FineGrained);
     assert_eq!(site.sync().await["repositories"], 2);
+    assert_eq!(site.events().await, ["acme/private created main"], "the push that the webhook reported");
     assert_cleared(test, "forge_incomplete").await;
     assert!(!set_token(&site, TOKEN).await["warnings"].to_string().contains("private repository"));
 }
