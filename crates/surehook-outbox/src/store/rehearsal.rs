@@ -46,9 +46,7 @@ impl TemporaryEndpoint {
             ..SettingsChange::default()
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
-        let stored = stored.map_err(|error| {
-            DatabaseError::Unsuitable(format!("cannot add an endpoint: {}", crate::error::error_chain(&error)))
-        })?;
+        let stored = stored.map_err(|error| DatabaseError::Unsuitable(format!("cannot add an endpoint: {error:?}")))?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
         let sql = "
             WITH key AS (
@@ -72,7 +70,7 @@ impl TemporaryEndpoint {
         let Self { endpoint_id, version } = *self;
         let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
         let reading = Reading { deliveries_max: 1, not_before: version, only_native: false };
-        let claimed = claim::claim_of(transaction, endpoint_id, &[quota], reading, false).await?;
+        let claimed = claim::claim_of(transaction, endpoint_id, &[quota], reading, false, i64::MAX).await?;
         let missing = || DatabaseError::Unsuitable("the event has no delivery that can be claimed".into());
         let lane = claimed.lanes.into_iter().next().ok_or_else(missing)?;
         let delivery = lane.deliveries.into_iter().next().ok_or_else(missing)?;
