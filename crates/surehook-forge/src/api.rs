@@ -240,7 +240,7 @@ impl Api {
     /// Reads an object that is too large, and too rarely needed again, to cache.
     pub(super) async fn get_once(&self, route: &str) -> Result<Value, ForgeError> {
         let response = self.send(Method::GET, route, None).await?;
-        let body = serde_json::from_slice(response.body()).ok().filter(Value::is_object);
+        let body = serde_json::from_slice(&response.body().shortened.json).ok().filter(Value::is_object);
         body.ok_or_else(|| ForgeError::Unreachable(format!("{} did not return a JSON object", path_of(route))))
     }
 

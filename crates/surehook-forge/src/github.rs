@@ -17,7 +17,7 @@ const ACTIONS: &str = "github-actions";
 pub(super) struct Github;
 
 /// What a check run of GitHub Actions does not say about itself.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct WorkflowRun {
     suite_id: i64,
     workflow_id: i64,

@@ -46,7 +46,12 @@ impl TemporaryEndpoint {
             ..SettingsChange::default()
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
-        let stored = stored.map_err(|error| DatabaseError::Unsuitable(format!("cannot add an endpoint: {error:?}")))?;
+        let stored = stored.map_err(|error| {
+            DatabaseError::Unsuitable(format!(
+                "cannot add an endpoint: {}",
+                crate::error::error_chain(&error.released())
+            ))
+        })?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
         let sql = "
             WITH key AS (
