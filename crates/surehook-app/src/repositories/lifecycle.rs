@@ -20,7 +20,7 @@ use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
     show, unknown, without_suffix,
 };
-use crate::{App, AppError, OpenEnum, WithWarnings, forges};
+use crate::{App, AppError, WithWarnings, forges};
 
 /// Options for deleting a hosted repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]

@@ -152,7 +152,7 @@ impl Run<'_> {
         names: Vec<Vec<u8>>,
         resolution: Resolution,
     ) -> Result<BTreeMap<Vec<u8>, Position>, CaptureError> {
-        let last_push = self.repository.last_pushed_at.map_or(0, |time| time.as_second());
+        let last_push = self.repository.last_pushed_at.map_or(0, jiff::Timestamp::as_second);
         let since = last_push - CLOCK_DIFFERENCE_SECONDS;
         let session = self.capturer.database.session().await?;
         let id = self.repository.repository_id;

@@ -40,7 +40,7 @@ fn start(delivery: &DeliveryView) -> Markup {
 }
 
 fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
-    let tone = match attempt.ends.as_ref().and_then(|status| status.known()) {
+    let tone = match attempt.ends.as_ref().and_then(surehook_app::OpenEnum::known) {
         Some(DeliveryStatus::Published) => Tone::Good,
         Some(DeliveryStatus::Failed) => Tone::Bad,
         Some(_) => Tone::Neutral,

@@ -119,7 +119,7 @@ impl Reporter {
         let problem = self.problem.clone();
         let has_stored_alert = Arc::clone(&self.has_stored_alert);
         has_stored_alert.fetch_or(problem.is_some(), Ordering::SeqCst);
-        let write = |database: Database| async move {
+        let write = move |database: Database| async move {
             let session = database.session().await?;
             if has_stored_alert.load(Ordering::SeqCst) {
                 let source = format!("{PROCESS_SOURCE}{id}");
