@@ -246,7 +246,7 @@ async fn missing_builds_share_one_alert_until_each_is_reported_or_dismissed() {
     assert_eq!(check.states_after(2).await, "missing missing missing missing");
     let alert = assert_reported(&test, "build_missing").await;
     let details = alert["details"].as_str().unwrap();
-    for part in [&shas[3][..12], "3 other pushes", "HTTP 202", "no job matched", "Likely causes"] {
+    for part in [&shas[3][..12], "3 other builds", "HTTP 202", "no job matched", "Likely causes"] {
         assert!(
             details.contains(part) && !details.contains("hunter2") && !details.contains("v4lue"),
             "{part}: {details}"

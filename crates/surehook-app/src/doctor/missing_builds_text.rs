@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use surehook_core::model::build::ContextGlob;
+use surehook_core::model::build::pull_request::number_in;
 use surehook_core::model::build_alerts::Misses;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::BuildDeadline;
@@ -34,7 +36,7 @@ pub(super) async fn describe(
         let builds = expected_builds::of_event(database, newest.newest_event_id).await?;
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
             let total = misses.iter().map(|group| group.builds).sum();
-            report = format!("{}{}", unreported(deadline, build, total), causes(database, build).await?);
+            report = format!("{}{}", unreported(deadline, build, total), causes(database, deadline, build).await?);
         }
     }
     let repositories = BTreeSet::from_iter(misses.iter().map(|group| group.repository.as_str()));
@@ -69,13 +71,13 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
         Some(limit_s) if build.expectation.started_at.is_some() || limit_s < deadline.within_s => ("result", limit_s),
         _ => ("status", deadline.within_s),
     };
-    let origin = match pull_request(&push.ref_name) {
+    let origin = match number_in(&push.ref_name) {
         Some(number) => format!("pull request {number}"),
         None => format!("{:.200}", push.ref_name),
     };
     let others = match total - 1 {
         0 => String::new(),
-        others => format!(", nor for {}", count(others, "other push", "other pushes")),
+        others => format!(", nor for {}", count(others, "other build", "other builds")),
     };
     format!(
         "reported no {awaited} for {} within {} for commit {:.12} of {} ({origin}){others}",
@@ -86,7 +88,7 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
     )
 }
 
-async fn causes(database: &Database, build: &ExpectedBuild) -> Result<String, AppError> {
+async fn causes(database: &Database, deadline: &BuildDeadline, build: &ExpectedBuild) -> Result<String, AppError> {
     let mut details = String::new();
     let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
     if let Some((status, body)) = attempt.and_then(|attempt| Some((attempt.status_code?, attempt.response_body))) {
@@ -96,14 +98,12 @@ async fn causes(database: &Database, build: &ExpectedBuild) -> Result<String, Ap
         };
     }
     details += ". Likely causes: ";
-    details += &match expected_builds::contexts(database, &build.push).await?.join(", ").as_str() {
-        _ if build.expectation.started_at.is_some() => "the build is queued or hangs, or the CI server lost it".to_owned(),
-        "" if pull_request(&build.push.ref_name).is_some() => {
-            "no job builds pull requests, the CI server skips this one or awaits an approval, as for a fork, or it cannot report statuses".to_owned()
-        }
-        "" => "no job matches the repository or ref, the CI server ignored the signature or format, or it cannot report statuses".to_owned(),
-        others => format!("--expect-status does not match the reported contexts ({others}), or the job did not start"),
-    };
+    if build.expectation.started_at.is_some() {
+        details += "the build is queued or hangs, or the CI server lost it";
+    } else {
+        let contexts = expected_builds::contexts(database, &build.push).await?;
+        details += &why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts);
+    }
     if build.interruptions > 0 {
         let interrupted = if build.is_on_forge { "surehook or the forge" } else { "surehook" };
         details += &format!("; {interrupted} was interrupted meanwhile, and the CI server may not retry a status");
@@ -114,10 +114,22 @@ async fn causes(database: &Database, build: &ExpectedBuild) -> Result<String, Ap
     Ok(details)
 }
 
-/// The number of the pull request whose head this ref is.
-fn pull_request(ref_name: &str) -> Option<u64> {
-    let rest = ref_name.strip_prefix("refs/pull/").or(ref_name.strip_prefix("refs/merge-requests/"))?;
-    rest.strip_suffix("/head")?.parse().ok()
+/// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.
+fn why_unstarted(is_pull_request: bool, glob: &str, mut contexts: Vec<String>) -> String {
+    let is_reported = !contexts.is_empty();
+    let glob = ContextGlob::parse(glob).ok();
+    contexts.retain(|context| !glob.as_ref().is_some_and(|glob| glob.matches(context)));
+    let mismatch = format!("--expect-status does not match the reported contexts ({})", contexts.join(", "));
+    let skipped = "no job builds pull requests, the CI server skips this one or awaits an approval, as for a fork";
+    match (is_pull_request, is_reported, contexts.is_empty()) {
+        (true, false, _) => format!("{skipped}, or it cannot report statuses"),
+        (true, true, true) => format!("{skipped}, or it has built only the branch"),
+        // The other contexts are usually those of the branch's build.
+        (true, true, false) => format!("{skipped}, or {mismatch}"),
+        (false, false, _) => "no job matches the repository or ref, the CI server ignored the signature or format, or it cannot report statuses".to_owned(),
+        (false, true, true) => "the CI server has built this commit only for another ref or a pull request".to_owned(),
+        (false, true, false) => format!("{mismatch}, or the job did not start"),
+    }
 }
 
 /// The start of a response on one line. Alerts go to third parties, so anything that resembles a credential is hidden.
@@ -163,14 +175,19 @@ mod tests {
     }
 
     #[test]
-    fn only_the_head_of_a_pull_request_is_called_one() {
-        for (name, number) in [
-            ("refs/pull/7/head", Some(7)),
-            ("refs/merge-requests/12/head", Some(12)),
-            ("refs/pull/7/merge", None),
-            ("refs/heads/pull/7/head", None),
+    fn the_causes_fit_the_subject_and_blame_the_glob_only_for_other_contexts() {
+        let mismatch = "does not match the reported contexts (lint)";
+        for (is_pull_request, contexts, cause, is_mismatch) in [
+            (true, &[][..], "no job builds pull requests", false),
+            (true, &["ci/test"], "built only the branch", false),
+            (true, &["ci/test", "lint"], "no job builds pull requests", true),
+            (false, &[], "no job matches the repository", false),
+            (false, &["CI/test"], "only for another ref", false),
+            (false, &["lint"], "the job did not start", true),
         ] {
-            assert_eq!(pull_request(name), number, "{name}");
+            let text = why_unstarted(is_pull_request, "ci/*", contexts.iter().map(ToString::to_string).collect());
+            assert!(text.contains(cause), "{text}");
+            assert_eq!(text.contains(mismatch), is_mismatch, "{text}");
         }
     }
 }
