@@ -194,6 +194,11 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Paths", chips(&filter.paths)),
         ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
         ("Deletions", html! { @if filter.skip_deletions { "Skipped" } }),
+        ("Expected status", chips(record.options.expect_status.as_slice())),
+        (
+            "Pull requests that need a build",
+            html! { @if record.options.expect_status.is_some() { (record.options.expect_pull_requests) } },
+        ),
         ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
         (
             "Client certificate",
