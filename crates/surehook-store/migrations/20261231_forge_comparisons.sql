@@ -7,6 +7,7 @@ CREATE TABLE forge_pull_requests (
     number bigint,
     head text NOT NULL,
     is_open boolean NOT NULL,
+    is_draft boolean NOT NULL,
     updated_at timestamptz NOT NULL,
     source text NOT NULL CHECK (source IN ('hook', 'reconstructed', 'unsent')),
     recorded_at timestamptz NOT NULL DEFAULT clock_timestamp(),
@@ -22,6 +23,7 @@ COMMENT ON COLUMN forge_pull_requests.upstream_id IS 'The id of the repository i
 COMMENT ON COLUMN forge_pull_requests.number IS 'The number of the pull request in that repository.';
 COMMENT ON COLUMN forge_pull_requests.head IS 'The id of its head commit.';
 COMMENT ON COLUMN forge_pull_requests.is_open IS 'False if it is closed or merged.';
+COMMENT ON COLUMN forge_pull_requests.is_draft IS 'Whether it is marked as a draft.';
 COMMENT ON COLUMN forge_pull_requests.updated_at IS 'The time of that state, by the clock of the forge.';
 COMMENT ON COLUMN forge_pull_requests.source IS 'hook: the forge''s event was relayed. reconstructed: surehook built the event. unsent: there was no event for this state.';
 COMMENT ON COLUMN forge_pull_requests.recorded_at IS 'When that state was stored. A closed pull request expires two weeks later.';

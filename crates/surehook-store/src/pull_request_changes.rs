@@ -30,6 +30,21 @@ pub async fn insert(
     client.execute(sql, params).await.map(drop)
 }
 
+/// Records that the pull request of a build was found closed or as a draft, although no event has said so.
+/// `updated_at` is by the forge's clock.
+pub async fn insert_ending(
+    client: &impl Sql,
+    build_event_id: Uuid,
+    change: PullRequestChange,
+    updated_at: Timestamp,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at)
+        SELECT gen_random_uuid(), repository_id, ref, $2::text, head_sha, branch, is_from_fork, $3::timestamptz, clock_timestamp()
+          FROM pull_request_changes WHERE event_id = $1";
+    client.execute(sql, &[&build_event_id, &<&str>::from(change), &updated_at]).await.map(drop)
+}
+
 /// For each pull request whose head has this id or prefix, the last event that asked for its build. Newest first.
 pub async fn of_commit(
     database: &Database,
@@ -74,19 +89,26 @@ pub(super) async fn add_history(
                 ORDER BY updated_at DESC, created_at DESC LIMIT $3";
     let rows = database.session().await?.query(sql, &[&first.repository_id, &first.ref_name, &HISTORY_MAX]).await?;
     let mut event_ids = Vec::new();
-    for (index, row) in rows.iter().enumerate() {
+    // When the first of the events arrived that are newer, by the forge's clock, and ask for a build.
+    let mut restarted_at = None;
+    for row in &rows {
         let created_at: Timestamp = row.try_get("created_at")?;
         let ending = match row.try_get::<_, &str>("change")?.parse() {
             Ok(PullRequestChange::Closed) => Ending::Closed,
             Ok(PullRequestChange::Draft) => Ending::Draft,
-            Ok(PullRequestChange::Updated | PullRequestChange::Resumed) if created_at >= first.pushed_at => {
-                event_ids.push(row.try_get("event_id")?);
+            Ok(PullRequestChange::Updated | PullRequestChange::Resumed) => {
+                restarted_at = Some(created_at.min(restarted_at.unwrap_or(created_at)));
+                if created_at >= first.pushed_at {
+                    event_ids.push(row.try_get("event_id")?);
+                }
                 continue;
             }
-            _ => continue,
+            Err(_) => continue,
         };
-        // The forge's newest event is the current state. It also ends the older events that arrive after it.
-        reports.endings.insert((if index == 0 { Timestamp::MAX } else { created_at }, 0), ending);
+        // Events can arrive in any order. One that is still in effect also ends the older events that arrive after it,
+        // and one that arrives late does not end the newer ones.
+        let ended_at = restarted_at.map_or(Timestamp::MAX, |at| at.min(created_at));
+        reports.endings.entry((ended_at, 0)).or_insert(ending);
     }
     Ok(event_ids)
 }

@@ -153,7 +153,7 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads those of later pushes.
+/// Reads a build's commit. If the build would become missing, it also reads its pull request, and the commits of later pushes.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -168,7 +168,8 @@ async fn read_build(
         let limits = (deadline.within_s, deadline.result_within_s);
         read.build.expectation.advance(reports.coverage(push), limits, read.as_of).state == ExpectationState::Missing
     };
-    if read.is_deciding && is_missing(&reports) {
+    let is_overdue = is_missing(&reports) && !reader.end_pull_request(&read.source, push).await?;
+    if read.is_deciding && is_overdue {
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
             if !is_missing(&seen_by(build_reports::reports(database, &[push], None).await?, deadline)) {

@@ -1,17 +1,19 @@
-//! Copies the statuses and check runs of single commits from one forge connection.
+//! Copies the facts about single builds from one forge connection: statuses, check runs, and the end of a pull request.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Instant;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::build::BuildTarget;
+use surehook_core::model::build::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::forge::{ForgeError, ForgeStatus};
 use surehook_core::model::status::StatusOrigin;
 use surehook_forge::Client;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::forge_statuses::{self, ReadStatus};
-use surehook_store::forges;
 use surehook_store::status_reads::ForgeSource;
 use surehook_store::statuses::{CONTEXTS_MAX, NewStatus};
+use surehook_store::{forges, pull_request_changes};
 use uuid::Uuid;
 
 use crate::statuses::{CONTEXT_CHARS_MAX, plain};
@@ -88,6 +90,26 @@ impl<'a> Reader<'a> {
         }
         self.done.insert(commit);
         Ok(())
+    }
+
+    /// Ends the expectation of a pull request that is closed or a draft, because the webhook for that may be lost.
+    /// Returns whether it did. A push has no such state.
+    pub(super) async fn end_pull_request(&self, source: &ForgeSource, build: &BuildTarget) -> Result<bool, ReadError> {
+        let number = number_in(&build.ref_name).filter(|_| build.is_pull_request());
+        let Some(number) = number.and_then(|number| number.parse().ok()) else { return Ok(false) };
+        let state = match self.client.pull_request(source.upstream_id, &source.name, number).await {
+            Ok(Some(pull)) => pull.state,
+            // The token may be limited to statuses, and that must not hide a missing build.
+            Ok(None) | Err(ForgeError::Rejected(_)) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        };
+        if state.is_open && !state.is_draft {
+            return Ok(false);
+        }
+        let change = if state.is_open { PullRequestChange::Draft } else { PullRequestChange::Closed };
+        let session = self.database.session().await?;
+        pull_request_changes::insert_ending(&session, build.event_id, change, state.updated_at).await?;
+        Ok(true)
     }
 
     async fn fetch(&mut self, source: &ForgeSource, name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {

@@ -203,7 +203,7 @@ impl ContextGlob {
     }
 
     /// A context such as `test [linux]` also matches itself.
-    fn matches(&self, context: &str) -> bool {
+    pub fn matches(&self, context: &str) -> bool {
         self.0.is_match(context) || self.0.glob().glob() == context
     }
 }

@@ -16,6 +16,10 @@ pub enum PullAction {
     Synchronized,
     /// Includes a merge.
     Closed,
+    /// It has become a draft. Like the next one, it is displayed as GitHub's action.
+    ConvertedToDraft,
+    /// It is no longer a draft.
+    ReadyForReview,
 }
 
 /// A pull request at one time.
@@ -24,6 +28,7 @@ pub struct PullState {
     /// The id of its head commit. Empty if the forge shows none.
     pub head: String,
     pub is_open: bool,
+    pub is_draft: bool,
     /// By the forge's clock, in whole seconds. Comments and labels advance it too.
     pub updated_at: Timestamp,
 }
@@ -93,7 +98,7 @@ pub enum HookVerdict {
 impl PullState {
     /// Whether a CI would see no difference.
     pub fn matches(&self, other: &Self) -> bool {
-        self.is_open == other.is_open && (!self.is_open || self.head == other.head)
+        self.is_open == other.is_open && (!self.is_open || (self.head == other.head && self.is_draft == other.is_draft))
     }
 }
 
@@ -131,7 +136,14 @@ impl PullComparison<'_> {
             (Some(recorded), false) => {
                 (recorded.source != PullSource::Unsent).then_some((PullAction::Closed, recorded.recorded_at))
             }
-            (Some(recorded), true) if recorded.state.is_open => Some((PullAction::Synchronized, self.changed_at)),
+            (Some(recorded), true) if recorded.state.is_open => {
+                let action = match self.current.is_draft {
+                    _ if recorded.state.head != self.current.head => PullAction::Synchronized,
+                    true => PullAction::ConvertedToDraft,
+                    false => PullAction::ReadyForReview,
+                };
+                Some((action, self.changed_at))
+            }
             (Some(_), true) => Some((PullAction::Reopened, self.changed_at)),
             (None, true) if self.was_closed_at_baseline() => Some((PullAction::Reopened, self.changed_at)),
             (None, true) => Some((PullAction::Opened, self.created_at)),
@@ -141,6 +153,12 @@ impl PullComparison<'_> {
 
 /// Judges a webhook that reports `action`, with the state `hook`.
 pub fn judge_hook(recorded: Option<&RecordedPull>, action: PullAction, hook: &PullState) -> HookVerdict {
+    // A change of the draft mark shows the head too. Storing that would hide a lost opening or push.
+    let is_draft_change = matches!(action, PullAction::ConvertedToDraft | PullAction::ReadyForReview);
+    let is_head_known = recorded.is_some_and(|recorded| recorded.state.is_open && recorded.state.head == hook.head);
+    if is_draft_change && !(is_head_known && hook.is_open) {
+        return HookVerdict::RelayOnly;
+    }
     let Some(recorded) = recorded else { return HookVerdict::Advance };
     let is_new_head = action == PullAction::Synchronized;
     // Gitea shows a new head before it dates the change.

@@ -1,6 +1,7 @@
 //! The webhook of a pull request in each forge's shape: reads one, and builds one that is missing.
 
 use serde_json::{Value, json};
+use surehook_core::model::build::pull_request::{is_draft, was_draft, without_draft_prefix};
 use surehook_core::model::comparison::{PullAction, PullState};
 use surehook_core::model::forge::{ForgeError, ForgeKind};
 
@@ -36,7 +37,11 @@ impl PullHook {
             "synchronize" | "synchronized" => PullAction::Synchronized,
             "update" if fields["oldrev"].is_string() => PullAction::Synchronized,
             "closed" | "close" | "merge" | "deleted" => PullAction::Closed,
-            _ => return None,
+            _ => match (was_draft(kind, body)?, is_draft(kind, fields)) {
+                (false, true) => PullAction::ConvertedToDraft,
+                (true, false) => PullAction::ReadyForReview,
+                _ => return None,
+            },
         };
         let state = state_of(kind, fields)?;
         let state = PullState { is_open: state.is_open && action != PullAction::Closed, ..state };
@@ -76,6 +81,10 @@ impl Client {
                 body["requested_reviewer"] = Value::Null;
                 body["commit_id"] = "".into();
                 body["review"] = Value::Null;
+                if let Some(title) = previous_title(fields, action) {
+                    body["action"] = "edited".into();
+                    body["changes"] = json!({ "title": { "from": title } });
+                }
             }
             ForgeKind::Github => {
                 // Typed clients require it, and the API omits it here.
@@ -117,6 +126,12 @@ impl Client {
         if action != PullAction::Closed && (source.is_none() || commit.is_none()) {
             return Ok(Err("the token cannot read its source project or its head commit"));
         }
+        let changes = match action {
+            PullAction::ConvertedToDraft | PullAction::ReadyForReview => {
+                json!({ "draft": { "previous": !pull.state.is_draft, "current": pull.state.is_draft } })
+            }
+            _ => json!({}),
+        };
         let project = gitlab_project(&target);
         let mut attributes = gitlab_attributes(fields, action, previous_head);
         attributes["source"] = source.as_ref().map(gitlab_project).into();
@@ -136,8 +151,18 @@ impl Client {
             "project": project,
             "labels": attributes["labels"],
             "object_attributes": attributes,
-            "changes": {},
+            "changes": changes,
         })))
+    }
+}
+
+/// Gitea reports a change of the draft mark as one of the title. The API lacks the old title, so this is a likely one.
+fn previous_title(fields: &Value, action: PullAction) -> Option<String> {
+    let title = fields["title"].as_str().unwrap_or_default();
+    match action {
+        PullAction::ConvertedToDraft => Some(without_draft_prefix(title).unwrap_or(title).to_owned()),
+        PullAction::ReadyForReview => Some(format!("WIP: {title}")),
+        _ => None,
     }
 }
 
@@ -153,7 +178,7 @@ fn gitlab_attributes(fields: &Value, action: PullAction, previous_head: Option<&
     attributes["action"] = match action {
         PullAction::Opened => "open",
         PullAction::Reopened => "reopen",
-        PullAction::Synchronized => "update",
+        PullAction::Synchronized | PullAction::ConvertedToDraft | PullAction::ReadyForReview => "update",
         PullAction::Closed if fields["state"] == "merged" => "merge",
         PullAction::Closed => "close",
     }
@@ -207,11 +232,12 @@ mod tests {
 
     #[test]
     fn only_the_actions_on_which_a_ci_acts_are_read() {
-        use PullAction::{Closed, Opened, Synchronized};
+        use PullAction::{Closed, Opened, ReadyForReview, Synchronized};
         let head = "a".repeat(40);
         let pull =
             json!({ "number": 7, "state": "open", "head": { "sha": head }, "updated_at": "2026-01-31T13:00:00+01:00" });
         let hook = |action: &str| json!({ "action": action, "pull_request": pull });
+        let renamed = |title: &str| json!({ "action": "edited", "pull_request": pull, "changes": { "title": { "from": title } } });
         let merge_request = |action: &str, oldrev: Option<&str>, time: &str| {
             json!({ "object_attributes": {
                 "iid": 7, "state": "opened", "action": action, "oldrev": oldrev, "last_commit": { "id": head },
@@ -222,6 +248,9 @@ mod tests {
             (ForgeKind::Github, hook("synchronize"), Some(Synchronized)),
             (ForgeKind::Github, hook("labeled"), None),
             (ForgeKind::Gitea, hook("synchronized"), Some(Synchronized)),
+            (ForgeKind::Github, hook("ready_for_review"), Some(ReadyForReview)),
+            (ForgeKind::Gitea, renamed("[wip] Add"), Some(ReadyForReview)),
+            (ForgeKind::Gitea, renamed("Ad"), None),
             (ForgeKind::Gitea, hook("deleted"), Some(Closed)),
             (ForgeKind::Gitea, json!({ "action": "opened", "pull_request": 7 }), None),
             (ForgeKind::Gitlab, merge_request("open", None, "2026-01-31 12:00:00 UTC"), Some(Opened)),
@@ -231,7 +260,7 @@ mod tests {
         ] {
             let expected = expected.map(|action| {
                 let updated_at = "2026-01-31T12:00:00Z".parse().unwrap();
-                let state = PullState { head: head.clone(), is_open: action != Closed, updated_at };
+                let state = PullState { head: head.clone(), is_open: action != Closed, is_draft: false, updated_at };
                 PullHook { number: 7, action, state }
             });
             assert_eq!(PullHook::read(kind, &body), expected, "{body}");

@@ -4,6 +4,7 @@ mod events;
 
 use jiff::Timestamp;
 use serde_json::Value;
+use surehook_core::model::build::pull_request::is_draft;
 use surehook_core::model::comparison::PullState;
 use surehook_core::model::forge::{ForgeError, ForgeKind};
 
@@ -181,6 +182,7 @@ fn state_of(kind: ForgeKind, fields: &Value) -> Option<PullState> {
         head: head.as_str().filter(is_object_id).unwrap_or_default().to_owned(),
         // GitLab locks a merge request while it merges it.
         is_open: matches!(fields["state"].as_str()?, "open" | "opened" | "locked"),
+        is_draft: is_draft(kind, fields),
         updated_at: whole_seconds(&fields["updated_at"])?,
     })
 }

@@ -31,7 +31,7 @@ pub async fn lock(transaction: &Transaction<'_>, key: PullKey) -> Result<Option<
     let PullKey { connection_id, upstream_id, number } = key;
     let name = format!("pull request {connection_id}/{upstream_id}/{number}");
     transaction.execute("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", &[&name]).await?;
-    let sql = "SELECT head, is_open, updated_at, source, recorded_at, reconstructed_until, compared_until
+    let sql = "SELECT head, is_open, is_draft, updated_at, source, recorded_at, reconstructed_until, compared_until
                  FROM forge_pull_requests WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
     transaction.query_opt(sql, &[&connection_id, &upstream_id, &number]).await?.as_ref().map(from_row).transpose()
 }
@@ -43,7 +43,8 @@ pub async fn to_compare(
     listed: &[PullKey],
 ) -> Result<BTreeMap<PullKey, RecordedPull>, DatabaseError> {
     let sql = "
-        SELECT upstream_id, number, head, is_open, updated_at, source, recorded_at, reconstructed_until, compared_until
+        SELECT upstream_id, number, head, is_open, is_draft, updated_at, source, recorded_at, reconstructed_until,
+               compared_until
           FROM forge_pull_requests
          WHERE connection_id = $1
            AND ((is_open AND compared_until IS NULL)
@@ -64,17 +65,17 @@ pub async fn save(
 ) -> Result<(), DatabaseError> {
     let sql = "
         INSERT INTO forge_pull_requests AS p
-               (connection_id, upstream_id, number, head, is_open, updated_at, source, error, reconstructed_until)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, CASE WHEN $7::text = 'reconstructed' THEN $6::timestamptz END)
+               (connection_id, upstream_id, number, head, is_open, updated_at, source, error, is_draft, reconstructed_until)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, CASE WHEN $7::text = 'reconstructed' THEN $6::timestamptz END)
             ON CONFLICT (connection_id, upstream_id, number) DO UPDATE
-           SET head = $4, is_open = $5, updated_at = $6, source = $7, error = $8,
+           SET head = $4, is_open = $5, updated_at = $6, source = $7, error = $8, is_draft = $9,
                recorded_at = clock_timestamp(), compared_until = NULL,
                reconstructed_until = coalesce(excluded.reconstructed_until, p.reconstructed_until)";
     let PullKey { connection_id, upstream_id, number } = key;
-    let PullState { head, is_open, updated_at } = state;
+    let PullState { head, is_open, is_draft, updated_at } = state;
     let source = <&str>::from(source);
     transaction
-        .execute(sql, &[&connection_id, &upstream_id, &number, head, is_open, updated_at, &source, &error])
+        .execute(sql, &[&connection_id, &upstream_id, &number, head, is_open, updated_at, &source, &error, is_draft])
         .await
         .map(drop)
 }
@@ -117,7 +118,7 @@ pub async fn remove_expired(client: &impl Sql) -> Result<(), DatabaseError> {
 fn from_row(row: &Row) -> Result<RecordedPull, DatabaseError> {
     Ok(read_row!(row => RecordedPull {
         recorded_at, reconstructed_until, compared_until;
-        state: read_row!(row => PullState { head, is_open, updated_at }),
+        state: read_row!(row => PullState { head, is_open, is_draft, updated_at }),
         source: row.try_get::<_, &str>("source")?.parse().unwrap_or(PullSource::Hook),
     }))
 }

@@ -15,6 +15,8 @@ pub struct PullRequest {
     pub head: String,
     /// False if it is closed.
     pub is_open: bool,
+    /// Whether it is marked as a draft.
+    pub is_draft: bool,
     /// The id of the repository that has its branch.
     pub source_id: i64,
     pub(super) created_at: Timestamp,
@@ -34,6 +36,7 @@ impl MockForge {
             number,
             head,
             is_open: true,
+            is_draft: false,
             source_id,
             created_at,
             updated_at: created_at,
@@ -122,6 +125,7 @@ fn summary(state: &State, pull: &PullRequest) -> Value {
     json!({
         number: pull.number,
         "state": if pull.is_open { open } else { "closed" },
+        "draft": pull.is_draft,
         "created_at": pull.created_at.to_string(),
         "updated_at": pull.updated_at.to_string(),
     })

@@ -1,10 +1,11 @@
 //! The builds that an endpoint expects of relayed pull requests.
 
+use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::deliveries::progress::ProgressResult::{Failure, Success};
 use surehook_app::endpoints;
 use surehook_test_app::{ForgeSite, request};
-use surehook_testkit::forge::Dialect;
+use surehook_testkit::forge::{Dialect, PullRequest};
 use surehook_testkit::receiver::Receiver;
 
 use super::build_results::{APP, prepare};
@@ -90,4 +91,75 @@ async fn an_open_pull_request_needs_a_status_on_each_forge() {
         assert_status(test, &sha(44), Success, "ci delivered").await;
         assert_cleared(test, "build_missing").await;
     }
+}
+
+/// Like [`prepare`], for pull requests. The connection is as old as the endpoint.
+async fn prepare_pulls(dialect: Dialect, receiver: &Receiver) -> (ForgeSite, serde_json::Value) {
+    let options = json!({ "format": dialect.name(), "event_types": ["pull_request"] });
+    let (site, added) = prepare(dialect, receiver, options).await;
+    site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
+    (site, added)
+}
+
+/// Changes a pull request without a webhook.
+fn change(site: &ForgeSite, number: usize, minutes_ago: i64, change: impl FnOnce(&mut PullRequest)) {
+    site.mock.update_pull(APP, number, SignedDuration::from_mins(minutes_ago), change);
+}
+
+#[tokio::test]
+async fn expectations_start_and_end_without_any_webhook() {
+    for dialect in Dialect::ALL {
+        let receiver = Receiver::accepting().await;
+        let (site, _) = prepare_pulls(dialect, &receiver).await;
+        let test = &site.test;
+        let _worker = test.start_worker();
+        let mut check = test.start_deadline_check().await;
+        for head in 1..=4 {
+            site.mock.open_pull(APP, &sha(head), SignedDuration::from_mins(10));
+        }
+        test.compare_pull_requests().await;
+        assert_eq!(check.states_after(0).await, "expected expected expected expected", "{dialect:?}");
+
+        // The deadline comes before the next comparison.
+        change(&site, 1, 8, |pull| pull.is_open = false);
+        change(&site, 2, 8, |pull| pull.is_draft = true);
+        assert_eq!(check.states_after(2).await, "dismissed dismissed missing missing", "{dialect:?}");
+        let alert = assert_reported(test, "build_missing").await.to_string();
+        for part in ["acme/app (pull request 4), nor for 1 other build", "no job builds pull requests"] {
+            assert!(alert.contains(part), "{alert}");
+        }
+
+        change(&site, 3, 6, |pull| pull.is_open = false);
+        change(&site, 4, 6, |pull| pull.is_draft = true);
+        test.compare_pull_requests().await;
+        assert_eq!(check.states_after(0).await, "dismissed dismissed dismissed dismissed", "{dialect:?}");
+        assert_cleared(test, "build_missing").await;
+
+        change(&site, 2, 4, |pull| pull.is_draft = false);
+        test.compare_pull_requests().await;
+        assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed dismissed missing", "{dialect:?}");
+        assert_eq!(receiver.requests().len(), 9);
+    }
+}
+
+#[tokio::test]
+async fn a_close_that_arrives_after_the_reopening_does_not_end_it() {
+    let receiver = Receiver::accepting().await;
+    let (site, added) = prepare_pulls(Dialect::Github, &receiver).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let listener = test.listen().await;
+    site.set_hook(&listener, &added);
+
+    let number = mock.open_pull(APP, &sha(1), SignedDuration::from_mins(10));
+    let opened = mock.pull_hook_body(APP, number, "opened");
+    change(&site, number, 8, |pull| pull.is_open = false);
+    let closed = mock.pull_hook_body(APP, number, "closed");
+    change(&site, number, 6, |pull| pull.is_open = true);
+    let reopened = mock.pull_hook_body(APP, number, "reopened");
+    for body in [opened, reopened, closed] {
+        assert_eq!(mock.send_pull_hook(&body).await.status, 202);
+    }
+    assert_eq!(check.states_after(2).await, "dismissed missing");
 }

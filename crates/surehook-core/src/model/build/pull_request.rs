@@ -60,7 +60,7 @@ pub struct PullRequestEvent {
 }
 
 impl PullRequestEvent {
-    /// `None` for a change that does not concern builds, such as a label, and for a body without a number or a head.
+    /// `None` for a change that does not concern builds, such as a label, and for a body without a number or a needed head.
     pub fn read(kind: ForgeKind, body: &Value) -> Option<Self> {
         match kind {
             ForgeKind::Github | ForgeKind::Gitea => Self::read_pull_request(kind, body),
@@ -70,16 +70,13 @@ impl PullRequestEvent {
 
     fn read_pull_request(kind: ForgeKind, body: &Value) -> Option<Self> {
         let fields = &body["pull_request"];
-        let marks_draft = |title: &Value| {
-            let title = title.as_str().unwrap_or_default().to_lowercase();
-            kind == ForgeKind::Gitea && DRAFT_PREFIXES.iter().any(|prefix| title.starts_with(prefix))
-        };
         let change = match body["action"].as_str()? {
-            action if action == "closed" || fields["state"] == "closed" => PullRequestChange::Closed,
-            _ if fields["draft"].as_bool().unwrap_or_else(|| marks_draft(&fields["title"])) => PullRequestChange::Draft,
+            "closed" | "deleted" => PullRequestChange::Closed,
+            _ if fields["state"] == "closed" => PullRequestChange::Closed,
+            _ if is_draft(kind, fields) => PullRequestChange::Draft,
             "opened" | "synchronize" | "synchronized" => PullRequestChange::Updated,
             "reopened" | "ready_for_review" => PullRequestChange::Resumed,
-            "edited" if marks_draft(&body["changes"]["title"]["from"]) => PullRequestChange::Resumed,
+            "edited" if was_draft(kind, body) == Some(true) => PullRequestChange::Resumed,
             _ => return None,
         };
         let base_id = fields["base"]["repo"]["id"].as_i64().or(body["repository"]["id"].as_i64());
@@ -88,7 +85,7 @@ impl PullRequestEvent {
         Some(Self {
             ref_name: format!("refs/pull/{}/head", fields["number"].as_u64().or(body["number"].as_u64())?),
             change,
-            head_sha: commit(&fields["head"]["sha"])?,
+            head_sha: head(change, &fields["head"]["sha"])?,
             branch: branch(&fields["head"]["ref"]),
             is_from_fork: head_id != base_id,
             updated_at: time(&fields["updated_at"]),
@@ -100,17 +97,17 @@ impl PullRequestEvent {
         let is_closed = fields["state"] == "closed" || fields["state"] == "merged";
         let change = match fields["action"].as_str()? {
             action if is_closed || action == "close" || action == "merge" => PullRequestChange::Closed,
-            _ if fields["draft"] == true || fields["work_in_progress"] == true => PullRequestChange::Draft,
+            _ if is_draft(ForgeKind::Gitlab, fields) => PullRequestChange::Draft,
             "open" => PullRequestChange::Updated,
             "update" if fields["oldrev"].is_string() => PullRequestChange::Updated,
-            "update" if body["changes"]["draft"]["previous"] == true => PullRequestChange::Resumed,
+            "update" if was_draft(ForgeKind::Gitlab, body) == Some(true) => PullRequestChange::Resumed,
             "reopen" => PullRequestChange::Resumed,
             _ => return None,
         };
         Some(Self {
             ref_name: format!("refs/merge-requests/{}/head", fields["iid"].as_u64()?),
             change,
-            head_sha: commit(&fields["last_commit"]["id"])?,
+            head_sha: head(change, &fields["last_commit"]["id"])?,
             branch: branch(&fields["source_branch"]),
             is_from_fork: fields["source_project_id"] != fields["target_project_id"],
             updated_at: time(&fields["updated_at"]),
@@ -121,6 +118,36 @@ impl PullRequestEvent {
 /// Whether webhooks with this name are about pull requests.
 pub fn is_pull_request_event(name: &str) -> bool {
     matches!(name, "pull_request" | "merge_request")
+}
+
+/// Whether the fields of a pull request, from the API or a webhook, mark it as a draft.
+pub fn is_draft(kind: ForgeKind, fields: &Value) -> bool {
+    let has_prefix = || fields["title"].as_str().and_then(without_draft_prefix).is_some();
+    match kind {
+        ForgeKind::Github => fields["draft"] == true,
+        // Older versions have only the title.
+        ForgeKind::Gitea => fields["draft"].as_bool().unwrap_or_else(has_prefix),
+        ForgeKind::Gitlab => fields["draft"] == true || fields["work_in_progress"] == true,
+    }
+}
+
+/// Whether the pull request was a draft before the change that a webhook reports. `None` if that change cannot have
+/// affected it.
+pub fn was_draft(kind: ForgeKind, body: &Value) -> Option<bool> {
+    match kind {
+        ForgeKind::Github if body["action"] == "ready_for_review" => Some(true),
+        ForgeKind::Github => (body["action"] == "converted_to_draft").then_some(false),
+        ForgeKind::Gitea => Some(without_draft_prefix(body["changes"]["title"]["from"].as_str()?).is_some()),
+        ForgeKind::Gitlab => body["changes"]["draft"]["previous"].as_bool(),
+    }
+}
+
+/// The rest of a title by which Gitea marks a draft. `None` for other titles.
+pub fn without_draft_prefix(title: &str) -> Option<&str> {
+    DRAFT_PREFIXES.iter().find_map(|prefix| {
+        let (start, rest) = title.split_at_checked(prefix.len())?;
+        start.eq_ignore_ascii_case(prefix).then_some(rest.trim_start())
+    })
 }
 
 /// The number in the ref of a pull request or merge request.
@@ -142,6 +169,12 @@ pub fn built_commit_pointer(name: &str) -> Option<String> {
 pub fn commit(value: &Value) -> Option<String> {
     let is_id = |id: &&str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     value.as_str().filter(is_id).map(str::to_ascii_lowercase)
+}
+
+/// A pull request whose branch or fork was deleted can lack a head, and must still end its expectation.
+fn head(change: PullRequestChange, value: &Value) -> Option<String> {
+    let is_ending = matches!(change, PullRequestChange::Closed | PullRequestChange::Draft);
+    commit(value).or_else(|| is_ending.then(|| "0".repeat(40)))
 }
 
 fn branch(value: &Value) -> String {
@@ -197,6 +230,9 @@ mod tests {
             (Gitea, "edited", json!({ "draft": false }), was_wip.clone(), Some(Resumed)),
             (Gitea, "edited", json!({ "draft": true }), was_wip, Some(Draft)),
             (Gitea, "edited", none(), json!({ "title": { "from": "Ad" } }), None),
+            (Gitea, "deleted", none(), none(), Some(Closed)),
+            (Gitea, "closed", json!({ "head": { "sha": "" } }), none(), Some(Closed)),
+            (Gitlab, "close", json!({ "last_commit": null }), none(), Some(Closed)),
             (Gitea, "label_updated", none(), none(), None),
             (Gitlab, "open", none(), none(), Some(Updated)),
             (Gitlab, "update", json!({ "oldrev": "b" }), none(), Some(Updated)),

@@ -1,6 +1,6 @@
 //! Tables of the decisions about pull requests. Times are in seconds.
 
-use super::PullAction::{Closed, Opened, Reopened, Synchronized};
+use super::PullAction::{Closed, ConvertedToDraft, Opened, ReadyForReview, Reopened, Synchronized};
 use super::PullSource::{Hook, Reconstructed, Unsent};
 use super::PullVerdict::{Record, Unchanged};
 use super::*;
@@ -14,7 +14,11 @@ fn at(second: i64) -> Timestamp {
 }
 
 fn open(head: &str, second: i64) -> PullState {
-    PullState { head: head.into(), is_open: true, updated_at: at(second) }
+    PullState { head: head.into(), is_open: true, is_draft: false, updated_at: at(second) }
+}
+
+fn draft(head: &str, second: i64) -> PullState {
+    PullState { is_draft: true, ..open(head, second) }
 }
 
 fn closed(head: &str, second: i64) -> PullState {
@@ -50,6 +54,10 @@ fn a_missing_event_goes_to_the_endpoints_that_are_older_than_its_change() {
         ("in the same second", stored(Hook, open("a", 200)), 200, open("b", 200), BASELINE, send(Synchronized, 1)),
         ("a push to an old one", stored(Unsent, open("a", 50)), 50, open("b", 400), BASELINE, send(Synchronized, 2)),
         ("a push before all endpoints", stored(Hook, open("a", 50)), 50, open("b", 60), None, Record),
+        ("now a draft", stored(Hook, open("a", 200)), 200, draft("a", 400), BASELINE, send(ConvertedToDraft, 2)),
+        ("now ready", stored(Hook, draft("a", 200)), 200, open("a", 400), BASELINE, send(ReadyForReview, 2)),
+        ("ready and pushed", stored(Hook, draft("a", 200)), 200, open("b", 400), BASELINE, send(Synchronized, 2)),
+        ("still a draft", stored(Hook, draft("a", 200)), 200, draft("a", 400), BASELINE, Unchanged),
         ("a deleted fork", stored(Hook, open("a", 200)), 200, open("", 400), BASELINE, Unchanged),
         ("a stale response", stored(Hook, open("b", 400)), 200, open("a", 200), BASELINE, Unchanged),
         ("reopened", stored(Hook, closed("a", 200)), 50, open("b", 400), BASELINE, send(Reopened, 2)),
@@ -89,6 +97,10 @@ fn a_late_webhook_neither_repeats_an_event_nor_brings_back_an_older_head() {
         ("before an earlier reconstructed one", &relayed_later, Opened, open("a", 10), Superseded),
         ("dated after its reconstruction", &reconstructed, Synchronized, open("b", 25), Superseded),
         ("a force push back", &reconstructed, Synchronized, open("a", 30), Advance),
+        ("a draft", &relayed, ConvertedToDraft, draft("b", 30), Advance),
+        ("ready after a lost push", &relayed, ReadyForReview, open("c", 30), RelayOnly),
+        ("ready after a lost opening", &None, ReadyForReview, open("a", 10), RelayOnly),
+        ("ready, as reconstructed", &reconstructed, ReadyForReview, open("b", 20), Superseded),
         ("closed later", &reconstructed, Closed, closed("b", 30), Advance),
         ("reopened later", &reconstructed, Reopened, open("b", 30), Advance),
     ] {
