@@ -19,7 +19,9 @@ use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
 
 use super::cache::{Cache, approximate_bytes};
 use super::rate_limit;
-use super::shorten::{KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, STEP_BYTES, Shortened};
+use super::shorten::{
+    KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, RELAYED_TEXT_BYTES_MAX, STEP_BYTES, Shortened, TEXT_BYTES_MAX,
+};
 
 /// For one request, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -210,7 +212,7 @@ impl Api {
         parse: impl FnOnce(&Value) -> Option<T>,
     ) -> Result<(Page<T>, bool), ForgeError> {
         let cached = self.state.lock().cache.get::<Page<T>>(route);
-        let response = self.send(Method::GET, route, cached.as_ref().map(|(etag, _)| etag)).await?;
+        let response = self.send(Method::GET, route, cached.as_ref().map(|(etag, _)| etag), TEXT_BYTES_MAX).await?;
         if let Some((_, page)) = cached.filter(|_| response.status() == StatusCode::NOT_MODIFIED) {
             return Ok((page, true));
         }
@@ -237,15 +239,18 @@ impl Api {
         Ok((page, is_whole))
     }
 
-    /// Reads an object that is too large, and too rarely needed again, to cache.
+    /// Reads an object that becomes part of a webhook, with its long texts. It is too rarely needed again to cache.
     pub(super) async fn get_once(&self, route: &str) -> Result<Value, ForgeError> {
-        let response = self.send(Method::GET, route, None).await?;
-        let body = serde_json::from_slice(&response.body().shortened.json).ok().filter(Value::is_object);
+        let content = self.send(Method::GET, route, None, RELAYED_TEXT_BYTES_MAX).await?.into_body();
+        if let Some(excess) = &content.excess {
+            return Err(ForgeError::Unreachable(format!("the response {excess}")));
+        }
+        let body = serde_json::from_slice(&content.shortened.json).ok().filter(Value::is_object);
         body.ok_or_else(|| ForgeError::Unreachable(format!("{} did not return a JSON object", path_of(route))))
     }
 
     pub(super) async fn post(&self, route: &str) -> Result<(), ForgeError> {
-        self.send(Method::POST, route, None).await.map(drop)
+        self.send(Method::POST, route, None, TEXT_BYTES_MAX).await.map(drop)
     }
 
     /// Succeeds for 2xx, and for 304 if there is an `etag`.
@@ -254,6 +259,7 @@ impl Api {
         method: Method,
         route: &str,
         etag: Option<&HeaderValue>,
+        text_bytes_max: usize,
     ) -> Result<Response<Content>, ForgeError> {
         if let Some(wait) = self.remaining_wait() {
             return Err(ForgeError::RateLimited(wait));
@@ -272,7 +278,7 @@ impl Api {
         let request =
             request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}").into()))?;
         let (head, body) = self.http.send(request).await.map_err(request_failed)?.into_parts();
-        let response = Response::from_parts(head, Content::read(body).await?);
+        let response = Response::from_parts(head, Content::read(body, text_bytes_max).await?);
         let status = response.status();
         let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && etag.is_some());
         let message = if is_success { String::new() } else { self.message(&response) };
@@ -328,8 +334,8 @@ impl Api {
 
 impl Content {
     /// Reads a body up to its end, or up to a limit.
-    async fn read(mut body: ApiBody<'_>) -> Result<Self, ForgeError> {
-        let mut shortened = Shortened::default();
+    async fn read(mut body: ApiBody<'_>, text_bytes_max: usize) -> Result<Self, ForgeError> {
+        let mut shortened = Shortened::new(text_bytes_max);
         let mut memory = Reservation::default();
         while let Some(chunk) = body.next_chunk().await.map_err(request_failed)? {
             if shortened.json.len() > UNRESERVED_BYTES_MAX && memory.is_empty() {

@@ -102,7 +102,7 @@ impl Client {
     /// Empty if the token cannot read them. The suites and their times then tell the check runs apart.
     async fn workflow_runs(&self, full_name: &str, sha: &str) -> Result<Vec<WorkflowRun>, ForgeError> {
         let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
-        match self.api.list(&route, PAGING, Some("workflow_runs"), |fields| Some(workflow_run(fields))).await {
+        match self.api.newest(&route, PAGING, Some("workflow_runs"), workflow_run, |run| run.suite_id).await {
             Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Ok(Vec::new()),
             found => found,
         }

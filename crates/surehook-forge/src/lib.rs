@@ -10,6 +10,7 @@ mod cache;
 mod gitea;
 mod github;
 mod gitlab;
+mod outline;
 mod pull_requests;
 mod rate_limit;
 mod shorten;
@@ -27,8 +28,8 @@ use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeS
 use uuid::Uuid;
 
 use self::api::{Api, Paging};
+pub use self::outline::parse_outline;
 pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
-pub use self::shorten::parse_shortened;
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);

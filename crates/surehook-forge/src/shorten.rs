@@ -1,9 +1,9 @@
 //! Shortens a JSON response while it arrives, because anyone who can write to a repository controls parts of it. Pure.
 
-use serde_json::Value;
-
 /// Longer strings are cut. This is more than any name, URL or text that surehook keeps. An escape counts as one byte.
-const TEXT_BYTES_MAX: usize = 4096;
+pub(super) const TEXT_BYTES_MAX: usize = 4096;
+/// The same for an object that becomes part of a webhook. Neither GitHub nor GitLab accepts a longer description.
+pub(super) const RELAYED_TEXT_BYTES_MAX: usize = 1024 * 1024;
 /// The most bytes that remain of one response.
 pub(super) const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The most bytes that are read of one response, including those that are cut.
@@ -13,19 +13,11 @@ const VALUES_MAX: usize = 100_000;
 /// The limits are checked after each step.
 pub(super) const STEP_BYTES: usize = 4096;
 
-/// Parses a webhook to read its names and ids, with bounded memory. Long strings are cut. `None` if it is not JSON, or
-/// exceeds the limits on a response.
-pub fn parse_shortened(json: &[u8]) -> Option<Value> {
-    let mut shortened = Shortened::default();
-    shortened.push(json).ok()?;
-    serde_json::from_slice(&shortened.json).ok()
-}
-
 /// What remains of a response. It is as valid or invalid as the original, except inside the parts that were cut.
-#[derive(Default)]
 pub(super) struct Shortened {
     pub(super) json: Vec<u8>,
     pub(super) received_bytes: usize,
+    text_bytes_max: usize,
     values: usize,
     depth: usize,
     /// Set inside a string.
@@ -34,9 +26,8 @@ pub(super) struct Shortened {
 }
 
 /// The first array, which holds the items of a page.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 enum List {
-    #[default]
     Ahead,
     /// Its items up to the offset `complete` have ended.
     Open {
@@ -67,6 +58,10 @@ enum Escape {
 }
 
 impl Shortened {
+    pub(super) fn new(text_bytes_max: usize) -> Self {
+        Self { json: Vec::new(), received_bytes: 0, text_bytes_max, values: 0, depth: 0, text: None, list: List::Ahead }
+    }
+
     /// Appends the next bytes. The error completes the sentence "the response", and no more may follow it.
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<(), String> {
         for step in chunk.chunks(STEP_BYTES) {
@@ -101,7 +96,7 @@ impl Shortened {
         match &mut self.text {
             Some(text) if byte == b'"' && text.escape == Escape::None => self.text = None,
             Some(text) => {
-                text.advance(byte);
+                text.advance(byte, self.text_bytes_max);
                 if text.is_cut {
                     return;
                 }
@@ -141,11 +136,11 @@ impl Shortened {
 
 impl Text {
     /// A string is cut only between characters.
-    fn advance(&mut self, byte: u8) {
+    fn advance(&mut self, byte: u8, bytes_max: usize) {
         self.escape = match self.escape {
             Escape::None => {
                 let is_continuation = std::mem::take(&mut self.is_in_pair) || byte & 0xc0 == 0x80;
-                self.is_cut |= self.length >= TEXT_BYTES_MAX && !is_continuation;
+                self.is_cut |= self.length >= bytes_max && !is_continuation;
                 self.length += 1;
                 if byte == b'\\' { Escape::Started } else { Escape::None }
             }
@@ -162,7 +157,7 @@ impl Text {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
@@ -179,7 +174,7 @@ mod tests {
         ] {
             for (start, chunk_bytes) in [("", 1), ("a", 7), ("ab", 5000), ("abc", usize::MAX)] {
                 let response = format!(r#"{{"long":"{start}{}","short":"[{written},"}}"#, written.repeat(10_000));
-                let mut shortened = Shortened::default();
+                let mut shortened = Shortened::new(TEXT_BYTES_MAX);
                 response.as_bytes().chunks(chunk_bytes).for_each(|chunk| shortened.push(chunk).unwrap());
                 let parsed: Value = serde_json::from_slice(&shortened.json).unwrap();
                 let kept = parsed["long"].as_str().unwrap().strip_prefix(start).unwrap();
@@ -199,7 +194,7 @@ mod tests {
             (r#"{"runs":[],"other":[1,"#, None),
             (r#"{"text":"[1,"#, None),
         ] {
-            let mut shortened = Shortened::default();
+            let mut shortened = Shortened::new(TEXT_BYTES_MAX);
             shortened.push(start.as_bytes()).unwrap();
             let ended = shortened.end_list().then(|| serde_json::from_slice::<Value>(&shortened.json).unwrap());
             assert_eq!(ended, expected, "{start}");

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
+use serde_json::json;
+use surehook_core::model::comparison::PullAction;
 use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_core::model::status::StatusState;
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
@@ -164,6 +166,23 @@ async fn a_listing_that_outgrows_its_memory_fails() {
     .await;
     let listed = gitea_at(&forge).repositories().await;
     assert!(listed.unwrap_err().to_string().contains("more than 50331648 bytes of items"));
+}
+
+#[tokio::test]
+async fn a_reconstructed_event_has_the_whole_description_up_to_a_limit() {
+    const MIB: usize = 1024 * 1024;
+    let time = "2026-01-01T00:00:00Z";
+    for (length, kept) in [(65_536, 65_536), (MIB, MIB), (20 * MIB, MIB)] {
+        let pull = json!({
+            "body": "x".repeat(length), "state": "open", "created_at": time, "updated_at": time,
+            "head": { "sha": SHA }, "base": { "repo": {} }, "user": {},
+        });
+        let forge = Receiver::start(move |_| response(200, &[], &pull.to_string())).await;
+        let client = gitea_at(&forge);
+        let pull = client.pull_request(1, "acme/app", 7).await.unwrap().unwrap();
+        let event = client.pull_request_event(&pull, PullAction::Opened, None).await.unwrap().unwrap();
+        assert_eq!(event["pull_request"]["body"].as_str().unwrap().len(), kept);
+    }
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use surehook_outbox::store::operate::{ReplaySettings, replay, show_dead_letter, 
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
-use crate::common::Outbox;
+use crate::common::{Outbox, settings};
 
 const MIB: usize = 1024 * 1024;
 
@@ -40,7 +40,26 @@ async fn a_large_dead_letter_keeps_its_body_and_is_replayed_after_its_event_has_
     worker.stop().await;
 }
 
-/// This test takes the whole share, so the others use bodies that are too small for it.
+#[tokio::test]
+async fn a_lane_that_waits_for_memory_yields_to_a_small_body() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("ci", &receiver.url("/"), "").await;
+    let everything = Share::LargeDeliveries.reserve(usize::MAX).await;
+    let mut one_at_a_time = settings();
+    one_at_a_time.window_start = 1;
+    outbox.record_without_wake("large", &body(3 * MIB)).await;
+    let worker = outbox.worker_with(one_at_a_time);
+    outbox.until("SELECT count(*) = 1 FROM outbox_lanes WHERE leased_until > now()").await;
+
+    outbox.record_event("other", "small").await;
+    assert_eq!(receiver.wait_for(1).await[0].text(), "small");
+    drop(everything);
+    assert!(receiver.wait_for(2).await[1].body[..] == body(3 * MIB));
+    worker.stop().await;
+}
+
+/// Two tests take the whole share in turn, so the others use bodies that are too small for it.
 #[tokio::test]
 async fn without_memory_only_the_lane_of_a_large_body_waits_and_crashes_still_count() {
     let outbox = Outbox::new().await;

@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::pull_request::number_in;
 use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
-use surehook_core::model::event::PushEvent;
+use surehook_core::model::event::{EVENT_TYPE, PushEvent};
 use surehook_core::model::status::StatusOrigin;
+use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
@@ -19,7 +20,6 @@ pub(super) const IS_UNFOLLOWED: &str =
 /// The pushes to the ref `$3` of the repository `$1`, from the time `$2` on.
 pub(super) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
-const PAYLOADS_PER_READ: usize = 50;
 const SIGHTINGS_MAX: i64 = 10_000;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
@@ -28,12 +28,11 @@ const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
 pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     let mut updates = Vec::new();
     let mut others = BTreeSet::from_iter(event_ids.iter().copied());
-    for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
-        for (event_id, pushed_at, push) in payloads(database, event_ids).await? {
-            others.remove(&event_id);
-            updates.extend(Update::of_push(event_id, pushed_at, push));
-        }
-    }
+    inspect_pushes(database, event_ids, |event_id, pushed_at, push| {
+        others.remove(&event_id);
+        updates.extend(Update::of_push(event_id, pushed_at, push));
+    })
+    .await?;
     if !others.is_empty() {
         updates.extend(pull_request_changes::updates(database, &Vec::from_iter(others)).await?);
     }
@@ -83,28 +82,25 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
     let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
     let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     let mut history = History::default();
-    for event_ids in event_ids.chunks(PAYLOADS_PER_READ) {
-        for (_, _, push) in payloads(database, event_ids).await? {
-            history.add(&push);
-        }
-    }
+    inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
     Ok(history)
 }
 
-async fn payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Timestamp, PushEvent)>, DatabaseError> {
-    let sql = "
-        SELECT e.event_id, e.created_at, e.payload
-          FROM unnest($1::uuid[]) AS id,
-               LATERAL (SELECT event_id, event_type, created_at, payload FROM surehook_push_events
-                         WHERE event_id = id OFFSET 0) AS e
-         WHERE e.event_type = 'RepositoryPushed'";
-    let mut pushes = Vec::new();
-    for row in Plan::Indexed.query(database, sql, &[&event_ids]).await? {
+/// Passes the pushes among these events to `inspect`, each with its id and its time.
+async fn inspect_pushes(
+    database: &Database,
+    event_ids: &[Uuid],
+    mut inspect: impl FnMut(Uuid, Timestamp, PushEvent),
+) -> Result<(), DatabaseError> {
+    inspect_payloads(database, event_ids, |event_id, event| {
         // An application can publish anything under this type.
-        let Ok(push) = serde_json::from_slice(row.try_get("payload")?) else { continue };
-        pushes.push((row.try_get("event_id")?, row.try_get("created_at")?, push));
-    }
-    Ok(pushes)
+        if event.event_type == EVENT_TYPE
+            && let Ok(push) = serde_json::from_slice(event.payload)
+        {
+            inspect(event_id, event.created_at, push);
+        }
+    })
+    .await
 }
 
 /// The pushes to the ref, from this one on, that brought a commit with a status.

@@ -14,6 +14,11 @@ THRESHOLDS = ("surehook-core/src/files.rs", "thresholds_are_relative_on_small_di
 UNIT_TESTS = {
     "Items of a forge's list": ("surehook-forge/src/tests.rs", "a_listing_that_outgrows_its_memory_fails"),
     "Cached responses of a forge": ("surehook-forge/src/cache.rs", "cached_responses_are_limited_by_their_size"),
+    "Text in a reconstructed event": (
+        "surehook-forge/src/tests.rs",
+        "a_reconstructed_event_has_the_whole_description_up_to_a_limit",
+    ),
+    "Fields that are read from a hook": ("surehook-forge/src/outline.rs", "the_number_of_fields_is_limited"),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),

@@ -54,6 +54,15 @@ def test_the_largest_hook_reaches_many_endpoints(connection, add_endpoint, limit
         assert receiver.digests == [digest(body)] * count
 
 
+@pytest.mark.parametrize("event,field", [("push", "sender"), ("pull_request", "pull_request"), ("status", "commit")])
+def test_a_hook_of_tiny_values_is_not_parsed_whole(connection, event, field):
+    """As a tree, each of these objects would take about a hundred times its size."""
+    start = connection.body("acme/d", 200, event)[:-1] + f', "{field}": {{"items": ['.encode()
+    item = b'{"a":0},'
+    body = start + item * ((HOOK_BYTES - len(start)) // len(item) - 1) + b"0]}}"
+    assert connection.send(body, event).startswith("Accepted. Ref updates" if event == "push" else "Stored")
+
+
 def test_published_events_reach_many_endpoints(surehook, api):
     count = 1000
     with sink() as receiver:

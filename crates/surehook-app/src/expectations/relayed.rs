@@ -1,9 +1,10 @@
 //! Records what a relayed event means for builds.
 
 use serde_json::Value;
-use surehook_capture::payload::relayed::{FORM_PREFIX, decode_form};
+use surehook_capture::payload::relayed::json_of;
 use surehook_core::model::build::pull_request::{self, PullRequestEvent};
 use surehook_core::model::forge::ForgeKind;
+use surehook_forge::parse_outline;
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::{pull_request_changes, status_reads};
@@ -27,9 +28,5 @@ pub(crate) async fn note_relayed(client: &impl Sql, event: &NewEvent<'_>) -> Res
 }
 
 fn json(body: &[u8]) -> Value {
-    let parsed = match body.strip_prefix(FORM_PREFIX) {
-        Some(value) => serde_json::from_slice(&decode_form(value)),
-        None => serde_json::from_slice(body),
-    };
-    parsed.unwrap_or_default()
+    parse_outline(&json_of(body))
 }

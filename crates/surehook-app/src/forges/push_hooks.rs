@@ -9,7 +9,7 @@ use surehook_store::forges::silence::HookTopic;
 /// For the name of a ref or an account, and an email address.
 const TEXT_BYTES_MAX: usize = 1024;
 
-/// The fields of a push, a creation or a deletion. The commits are skipped, because they can be large.
+/// The fields of a push, a creation or a deletion.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct PushHook {

@@ -1,13 +1,14 @@
 //! Accepts the webhooks of a forge connection. Ref updates trigger a poll, and other events go into the outbox.
 
 use http::HeaderMap;
+use serde::Deserialize as _;
 use sha2::{Digest as _, Sha256};
 use surehook_capture::payload::formats::Forge as ForgeFormat;
 use surehook_capture::payload::relayed::{self, Change, Relayed, Subject};
 use surehook_capture::routing::EventRouter;
 use surehook_core::model::comparison::{HookVerdict, PullSource, judge_hook};
 use surehook_core::model::forge::{ForgeKind, name_in};
-use surehook_forge::PullHook;
+use surehook_forge::{PullHook, parse_outline};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
@@ -169,10 +170,11 @@ impl Target {
             ordering_key: Some(&key),
             idempotency_key: None,
         };
+        // The webhooks that report on builds are rarely selected, and count even if they are not stored.
+        crate::expectations::note_relayed(transaction, &event).await?;
         if !forges::unselected_hooks::admit(transaction, connection_id, &event).await? {
             return Ok(false);
         }
-        crate::expectations::note_relayed(transaction, &event).await?;
         enqueue_routed(transaction, router, &[event], &[]).await?;
         Ok(true)
     }
@@ -334,9 +336,9 @@ impl<'a> Request<'a> {
         let mut push = None;
         let mut pull = None;
         if REF_EVENTS.contains(&name.as_str()) {
-            push = serde_json::from_slice(&relayed::json_of(body)).ok();
+            push = PushHook::deserialize(parse_outline(&relayed::json_of(body))).ok();
         } else if name == Relayed::pull_request(format).name() {
-            pull = serde_json::from_slice(&relayed::json_of(body)).ok().and_then(|body| PullHook::read(kind, &body));
+            pull = PullHook::read(kind, &parse_outline(&relayed::json_of(body)));
         }
         let subtype = first(&["x-gitea-event-type", "x-forgejo-event-type"]);
         Ok(Self { format, name, subtype, delivery_id, subject, push, pull })

@@ -16,6 +16,8 @@ use crate::payload::relayed::Relayed;
 /// The most names in the `repositories` of an alert. It keeps an event below PagerDuty's limit of 512 KB.
 const REPOSITORIES_LISTED_MAX: i64 = 1_000;
 const NAME_CHARS_MAX: usize = 200;
+/// A read has the start of one payload for each, and an outage can affect any number of them.
+const ENDPOINTS_PER_READ: usize = 100;
 
 /// Ends the details of each problem about failing or waiting deliveries with the delivery that shows it best.
 pub async fn name_deliveries(client: &impl Sql, problems: &mut [Problem]) -> Result<(), DatabaseError> {
@@ -27,13 +29,13 @@ pub async fn name_deliveries(client: &impl Sql, problems: &mut [Problem]) -> Res
     ] {
         let of_kind = problems.iter().filter(|problem| problem.kind == kind);
         let endpoint_ids: Vec<Uuid> = of_kind.filter_map(|problem| problem.subject.parse().ok()).collect();
-        if endpoint_ids.is_empty() {
-            continue;
-        }
-        for event in stuck::events(client, &endpoint_ids, which).await? {
-            let subject = event.endpoint_id.to_string();
-            for problem in problems.iter_mut().filter(|problem| problem.kind == kind && problem.subject == subject) {
-                problem.details += &format!("; {label} {}", describe(&event));
+        for endpoint_ids in endpoint_ids.chunks(ENDPOINTS_PER_READ) {
+            for event in stuck::events(client, endpoint_ids, which).await? {
+                let subject = event.endpoint_id.to_string();
+                for problem in problems.iter_mut().filter(|problem| problem.kind == kind && problem.subject == subject)
+                {
+                    problem.details += &format!("; {label} {}", describe(&event));
+                }
             }
         }
     }

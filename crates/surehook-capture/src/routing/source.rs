@@ -33,10 +33,10 @@ impl<'a> Source<'a> {
         event: Event<'a>,
         identities: &mut Identities,
     ) -> Result<Self, DatabaseError> {
-        let push = match serde_json::from_slice::<PushEvent>(event.payload) {
-            _ if event.event_type != EVENT_TYPE => Err(format!("an event of type {} is not a push", event.event_type)),
-            Err(error) => Err(format!("the payload is not a valid push: {error}")),
-            Ok(push) => {
+        let push = match (event.event_type == EVENT_TYPE).then(|| serde_json::from_slice::<PushEvent>(event.payload)) {
+            None => Err(format!("an event of type {} is not a push", event.event_type)),
+            Some(Err(error)) => Err(format!("the payload is not a valid push: {error}")),
+            Some(Ok(push)) => {
                 let id = push.repository.id;
                 if let Entry::Vacant(entry) = identities.entry(id) {
                     entry.insert(identity::resolve(client, id).await?);

@@ -2,6 +2,7 @@
 //! the same time share one copy.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -30,8 +31,13 @@ pub(super) struct Bodies {
 /// A lane's use of a body. Its memory returns to the budget when the last one is dropped.
 pub(super) struct SharedBody(Arc<Slot>);
 
-/// Holds `None` if the body is no longer stored.
-type Slot = OnceCell<Option<Loaded>>;
+#[derive(Debug)]
+struct Slot {
+    key: BodyKey,
+    /// Holds `None` if the body is no longer stored.
+    loaded: OnceCell<Option<Loaded>>,
+    lacks_memory: AtomicBool,
+}
 
 #[derive(Debug)]
 struct Loaded {
@@ -47,36 +53,38 @@ impl Default for Bodies {
 }
 
 impl Bodies {
-    /// Waits for memory and loads a body, unless another lane has it. Cancel safe.
-    pub(super) async fn get(&self, database: &Database, key: &BodyKey) -> Result<SharedBody, DatabaseError> {
-        let slot = self.slot(key);
-        slot.get_or_try_init(|| self.load(database, key)).await?;
-        Ok(SharedBody(slot))
-    }
-
-    fn slot(&self, key: &BodyKey) -> Arc<Slot> {
-        let is_current = |slot: &Arc<Slot>| match slot.get() {
+    /// The body that other lanes are loading or have just loaded, or else an empty one for [`Self::load`].
+    pub(super) fn share(&self, key: &BodyKey) -> SharedBody {
+        let is_current = |slot: &Arc<Slot>| match slot.loaded.get() {
             Some(Some(loaded)) => loaded.at.elapsed() < SHARED_FOR,
             Some(None) => false,
             None => true,
         };
         let mut slots = self.slots.lock();
         if let Some(slot) = slots.get(key).and_then(Weak::upgrade).filter(is_current) {
-            return slot;
+            return SharedBody(slot);
         }
         slots.retain(|_, slot| slot.strong_count() > 0);
-        let slot = Arc::new(Slot::new());
+        let slot = Arc::new(Slot { key: key.clone(), loaded: OnceCell::new(), lacks_memory: AtomicBool::new(false) });
         slots.insert(key.clone(), Arc::downgrade(&slot));
-        slot
+        SharedBody(slot)
     }
 
-    async fn load(&self, database: &Database, key: &BodyKey) -> Result<Option<Loaded>, DatabaseError> {
+    /// Waits for memory and loads a body, unless another lane has done so. Cancel safe.
+    pub(super) async fn load(&self, database: &Database, body: &SharedBody) -> Result<(), DatabaseError> {
+        body.0.loaded.get_or_try_init(|| self.read(database, &body.0)).await.map(drop)
+    }
+
+    async fn read(&self, database: &Database, slot: &Slot) -> Result<Option<Loaded>, DatabaseError> {
+        let Slot { key, lacks_memory, .. } = slot;
         let size = {
             let _turn = self.connections.acquire().await;
             key.size(&database.worker_session().await?).await?
         };
         let Some(size) = size else { return Ok(None) };
+        lacks_memory.store(true, Ordering::Relaxed);
         let mut memory = Share::for_delivery(size).reserve(size.saturating_mul(COPIES_WHILE_LOADING)).await;
+        lacks_memory.store(false, Ordering::Relaxed);
         let _turn = self.connections.acquire().await;
         let bytes = key.load_whole(&database.worker_session().await?, size).await?;
         memory.shrink_to(size);
@@ -87,6 +95,11 @@ impl Bodies {
 impl SharedBody {
     /// `None` if the body is no longer stored.
     pub(super) fn bytes(&self) -> Option<Bytes> {
-        Some(self.0.get()?.as_ref()?.bytes.clone())
+        Some(self.0.loaded.get()?.as_ref()?.bytes.clone())
+    }
+
+    /// Whether its load is waiting for the budget.
+    pub(super) fn lacks_memory(&self) -> bool {
+        self.0.lacks_memory.load(Ordering::Relaxed)
     }
 }

@@ -15,7 +15,7 @@ use crate::worker::recorder::Report;
 
 /// How often a waiting lane renews its lease, and checks whether it must yield.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
-/// The pause of a lane whose body could not be read.
+/// The pause of a lane whose body could not be read, or that has yielded to others.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 impl LaneRun {
@@ -23,34 +23,38 @@ impl LaneRun {
     ///
     /// The claim has been committed, so it counts as a crash if loading the body kills the process.
     pub(super) async fn load_body(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step, SharedBody> {
+        let body = self.shared.bodies.share(&BodyKey::new(delivery, &self.target.format));
+        let Err(release) = self.wait_for_body(&body, delivery, head).await else { return ControlFlow::Continue(body) };
+        if !self.lease.is_lost() {
+            self.report(delivery.seq - 1, head, None, Report::default(), Some(release));
+        }
+        ControlFlow::Break(Step::Released)
+    }
+
+    async fn wait_for_body(&self, body: &SharedBody, delivery: &Delivery, head: Head) -> Result<(), Release> {
         let shared = &self.shared;
-        let done = delivery.seq - 1;
-        let key = BodyKey::new(delivery, &self.target.format);
-        let mut loading = pin!(shared.bodies.get(&shared.database, &key));
-        let release = loop {
+        let mut loading = pin!(shared.bodies.load(&shared.database, body));
+        loop {
             tokio::select! {
-                loaded = &mut loading => match loaded {
-                    Ok(body) => return ControlFlow::Continue(body),
-                    Err(error) => {
-                        tracing::warn!(
-                            endpoint = %self.target.name, delivery_id = %delivery.delivery_id, error = %error_chain(&error),
-                            "cannot read the body of a delivery; retrying"
-                        );
-                        break Release::After(RETRY_AFTER);
-                    }
-                },
+                loaded = &mut loading => return loaded.map_err(|error| {
+                    tracing::warn!(
+                        endpoint = %self.target.name, delivery_id = %delivery.delivery_id, error = %error_chain(&error),
+                        "cannot read the body of a delivery; retrying"
+                    );
+                    Release::After(RETRY_AFTER)
+                }),
                 () = tokio::time::sleep(RENEW_EVERY) => {}
                 () = shared.stops.graceful.cancelled() => {}
             }
             if self.should_release(0) {
-                break Release::Now;
+                return Err(Release::Now);
+            }
+            // Another endpoint's receiver may be holding the memory, and must not keep this endpoint's pushes waiting.
+            if body.lacks_memory() && shared.limiter.should_yield(self.target.endpoint_id) {
+                return Err(Release::After(RETRY_AFTER));
             }
             // The lane keeps its place in the queue for memory, which it would lose with its claim.
-            self.report(done, head, None, Report::default(), None);
-        };
-        if !self.lease.is_lost() {
-            self.report(done, head, None, Report::default(), Some(release));
+            self.report(delivery.seq - 1, head, None, Report::default(), None);
         }
-        ControlFlow::Break(Step::Released)
     }
 }
