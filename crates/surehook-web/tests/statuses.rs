@@ -115,7 +115,7 @@ async fn statuses_are_created_listed_combined_and_backed_up() {
     backup::create(&test.app, backup.clone()).await.unwrap();
     let database = postgres::empty_database().await;
     let restore = Restore::prepare(backup, &test.data().join("restored"), None).unwrap();
-    restore.run(&Database::connect(database.url(), "test", 2).unwrap()).await.unwrap();
+    restore.run(&Database::connect(database.url(), "test", 2).unwrap(), false).await.unwrap();
     assert_eq!(
         database.client().await.query("SELECT FROM commit_statuses, token_status_grants", &[]).await.unwrap().len(),
         5
