@@ -44,10 +44,10 @@ class Team:
         self.files += 1
         self.forge.post(f"repos/{name}/contents/file-{self.files}", {"content": "YQ==", **options})
 
-    def open(self, name):
+    def open(self, name, prefix=""):
         branch = f"topic-{self.files}"
         self.commit(name, new_branch=branch)
-        return self.forge.post(f"repos/{name}/pulls", {"head": branch, "base": "main", "title": branch})
+        return self.forge.post(f"repos/{name}/pulls", {"head": branch, "base": "main", "title": prefix + branch})
 
     def push(self, pull):
         self.commit(pull["base"]["repo"]["full_name"], branch=pull["head"]["ref"])
@@ -91,7 +91,8 @@ def test_a_reconstructed_event_has_the_shape_of_giteas_own(tmp_path):
     with start(tmp_path) as (team, _), recorder() as (url, originals):
         team.add_hook(url, "secret")
         updated, closed = team.open("acme/r1"), team.open("acme/r2")
-        wait_for("the relayed webhooks", lambda: team.events(updated) and team.events(closed))
+        ready = team.open("acme/r2", "WIP: ")
+        wait_for("the relayed webhooks", lambda: all(map(team.events, [updated, closed, ready])))
 
         def original(action, pull):
             hooks = [hook for hook in originals if hook.payload.get("action") == action]
@@ -100,7 +101,8 @@ def test_a_reconstructed_event_has_the_shape_of_giteas_own(tmp_path):
         with team.follower.killed():
             team.push(updated)
             team.close(closed)
-            missed = {"opened": team.open("acme/r3"), "synchronized": updated, "closed": closed}
+            team.forge.request("PATCH", path_of(ready), {"title": ready["head"]["ref"]})
+            missed = {"opened": team.open("acme/r3"), "synchronized": updated, "closed": closed, "edited": ready}
             # Gitea sends the webhooks of one event in order of their creation, so surehook's have failed by then.
             wait_for("Gitea's webhooks", lambda: all(original(*case) for case in missed.items()))
         for action, pull in missed.items():
@@ -110,6 +112,7 @@ def test_a_reconstructed_event_has_the_shape_of_giteas_own(tmp_path):
             for field in ("action", "number", "commit_id"):
                 assert sent.payload[field] == real.payload[field]
             assert sent.payload["pull_request"]["head"]["sha"] == real.payload["pull_request"]["head"]["sha"]
+            assert sent.payload.get("changes") == real.payload.get("changes")
             assert sent.payload["repository"]["clone_url"] == real.payload["repository"]["clone_url"]
             for header in ("x-gitea-event", "x-gitea-event-type", "content-type"):
                 assert sent.headers[header] == real.headers[header]
