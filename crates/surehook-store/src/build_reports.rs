@@ -54,6 +54,7 @@ pub async fn reports(
         later_ids.extend(pull_request_changes::add_history(database, first, &mut reports).await?);
     }
     let mut all = updates(database, &Vec::from_iter(own_ids.union(&later_ids).copied())).await?;
+    undo_clock_error(pushes, &mut all, &mut reports);
 
     let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
     let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
@@ -73,6 +74,21 @@ pub async fn reports(
         }
     }
     Ok(reports)
+}
+
+/// Events keep their times after the database's clock was set back, so earlier pushes can appear to follow `pushes`.
+/// Their sequence numbers show the true order, and `pushes` have corrected times.
+fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, reports: &mut Reports) {
+    let first_sequence = pushes.iter().map(|push| push.sequence).min().unwrap_or(0);
+    updates.retain(|update| update.target.sequence >= first_sequence);
+    reports.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
+    let corrected: HashMap<Uuid, Timestamp> = pushes.iter().map(|push| (push.event_id, push.pushed_at)).collect();
+    for update in updates {
+        if let Some(&pushed_at) = corrected.get(&update.target.event_id) {
+            update.target.pushed_at = update.target.pushed_at.min(pushed_at);
+            update.earliest_at = update.earliest_at.min(pushed_at);
+        }
+    }
 }
 
 /// The history that the pushes to the same ref show, from this one up to the time `until`.

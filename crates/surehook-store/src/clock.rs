@@ -51,11 +51,46 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
     TimeColumns { table: "forge_recovery", rows: "true", columns: &[("started_at", Past), ("gap_found_at", Past)] },
     TimeColumns { table: "forge_hooks", rows: "t.requested_at IS NOT NULL", columns: &[("requested_at", Past)] },
     TimeColumns {
+        table: "forge_comparisons",
+        rows: "true",
+        columns: &[
+            (
+                "next_run_at",
+                Due {
+                    // Each 50 repositories can add an interval.
+                    longest: "interval '5 minutes'
+                              * (SELECT 1 + count(*) / 50 FROM remotes AS m WHERE m.connection_id = t.connection_id)",
+                    since: None,
+                },
+            ),
+            ("tracked_since", Past),
+            ("baseline_at", Past),
+            ("failing_since", Past),
+        ],
+    },
+    TimeColumns {
+        table: "forge_listeners",
+        rows: "true",
+        columns: &[("listening_since", Past), ("listening_until", Past)],
+    },
+    TimeColumns { table: "forge_unreported_changes", rows: "true", columns: &[("found_at", Past)] },
+    TimeColumns {
+        table: "status_reads",
+        rows: "t.changed_at > now() - interval '10 minutes'",
+        columns: &[("requested_at", Past), ("started_at", Past), ("changed_at", Past)],
+    },
+    TimeColumns {
+        table: "status_read_budgets",
+        rows: "true",
+        // The budget lasts for half an hour.
+        columns: &[("spent_until", Due { longest: "interval '31 minutes'", since: None })],
+    },
+    TimeColumns {
         table: "expected_builds",
         rows: "t.state IN ('expected', 'running', 'missing')",
         columns: &[
             // A status that is older than its push does not count, and one may have arrived since the clock was set back.
-            ("pushed_at", PastOr("clock_timestamp() - interval '5 minutes'")),
+            ("pushed_at", PastOr("clock.now - interval '5 minutes'")),
             ("delivered_at", Past),
             ("started_at", Past),
             ("counted_from", Past),
@@ -64,6 +99,8 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
         ],
     },
     TimeColumns { table: "build_checks", rows: "true", columns: &[("alive_at", Past), ("checked_at", Past)] },
+    TimeColumns { table: "missing_builds", rows: "true", columns: &[("missed_at", Past)] },
+    TimeColumns { table: "build_alerts", rows: "true", columns: &[("missed_at", Past), ("shared_at", Past)] },
     TimeColumns {
         table: "alerts",
         rows: "true",

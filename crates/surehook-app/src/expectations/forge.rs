@@ -12,7 +12,7 @@ use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forge_statuses::{self, DueRead};
 use surehook_store::status_reads::{self, ForgeSource};
-use surehook_store::{build_reports, forges};
+use surehook_store::{build_reports, forges, installation};
 use uuid::Uuid;
 
 use super::reader::{DatabaseClock, ReadError, Reader, client_of};
@@ -60,6 +60,9 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else { return Ok(false) };
     let push = update.target;
     let Some(source) = status_reads::source(database, push.repository_id).await? else { return Ok(false) };
+    if installation::is_paused(database).await? {
+        return Ok(false);
+    }
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
     match read_now(database, &source, &push.commit_sha, interval).await? {
         ExtraRead::Stored => {}

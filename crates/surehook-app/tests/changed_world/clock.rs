@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use serde_json::json;
+use surehook_app::migrations;
 use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
 use surehook_store::clock::{self, SERVER_TIMES};
+use surehook_store::postgres::Role;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;
@@ -17,7 +19,8 @@ const HARMLESS: &[(&str, &str)] = &[
          outbox_retention.failed_at outbox_retention_pins.noted_at outbox_staged_events.staged_at outbox_workers.started_at
          outbox_windows.next_probe_at audit_log.occurred_at repositories.created_at repositories.last_pushed_at
          repository_refs.updated_at storages.created_at storages.forgotten_at tokens.created_at tokens.last_used_at
-         tokens.revoked_at watches.created_at inbox_builds.received_at inbox_builds.started_at inbox_builds.pruned_at",
+         tokens.revoked_at watches.created_at inbox_builds.received_at inbox_builds.started_at inbox_builds.pruned_at
+         status_origins.started_at pull_request_changes.created_at poll_periods.polled_at poll_periods.unchanged_at",
     ),
     (
         "it is a key or a bound of history",
@@ -31,31 +34,26 @@ const HARMLESS: &[(&str, &str)] = &[
         "outbox_idempotency_keys.created_at outbox_jobs.ended_at outbox_partition_notes.leaving_since
          outbox_partition_notes.answers_removed_at outbox_partition_notes.compacted_at dashboard_links.expires_at
          dashboard_sessions.expires_at pushes.noted_at repositories.purge_after storages.updated_at tokens.expires_at
-         inbox_builds.finished_at inbox_reports.failing_since",
+         inbox_builds.finished_at inbox_reports.failing_since forge_pull_requests.recorded_at forge_pushers.received_at",
     ),
     (
         "it is compared with the forge's clock",
         "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until
-         forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at",
+         forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at
+         forge_comparisons.listed_until forge_pull_requests.updated_at forge_pull_requests.reconstructed_until
+         forge_pull_requests.compared_until pull_request_changes.updated_at",
     ),
-    ("its query ignores a time that is too far ahead", "inbox_reports.due_at"),
+    ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at"),
 ];
 
-#[test]
-fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
-    let mut columns = BTreeSet::new();
-    let mut table = None;
-    for line in include_str!("../../../../schema.sql").lines() {
-        if let Some(rest) = line.strip_prefix("CREATE TABLE ").or(line.strip_prefix("CREATE UNLOGGED TABLE ")) {
-            table = rest.split(' ').next();
-        } else if line.starts_with(')') {
-            table = None;
-        } else if let Some((table, (column, kind))) = table.zip(line.trim().split_once(' '))
-            && kind.starts_with("timestamp with")
-        {
-            columns.insert(format!("{table}.{column}"));
-        }
-    }
+#[tokio::test]
+async fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
+    let test = TestApp::new().await;
+    migrations::apply(&test.database, Role::Receive).await.unwrap();
+    let sql = "SELECT relname || '.' || attname FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid
+                WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
+                  AND atttypid = 'timestamptz'::regtype AND attname <> 'applied_at'";
+    let columns: BTreeSet<String> = test.sql.query(sql, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
     let mut declared =
         BTreeSet::from_iter(HARMLESS.iter().flat_map(|(_, all)| all.split_whitespace()).map(String::from));
     for times in OUTBOX_TIMES.iter().chain(SERVER_TIMES) {
@@ -141,4 +139,69 @@ async fn an_alert_that_opened_in_the_future_can_be_resolved() {
     correct(&test).await;
     test.execute("UPDATE alerts SET resolved_at = now() WHERE subject = 'a'").await;
     assert_eq!(test.count("SELECT count(*) FROM alerts WHERE resolved_at <= now()").await, 2);
+}
+
+#[tokio::test]
+async fn comparisons_and_status_reads_are_due_again() {
+    let site = ForgeSite::new(TestApp::new().await, Dialect::Github).await;
+    site.create("acme/app", &[]);
+    site.connect(json!({})).await;
+    let test = &site.test;
+    let ahead = "now() + interval '40 minutes'";
+    test.execute(&format!(
+        "INSERT INTO forge_comparisons (connection_id, next_run_at) SELECT connection_id, {ahead} FROM forges;
+         INSERT INTO status_read_budgets SELECT connection_id, {ahead} FROM forges;
+         INSERT INTO status_reads (repository_id, sha, started_at) SELECT repository_id, 'a', {ahead} FROM repositories;
+         INSERT INTO forge_unreported_changes (connection_id, upstream_id, found_at) SELECT connection_id, 1, {ahead} FROM forges"
+    ))
+    .await;
+    correct(test).await;
+    for (column, table) in [
+        ("next_run_at", "forge_comparisons"),
+        ("spent_until", "status_read_budgets"),
+        ("started_at", "status_reads"),
+        ("found_at", "forge_unreported_changes"),
+    ] {
+        assert_eq!(minutes_until(test, column, table).await, 0, "{column}");
+    }
+    test.execute(
+        "UPDATE forge_comparisons SET next_run_at = now() + interval '5 minutes';
+         UPDATE status_read_budgets SET spent_until = now() + interval '30 minutes'",
+    )
+    .await;
+    correct(test).await;
+    assert_eq!(minutes_until(test, "next_run_at", "forge_comparisons").await, 5);
+    assert_eq!(minutes_until(test, "spent_until", "status_read_budgets").await, 30);
+}
+
+#[tokio::test]
+async fn pushes_from_the_future_get_their_own_results_and_hide_no_missing_build() {
+    let test = TestApp::new().await;
+    let receiver = Receiver::accepting().await;
+    test.create_repository("app").await;
+    let options = json!({ "repository": "app", "expect_status": "ci", "expect_within_s": 3600 });
+    test.add_endpoint("ci", &receiver.url("/"), options).await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let work = test.checkout("app").await;
+    let built = work.commit("file", "first").await;
+    test.push(&work, "HEAD:refs/tags/v1").await;
+    test.push(&work, "HEAD:refs/heads/main").await;
+    assert_eq!(check.states_after(0).await, "expected expected");
+    test.execute(
+        "UPDATE outbox_events SET created_at = created_at + interval '2 hours';
+         UPDATE expected_builds SET pushed_at = pushed_at + interval '2 hours'",
+    )
+    .await;
+    correct(&test).await;
+    test.execute(&format!(
+        "INSERT INTO commit_statuses (repository_id, sha, state, context, creator)
+         SELECT repository_id, '{built}', 'success', 'ci', 'ci' FROM repositories"
+    ))
+    .await;
+    assert_eq!(check.states_after(0).await, "finished finished");
+
+    work.commit("file", "second").await;
+    test.push(&work, "HEAD:refs/heads/main").await;
+    assert_eq!(check.states_after(2).await, "finished finished missing");
 }

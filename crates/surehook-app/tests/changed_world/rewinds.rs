@@ -76,3 +76,15 @@ async fn followed_updates_keep_their_ids() {
     assert_eq!(events(test, 0).await.len(), 3);
     site.assert_no_events().await;
 }
+
+#[tokio::test]
+async fn a_running_server_does_not_adopt_a_database_that_replaces_its_own() {
+    let test = TestApp::new().await;
+    test.create_repository("app").await;
+    let other = TestApp::new().await;
+    test.storage.clone().with_database(other.database.clone()).compare_with_database().await.unwrap();
+    let data = test.storage.root.parent().unwrap();
+    let refusal = installation::require_own_database(&other.database, data).await.unwrap_err().to_string();
+    assert!(refusal.contains("belongs to an installation"), "{refusal}");
+    installation::require_own_database(&test.database, data).await.unwrap();
+}

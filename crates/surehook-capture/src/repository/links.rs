@@ -6,8 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surehook_core::blocking;
 use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::{blocking, config};
 use surehook_outbox::DatabaseError;
 use surehook_store::lifecycle::Relocated;
 use surehook_store::links::{self, Linked};
@@ -19,12 +19,18 @@ use crate::capture::capturer::Capturer;
 
 /// The absolute form of `given`, if a symbolic link in it could later lead elsewhere.
 pub fn typed_path(given: &Path) -> Option<PathBuf> {
-    let mut path = std::path::absolute(given).ok()?;
+    let mut path = std::path::absolute(shell_directory().unwrap_or_default().join(given)).ok()?;
     // The directories that `..` leaves again are no part of the location, and may be deleted.
     if let Some(start) = path.ancestors().find(|ancestor| ancestor.ends_with("..")) {
         path = start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?);
     }
     (resolve(&path) != path).then_some(path)
+}
+
+/// The working directory as the shell names it, with the links through which it was entered.
+fn shell_directory() -> Option<PathBuf> {
+    let named = PathBuf::from(config::variable("PWD")?);
+    (named.canonicalize().ok()? == std::env::current_dir().ok()?).then_some(named)
 }
 
 impl Storage {

@@ -160,6 +160,10 @@ async fn a_hook_or_a_waiter_causes_a_read_within_the_budget() {
     assert_status(test, &sha, Pending, "ci running").await;
     assert_eq!(status_reads(&site), reads);
     test.execute("UPDATE status_read_budgets SET spent_until = now()").await;
+    test.execute("UPDATE surehook_installation SET is_paused = true").await;
+    assert_status(test, &sha, Pending, "ci running").await;
+    assert_eq!(status_reads(&site), reads, "a paused copy does not contact the forge");
+    test.execute("UPDATE surehook_installation SET is_paused = false").await;
     assert_status(test, &sha, Success, "ci passed").await;
     assert_eq!(check.states_after(0).await, "finished");
 }

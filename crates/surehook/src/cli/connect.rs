@@ -50,15 +50,19 @@ pub async fn connect_receive(globals: &Globals) -> Result<Connected, CliError> {
 }
 
 /// Connects a process that runs a worker.
-pub(super) async fn connect_service(
+pub(super) async fn connect_service(globals: &Globals, config: &DatabaseConfig) -> Result<Connected, CliError> {
+    let connected = open_service(globals, config, IfMissing::Create).await?;
+    let activated = encryption::activate(&connected.database).await;
+    connected.close_on_error(activated).await
+}
+
+/// Like [`connect_service`], but the caller activates the master key.
+pub(super) async fn open_service(
     globals: &Globals,
     config: &DatabaseConfig,
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
-    let connected =
-        open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await?;
-    let activated = encryption::activate(&connected.database).await;
-    connected.close_on_error(activated).await
+    open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await
 }
 
 /// The connection pooler. The command line and the environment override the configuration file.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::OptionFuture;
-use surehook_app::installation;
+use surehook_app::{encryption, installation};
 use surehook_capture::alerting::watchdog::{Role, report_failed_start};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
@@ -17,13 +17,14 @@ use surehook_outbox::{Database, error_chain};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::Selection;
-use super::connect::{connect_service, data_dir};
+use super::connect::{data_dir, open_service};
 use super::installation::IfMissing;
 use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 
 const RESUME_POLL_EVERY: Duration = Duration::from_secs(1);
+const PAUSE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Options of `serve`.
 #[derive(Clone, Debug, Args)]
@@ -164,18 +165,24 @@ async fn connect(
     let wrong = |message: String| CliError::new(format!("{message}."), "See docs/reference/configuration.md#watchdog.");
     let to = config.watchdog.direct().map_err(wrong)?;
     let if_missing = if matches!(role, Role::Serve) { IfMissing::CreateForDataDirectory } else { IfMissing::Create };
-    match (connect_service(globals, &config.database, if_missing).await, to) {
-        (Ok(connected), None) => Ok((connected, None)),
-        (Ok(connected), Some(to)) => match connected.another(1) {
-            Ok(database) => Ok((connected, Some(WatchdogSettings { to, database }))),
-            Err(error) => {
-                connected.close().await;
-                Err(error)
+    let connected = match open_service(globals, &config.database, if_missing).await {
+        Ok(connected) => connected,
+        Err(error) => {
+            if let Some(to) = to {
+                report_failed_start(config, role, to).await;
             }
-        },
-        (Err(error), None) => Err(error),
-        (Err(error), Some(to)) => {
-            report_failed_start(config, role, to).await;
+            return Err(error);
+        }
+    };
+    if let Err(error) = encryption::activate(&connected.database).await {
+        close_and_report(connected, config, role).await;
+        return Err(error.into());
+    }
+    let Some(to) = to else { return Ok((connected, None)) };
+    match connected.another(1) {
+        Ok(database) => Ok((connected, Some(WatchdogSettings { to, database }))),
+        Err(error) => {
+            connected.close().await;
             Err(error)
         }
     }
@@ -183,13 +190,23 @@ async fn connect(
 
 /// Closes the connection, and alerts the watchdog's destination if the database is the cause.
 async fn abandon_start(error: ServeError, connected: Connected, config: &Config, role: Role) -> CliError {
+    if matches!(error, ServeError::Database(_) | ServeError::Storage(HostingError::Database(_))) {
+        close_and_report(connected, config, role).await;
+    } else {
+        connected.close().await;
+    }
+    error.into()
+}
+
+/// Closes the connection, and reports the failed start to the watchdog's destination. A paused copy pages nobody.
+async fn close_and_report(connected: Connected, config: &Config, role: Role) {
+    let is_paused = tokio::time::timeout(PAUSE_QUERY_TIMEOUT, installation::is_paused(&connected.database)).await;
     connected.close().await;
-    if matches!(error, ServeError::Database(_) | ServeError::Storage(HostingError::Database(_)))
+    if !matches!(is_paused, Ok(Ok(true)))
         && let Ok(Some(to)) = config.watchdog.direct()
     {
         report_failed_start(config, role, to).await;
     }
-    error.into()
 }
 
 /// Why a server has stopped.

@@ -9,7 +9,7 @@ use surehook::capture::directory;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 use surehook_testkit::receiver::Receiver;
-use surehook_testkit::try_eventually;
+use surehook_testkit::{eventually, try_eventually};
 
 use crate::world::{DEADLINE, Running, World};
 
@@ -343,24 +343,35 @@ async fn a_paused_restore_sends_nothing_until_it_is_resumed() {
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     };
     assert!(run(&["restore", backup.to_str().unwrap(), "--paused"]).0);
-    let serve = ["serve", "--listen", "127.0.0.1:0", "--data", data.to_str().unwrap()];
+    let config = world.data().join("surehook.toml");
+    std::fs::write(
+        &config,
+        format!("[alerts]\nheartbeat_every_s = 1\nheartbeat_url = '{}'", receiver.url("/heartbeat")),
+    )
+    .unwrap();
+    let config = format!("--config={}", config.display());
+    let serve = ["serve", "--listen", "127.0.0.1:0", "--data", data.to_str().unwrap(), &config];
     let mut server = world.start_with(database.url(), &serve);
-    let _worker = world.start_with(database.url(), &["worker", "--listen", "127.0.0.1:0"]);
-    assert_eq!(server.get("/healthz").await.0, 200);
+    let _worker = world.start_with(database.url(), &["worker", "--listen", "127.0.0.1:0", &config]);
+    let sql = database.client().await;
+    // A heartbeat would follow these self-checks.
+    let passed = "SELECT FROM self_checks WHERE steps <> '' AND failure IS NULL";
+    eventually(DEADLINE, async || (sql.query(passed, &[]).await.unwrap().len() == 2).then_some(())).await;
+    assert_eq!(server.get("/readyz").await.0, 200);
     let (is_detached, message) = run(&["repo", "detach", "site"]);
     assert!(!is_detached && message.contains("restore --resume"), "{message}");
     // A server that is not paused scans when it starts, and has registered its workers by the time it stops.
     server.signal("TERM");
     server.ended().await;
     let _server = world.start_with(database.url(), &serve);
-    let sql = database.client().await;
     let workers: i64 = sql.query_one("SELECT count(*) FROM outbox_workers", &[]).await.unwrap().get(0);
     assert_eq!((workers, receiver.requests().len(), recorded(&sql).await.len()), (0, 0, 0));
     assert_eq!(directory::read_high_water(imported.path()), mark);
 
     assert!(run(&["restore", "--resume"]).0);
     assert_eq!(world.until_delivered(&sql, 1).await.len(), 1);
-    assert!(!receiver.requests().is_empty());
+    let has_arrived = |path: &str| receiver.requests().iter().any(|request| request.path == path);
+    eventually(DEADLINE, async || (has_arrived("/ci") && has_arrived("/heartbeat")).then_some(())).await;
 }
 
 #[tokio::test]

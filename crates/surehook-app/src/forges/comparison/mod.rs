@@ -90,8 +90,8 @@ pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError>
     let wait = match outcome {
         Ok(wait) => comparisons::forget_failure(&session, id).await.map(|()| wait)?,
         Err(ComparisonError::Database(error)) => return Err(error),
-        // If it lasts, the connection's listings report it.
-        Err(ComparisonError::Forge(_, ForgeError::RateLimited(wait))) => wait.max(INTERVAL_MIN),
+        // If it lasts, the connection's listings report it. The client makes no request before a longer wait has ended.
+        Err(ComparisonError::Forge(_, ForgeError::RateLimited(wait))) => wait.clamp(INTERVAL_MIN, INTERVAL_MAX),
         Err(ref failure @ ComparisonError::Forge(_, ref cause)) => {
             tracing::warn!(forge = forge.name, error = %failure, "cannot compare pull requests; will retry");
             let alert_after = if matches!(cause, ForgeError::Rejected(_)) { Duration::ZERO } else { ALERT_AFTER };
@@ -126,8 +126,9 @@ async fn update_selections(
     let matching = BTreeSet::from_iter(repositories.iter().flat_map(|repository| repository.endpoint_ids.clone()));
     selecting.retain(|endpoint| matching.contains(&endpoint.endpoint_id));
     let selections = BTreeMap::from_iter(selecting.iter().map(|endpoint| {
+        // A stored time is in the future after the database's clock was set back.
+        let since = run.selections.get(&endpoint.endpoint_id).map(|since| run.started_at.min(*since));
         // The change that made it select them was its last one at the latest.
-        let since = run.selections.get(&endpoint.endpoint_id).copied();
         (endpoint.endpoint_id, since.unwrap_or(endpoint.updated_at.max(run.tracked_since)))
     }));
     if selections != run.selections {

@@ -83,10 +83,14 @@ pub async fn forget_database(root: &Path) -> Result<(), HostingError> {
 
 impl Storage {
     /// Notes in the database what it has lost since the last call, and updates the record. Does nothing while the storage
-    /// is unavailable.
+    /// is unavailable, or unknown to the database.
     pub async fn compare_with_database(&self) -> Result<(), HostingError> {
         let storage = self.clone();
         if !blocking::run(move || storage.check().is_ok()).await.map_err(failed(&self.root))? {
+            return Ok(());
+        }
+        // The database was replaced under a running server. Only the old record makes the next start refuse it.
+        if !repositories::knows_storage(&self.database, self.storage_id).await? {
             return Ok(());
         }
         in_storage(&self.root, |root| match std::fs::create_dir(root.join(DIRECTORY)) {

@@ -35,7 +35,6 @@ use uuid::Uuid;
 use self::client::Login;
 use self::timeline::Sources;
 use super::connect::{connect_receive, connect_service, data_dir};
-use super::installation::IfMissing;
 use super::services::Signals;
 use super::{CliError, Connected, Globals, dashboard};
 use crate::server::{ServeSettings, Server};
@@ -53,7 +52,7 @@ pub(super) async fn run(globals: &Globals, once: bool, mut signals: Signals) -> 
     println!("surehook demo: git push, and the webhook arrives.\n");
     step("PostgreSQL", &describe_database(&globals, &data));
     let begun = Instant::now();
-    let connected = connect_service(&globals, &Config::default().database, IfMissing::Create).await?;
+    let connected = connect_service(&globals, &Config::default().database).await?;
     let receiving = connect_receive(&globals).await?;
     step("", &format!("ready after {:.1} s", begun.elapsed().as_secs_f64()));
     let outcome = tokio::select! {
