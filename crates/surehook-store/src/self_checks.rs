@@ -89,8 +89,6 @@ pub async fn insert_repository(
     name: &str,
     storage_id: Uuid,
 ) -> Result<(), DatabaseError> {
-    // Only some pushes write to these tables.
-    transaction.batch_execute("LOCK TABLE tokens, alerts IN ROW EXCLUSIVE MODE").await?;
     let sql = "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, number)
                VALUES ($1, $2, $3, $4, 'hosted', 'active', 0)";
     transaction.execute(sql, &[&repository_id, &name, &storage_id, &name.as_bytes()]).await.map(drop)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_core::model::problem::Kind;
 use surehook_outbox::Database;
-use surehook_store::blockers;
+use surehook_store::blockers::{self, Blocker};
 use surehook_store::self_checks::{self, SelfCheck};
 use tokio::time::{Instant, sleep};
 
@@ -18,6 +18,8 @@ const AGE_MAX_S: i64 = 60;
 /// Retention and migrations hold their locks for less than this.
 const LOCK_PATIENCE: Duration = Duration::from_secs(3);
 const LOCK_POLL_EVERY: Duration = Duration::from_millis(100);
+/// These would also block the other checks. The self-check's result names a row lock.
+const BLOCKING_ALL: &[Blocker] = &[Blocker::TableLock, Blocker::MissingStandby];
 
 /// A failure that lasts also has an alert, which fails the report.
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
@@ -51,7 +53,7 @@ pub(super) fn add_unstored(app: &App, findings: &mut Vec<Finding>) {
 /// The locks and waits that block writes for longer than ordinary work does.
 pub(super) async fn lasting_blockers(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadline = Instant::now() + LOCK_PATIENCE;
-    while !blockers::list(database).await?.is_empty() {
+    while !blockers::list(database, BLOCKING_ALL).await?.is_empty() {
         if Instant::now() >= deadline {
             return current_blockers(database).await;
         }
@@ -63,5 +65,9 @@ pub(super) async fn lasting_blockers(database: &Database) -> Result<Vec<Finding>
 pub(super) async fn current_blockers(database: &Database) -> Result<Vec<Finding>, AppError> {
     let advice = "Pushes and deliveries may wait for it, and the other checks were skipped.\n\
                   Find it in pg_stat_activity. To end a process, run: SELECT pg_terminate_backend(PID)";
-    Ok(blockers::list(database).await?.into_iter().map(|found| Finding::fail("database", found, advice)).collect())
+    Ok(blockers::list(database, BLOCKING_ALL)
+        .await?
+        .into_iter()
+        .map(|found| Finding::fail("database", found, advice))
+        .collect())
 }

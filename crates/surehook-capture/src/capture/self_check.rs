@@ -2,7 +2,8 @@
 //! transaction that is rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
+use std::fs::File;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ use crate::payload::native::Push;
 pub const GROUP: &str = ".self-check";
 /// A repository that is older than this was left by a process that was killed.
 const LEFTOVER_AGE: Duration = Duration::from_secs(3600);
+/// Hooks in the machine's Git configuration could reject the push, or report it to somebody.
+const NO_HOOKS: &[u8] = b"[core]\n\thooksPath = /dev/null\n";
 const OBJECT_FORMAT: ObjectFormat = ObjectFormat::Sha1;
 
 /// An empty hosted repository that no list contains.
@@ -43,7 +46,10 @@ impl CheckRepository {
         let root = root.to_owned();
         blocking::run(move || storage::check(&root, storage_id)).await?.map_err(io::Error::other)?;
         let created = HostedRepositories::new(directory, git).create(id, OBJECT_FORMAT).await;
-        Ok(Self { id, path: created.map_err(io::Error::other)?.path().to_owned(), storage_id })
+        let path = created.map_err(io::Error::other)?.path().to_owned();
+        let config = path.join("config");
+        blocking::run(move || File::options().append(true).open(config)?.write_all(NO_HOOKS)).await??;
+        Ok(Self { id, path, storage_id })
     }
 
     /// Reads the ref update of a push and syncs it to disk, as a capture does.

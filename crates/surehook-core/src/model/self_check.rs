@@ -22,6 +22,8 @@ pub enum Step {
     Push,
     /// Reads the ref update, and syncs it to disk.
     Sync,
+    /// Waits until no lock blocks a table, or a row that a process needs.
+    Locks,
     /// Looks up a token and a repository.
     Authorize,
     /// Finds the master key that the database names.
@@ -50,8 +52,10 @@ impl Step {
     pub fn dependency(self) -> Dependency {
         match self {
             Self::Storage | Self::Push | Self::Sync => Dependency::Storage,
-            Self::Authorize | Self::Capture | Self::Claim | Self::Commit => Dependency::Database,
-            Self::Listener | Self::Keys | Self::Clock | Self::Webhook => Dependency::Machine,
+            Self::Locks | Self::Authorize | Self::Capture | Self::Claim | Self::Commit | Self::Clock => {
+                Dependency::Database
+            }
+            Self::Listener | Self::Keys | Self::Webhook => Dependency::Machine,
         }
     }
 }

@@ -68,9 +68,9 @@ impl TemporaryEndpoint {
 
     /// Claims the endpoint's delivery with a worker's statement, decrypts its secret, and records an attempt.
     pub async fn claim(&self, transaction: &Transaction<'_>) -> Result<RehearsedDelivery, DatabaseError> {
-        // A worker's planner settings. The lock stands for the formats that this event lacks.
+        // A worker's planner settings.
         let prepare = "SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off;
-                       SET LOCAL enable_bitmapscan = off; LOCK TABLE outbox_bodies IN ROW EXCLUSIVE MODE";
+                       SET LOCAL enable_bitmapscan = off";
         transaction.batch_execute(prepare).await?;
         let Self { endpoint_id, version } = *self;
         let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };

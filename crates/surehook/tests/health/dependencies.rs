@@ -64,7 +64,7 @@ const CASES: &[Case] = &[
             provoke: "PGAPPNAME=operator sql 'BEGIN; LOCK TABLE remotes; SELECT pg_sleep(600)' >/dev/null 2>&1 &",
             repair: r#"sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'operator'""#,
         },
-        page: &["self_check_failing", "(operator) holds AccessExclusiveLock on remotes"],
+        page: &["self_check_failing", "locks step", "(operator) holds AccessExclusiveLock on remotes"],
     },
     Case {
         dependency: "commits",

@@ -10,10 +10,10 @@ use surehook_testkit::{DEADLINE, eventually, try_eventually};
 
 use super::support::{assert_cleared, assert_reported};
 use crate::disk::volume::LoopVolume;
-use crate::world::{NEVER, Running, World};
+use crate::world::{NEVER, Running, World, script};
 
-const SERVER_STEPS: &str = "storage listener push sync authorize keys capture claim commit clock webhook";
-const WORKER_STEPS: &str = "keys capture claim commit clock webhook";
+const SERVER_STEPS: &str = "storage listener push sync locks authorize keys capture claim commit clock webhook";
+const WORKER_STEPS: &str = "locks keys capture claim commit clock webhook";
 
 async fn stepped_world() -> World {
     let mut world = World::new().await;
@@ -45,6 +45,11 @@ async fn every_kind_of_process_passes_and_leaves_no_trace() {
     let everything = Receiver::accepting().await;
     world.endpoint("all", "*", &everything.url("/"), &[]);
     world.environment.push(("SUREHOOK_PROXY", everything.url("").into()));
+    let hooks = world.git.path().to_owned();
+    script(&hooks, "pre-receive", "#!/bin/sh\nexit 1\n");
+    std::fs::write(hooks.join("system"), format!("[core]\nhooksPath = {}\n", hooks.display())).unwrap();
+    let git = format!("#!/bin/sh\nGIT_CONFIG_SYSTEM='{}/system' exec git \"$@\"\n", hooks.display());
+    world.environment.push(("SUREHOOK_GIT", script(&hooks, "git-with-hooks", &git)));
     let mut active = world.serve();
     let standby = world.serve();
     let other_storage = serve_in(&world, &world.data().join("other"));
@@ -103,12 +108,54 @@ async fn the_third_failure_in_a_row_opens_an_alert_that_names_the_step() {
 }
 
 #[tokio::test]
+async fn a_locked_table_that_no_push_uses_opens_an_alert() {
+    let world = stepped_world().await;
+    let _worker = world.worker();
+    let holder = world.database.client().await;
+    holder.batch_execute("BEGIN; LOCK TABLE commit_statuses IN SHARE MODE").await.unwrap();
+    world.set_loop_interval("self_check", Duration::from_millis(500));
+    let open = "SELECT count(*) FROM alerts WHERE kind = 'self_check_failing' AND resolved_at IS NULL
+                   AND details LIKE '%locks step%holds ShareLock on commit_statuses'";
+    world.until("the alert", open).await;
+    holder.batch_execute("ROLLBACK").await.unwrap();
+    world.until("its resolution", "SELECT count(resolved_at) FROM alerts WHERE kind = 'self_check_failing'").await;
+}
+
+#[tokio::test]
+async fn a_push_that_waits_for_a_locked_row_opens_an_alert() {
+    let world = stepped_world().await;
+    let server = world.serve();
+    let work = world.checkout(&world.repository(&server, "app")).await;
+    work.commit("file", "one").await;
+    work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
+    let holder = world.database.client().await;
+    holder
+        .batch_execute("BEGIN; SET application_name = 'operator'; SELECT FROM repositories FOR UPDATE")
+        .await
+        .unwrap();
+    let release_after_alert = async {
+        let waiting = "SELECT least(count(*), 1) FROM pg_locks JOIN pg_stat_activity USING (pid)
+                        WHERE datname = current_database() AND waitstart < now() - interval '15 seconds'";
+        world.until("a long wait", waiting).await;
+        world.set_loop_interval("self_check", Duration::from_millis(500));
+        let open = "SELECT count(*) FROM alerts WHERE details LIKE '%locks step%(operator) has locked rows%'";
+        world.until("the alert", open).await;
+        holder.batch_execute("ROLLBACK").await.unwrap();
+    };
+    tokio::join!(work.ok(["push", "--quiet", "origin", "HEAD:topic"]), release_after_alert);
+}
+
+#[tokio::test]
 async fn doctor_names_the_holder_of_a_lock() {
     let world = World::new().await;
     let holder = world.database.client().await;
     let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     holder.batch_execute("CREATE TABLE orders (); BEGIN; LOCK TABLE orders").await.unwrap();
     assert!(doctor(&world, "database")[0].starts_with("ok"), "an application's table blocks nothing");
+    let partition = "SELECT min(inhrelid::regclass::text) FROM pg_inherits WHERE inhparent = 'outbox_events'::regclass";
+    let partition: String = holder.query_one(partition, &[]).await.unwrap().get(0);
+    holder.batch_execute(&format!("LOCK TABLE {partition} IN SHARE MODE")).await.unwrap();
+    assert!(doctor(&world, "database")[0].starts_with("ok"), "retention takes this lock");
     // The second blocks the command while it connects.
     for table in ["remotes", "surehook_migrations"] {
         holder.batch_execute(&format!("LOCK TABLE {table}")).await.unwrap();

@@ -11,7 +11,8 @@ use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Probl
 use surehook_core::model::self_check::{Dependency, Step};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::{blockers, capacity, self_checks};
+use surehook_store::blockers::{self, Blocker};
+use surehook_store::{capacity, self_checks};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::round::{CheckedProcess, StepLog};
@@ -36,7 +37,8 @@ pub(super) async fn examine(database: &Database) -> DatabaseState {
             if capacity::is_read_only(&database).await? {
                 return Ok(DatabaseState::Down);
             }
-            blockers::list(&database).await.map(|blockers| DatabaseState::Up { blockers })
+            let kinds = [Blocker::TableLock, Blocker::RowLock, Blocker::MissingStandby];
+            blockers::list(&database, &kinds).await.map(|blockers| DatabaseState::Up { blockers })
         };
         tokio::time::timeout(EXAMINE_TIMEOUT, examine).await.unwrap_or(Ok(DatabaseState::Down))
     });

@@ -21,6 +21,7 @@ use surehook_outbox::internal::rehearsal::{EVENT_TYPE, RehearsedDelivery, Tempor
 use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::store::enqueue::{NewEvent, enqueue};
 use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_store::blockers::{self, Blocker};
 use surehook_store::leases::Lease;
 use surehook_store::self_checks;
 use surehook_web::git::{GitHttpSettings, GitService};
@@ -33,6 +34,7 @@ use super::routes::{self, CheckBackend, CheckRoute, Expected};
 /// A push that takes longer is killed, so that a git that hangs cannot keep the check from passing again.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 const KILL_GRACE: Duration = Duration::from_secs(1);
+const LOCK_POLL_EVERY: Duration = Duration::from_millis(250);
 const BRANCH: &str = "refs/heads/main";
 const COMMIT: &str = "92170ea8c133267bc1cfd8259c4de5a271757384";
 /// The output of `git pack-objects` for that commit and its empty tree.
@@ -72,7 +74,7 @@ pub(super) struct StepLog(Arc<Mutex<Vec<(Step, Instant)>>>);
 struct Round<'a> {
     process: &'a CheckedProcess,
     log: &'a StepLog,
-    /// The password of the push, and the signing secret of the webhook.
+    /// The signing secret of the webhook.
     secret: Secret,
 }
 
@@ -84,6 +86,7 @@ pub(super) async fn run(process: Arc<CheckedProcess>, log: StepLog) -> Result<()
         Some(storage) => Some(Box::pin(round.push_and_read(storage)).await?),
         None => round.reach_listener().await.map(|()| None)?,
     };
+    round.wait_for_locks().await?;
     let delivery = Box::pin(round.capture_and_claim(pushed)).await?;
     log.begin(Step::Commit);
     let now = self_checks::touch(&process.database, process.id).await?;
@@ -123,7 +126,6 @@ impl Round<'_> {
             repository_id: repository.id,
             path: repository.path.clone(),
             ref_lock_file: checked.storage.root.join(ref_lock::FILE),
-            secret: self.secret.clone(),
         };
         let failures = LocalProblems::default();
         let settings = GitHttpSettings::default();
@@ -131,8 +133,7 @@ impl Round<'_> {
         let command = format!("{:040} {COMMIT} {BRANCH}\0 report-status side-band-64k", 0);
         let body = [&pktline::packet(command.as_bytes())[..], pktline::FLUSH, PACK].concat();
         let request = Request::post(self.process.route.expect(Expected::Push(service.clone())))
-            .header(header::CONTENT_TYPE, "application/x-git-receive-pack-request")
-            .header(header::AUTHORIZATION, format!("Bearer {}", self.secret.expose_text()));
+            .header(header::CONTENT_TYPE, "application/x-git-receive-pack-request");
         let report = self.send(request.body(body.into())?).await;
         // A process that waits for a hung disk survives the kill. No other round may start before it has ended.
         service.stop(KILL_GRACE).await;
@@ -147,6 +148,15 @@ impl Round<'_> {
             return Ok(());
         }
         Err(Cause(format!("git did not accept the push: {}", printable(&report))))
+    }
+
+    /// Covers the tables and rows that this round does not use, such as those of forges and of users' repositories.
+    async fn wait_for_locks(&self) -> Result<(), Cause> {
+        self.log.begin(Step::Locks);
+        while !blockers::list(&self.process.database, &[Blocker::TableLock, Blocker::RowLock]).await?.is_empty() {
+            tokio::time::sleep(LOCK_POLL_EVERY).await;
+        }
+        Ok(())
     }
 
     /// Writes and claims the event in one transaction, and rolls it back. A worker has no push, and enqueues an event.

@@ -10,7 +10,6 @@ use axum::routing::post;
 use futures_util::future::BoxFuture;
 use http::{StatusCode, Uri};
 use parking_lot::Mutex;
-use secrecy::ExposeSecret as _;
 use surehook_git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
@@ -73,20 +72,17 @@ pub(super) struct CheckBackend {
     pub(super) repository_id: Uuid,
     pub(super) path: PathBuf,
     pub(super) ref_lock_file: PathBuf,
-    pub(super) secret: Secret,
 }
 
 impl GitBackend for CheckBackend {
+    /// The random path of the request has authorized it.
     fn authorize<'a>(
         &'a self,
         name: &'a RepoName,
         _: Access,
-        credentials: Option<Credentials>,
+        _: Option<Credentials>,
     ) -> BoxFuture<'a, Result<Granted, Refusal>> {
         Box::pin(async move {
-            if credentials.is_none_or(|given| given.password.expose_secret() != self.secret.expose_text()) {
-                return Err(Refusal::Forbidden);
-            }
             let repository = RepositoryOnDisk {
                 id: self.repository_id,
                 name: name.clone(),
