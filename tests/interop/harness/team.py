@@ -115,8 +115,9 @@ class Team:
         settings = settings.replace("SECRET", SECRET).replace(
             "CI_TOKEN", self.ci.create_token("ci", ["write:repository"])
         )
-        faults = 'c["schedulers"][0].change_filter = util.ChangeFilter(filter_fn=is_built)\n'
-        config = (installed("buildbot") / "organization.cfg").read_text() + settings + faults
+        assert settings.count('name="all"') == 1
+        settings = settings.replace('name="all"', 'name="all", change_filter=util.ChangeFilter(filter_fn=is_built)')
+        config = (installed("buildbot") / "organization.cfg").read_text() + settings
         (self.master / "master.cfg").write_text(config)
         command = [program, "start", "--nodaemon", self.master]
         with server(command, port, self.directory / "buildbot.log", env=environment(PORT=str(port))):
