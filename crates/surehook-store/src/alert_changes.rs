@@ -1,9 +1,11 @@
 //! Opens and resolves alerts in bulk, and selects the changes to send.
 
 use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::paging::{self, RecentAlert, SentState};
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::store::{DatabaseError, Sql};
 
+use super::alert_causes;
 use super::alerts::read_alert;
 
 /// Sources with this prefix are processes, which renew their alerts for as long as they run.
@@ -61,42 +63,92 @@ pub async fn expire(client: &impl Sql, drift_quiet_s: u32) -> Result<(), Databas
     client.execute(sql, &[&f64::from(drift_quiet_s), &PROCESS_SOURCE]).await.map(drop)
 }
 
-/// Marks unsent state changes as sent, and returns them in the order in which they happened.
-///
-/// A pager keeps one incident per subject, so a late resolve would close a newer alert. For the same reason, an alert that
-/// was resolved and reopened before it was sent is muted.
-///
-/// An alert that another one explains waits until a minute after that one has resolved, which lets a backlog drain. If
-/// it resolves first, it is muted. Of two alerts that explain each other, the older is sent.
-pub async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<Alert>, DatabaseError> {
+/// The open alerts of these kinds from `source`, as problems.
+pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
     let sql = "
-        WITH unsent AS (
-            SELECT a.alert_id, a.told IS NULL AND EXISTS (
-                       SELECT FROM unnest($2::text[], $3::text[], $4::boolean[], $5::boolean[]) AS r (effect, cause, is_global, is_mutual)
-                         JOIN alerts AS c ON c.kind = r.cause AND (r.is_global OR c.subject = a.subject)
-                        WHERE r.effect = a.kind AND coalesce(c.resolved_at, now()) > now() - interval '1 minute'
-                          AND (c.told IN ('open', 'resolved') OR c.told IS NULL AND c.kind <> ALL ($1)
-                               AND (NOT r.is_mutual OR (c.opened_at, c.kind) < (a.opened_at, a.kind)))) AS is_explained
-              FROM alerts AS a WHERE a.told IS NULL OR (a.told = 'open' AND a.resolved_at IS NOT NULL)
-        ), changed AS (
-            UPDATE alerts AS a SET told = CASE
-                   WHEN told IS NOT NULL THEN 'resolved'
-                   WHEN kind = ANY ($1) OR is_explained THEN 'muted'
-                   WHEN EXISTS (SELECT FROM alerts AS l WHERE l.kind = a.kind AND l.subject = a.subject AND l.alert_id <> a.alert_id AND l.opened_at >= a.resolved_at) THEN 'muted'
-                   ELSE 'open' END
-              FROM unsent AS u WHERE u.alert_id = a.alert_id AND NOT (is_explained AND resolved_at IS NULL)
-            RETURNING a.alert_id, kind, subject, name, details, opened_at, CASE told WHEN 'resolved' THEN resolved_at END AS resolved_at, told
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts WHERE resolved_at IS NULL AND source = $1 AND kind = ANY ($2)";
+    let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
+    read_problems(&client.query(sql, &[&source, &names]).await?)
+}
+
+/// The open `circuit_open` alerts of endpoints that have pending deliveries and have not accepted one since. A circuit
+/// ends with its worker, which is no evidence that the endpoint has recovered.
+pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
+    let sql = "
+        SELECT a.alert_id, a.kind, a.subject, a.name, a.details, a.opened_at, a.resolved_at
+          FROM alerts AS a JOIN endpoints AS e ON e.endpoint_id::text = a.subject
+         WHERE a.resolved_at IS NULL AND a.kind = 'circuit_open' AND e.state = 'active'
+           AND EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = e.endpoint_id AND l.ready_at IS NOT NULL)
+           AND NOT EXISTS (SELECT FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id AND s.last_success_at > a.opened_at)";
+    read_problems(&client.query(sql, &[]).await?)
+}
+
+fn read_problems(rows: &[tokio_postgres::Row]) -> Result<Vec<Problem>, DatabaseError> {
+    let mut problems = Vec::new();
+    for row in rows {
+        let Alert { kind, subject, name, details, .. } = read_alert(row)?;
+        problems.extend(Kind::parse(&kind).map(|kind| Problem::new(kind, subject, name, details)));
+    }
+    Ok(problems)
+}
+
+/// Marks the state changes that [`paging`] selects as sent, and returns them in the order in which they happened.
+pub async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<Alert>, DatabaseError> {
+    let recent = list_recent(transaction).await?;
+    let subjects = Vec::from_iter(recent.iter().map(|one| one.alert.subject.as_str()));
+    let changes = paging::plan(&recent, &alert_causes::read(transaction, &subjects).await?, mute);
+    if changes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let sql = "
+        WITH changed AS (
+            UPDATE alerts AS a SET told = c.sent
+              FROM unnest($1::uuid[], $2::text[], $3::text[]) AS c (alert_id, sent, note) WHERE c.alert_id = a.alert_id
+            RETURNING a.alert_id, kind, subject, name, details || note AS details, opened_at,
+                      CASE told WHEN 'resolved' THEN resolved_at END AS resolved_at, told
         )
         SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
           FROM changed
          WHERE told <> 'muted'
          ORDER BY coalesce(resolved_at, opened_at), resolved_at";
-    let pairs = || Kind::ALL.iter().flat_map(|effect| effect.explained_by().iter().map(move |cause| (*effect, *cause)));
-    let (effects, causes): (Vec<&str>, Vec<&str>) =
-        pairs().map(|(effect, cause)| (effect.name(), cause.name())).unzip();
-    let (global, mutual): (Vec<bool>, Vec<bool>) =
-        pairs().map(|(effect, cause)| (cause.covers_all_subjects(), cause.explained_by().contains(&effect))).unzip();
-    transaction.query(sql, &[&mute, &effects, &causes, &global, &mutual]).await?.iter().map(read_alert).collect()
+    let ids = Vec::from_iter(changes.iter().map(|change| change.alert_id));
+    let states = Vec::from_iter(changes.iter().map(|change| match change.sent {
+        SentState::Unsent => None,
+        SentState::Open => Some("open"),
+        SentState::Resolved => Some("resolved"),
+        SentState::Muted => Some("muted"),
+    }));
+    let notes = Vec::from_iter(changes.iter().map(|change| change.note.as_str()));
+    transaction.query(sql, &[&ids, &states, &notes]).await?.iter().map(read_alert).collect()
+}
+
+/// Empty unless a change is unsent.
+async fn list_recent(client: &impl Sql) -> Result<Vec<RecentAlert>, DatabaseError> {
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, told,
+               coalesce(resolved_at, now()) > now() - interval '1 minute' AS is_current,
+               resolved_at IS NOT NULL AND coalesce(told, 'open') = 'open' AND EXISTS (
+                   SELECT FROM alerts AS l
+                    WHERE l.kind = a.kind AND l.subject = a.subject AND l.alert_id <> a.alert_id AND l.opened_at >= a.resolved_at
+               ) AS is_superseded
+          FROM alerts AS a
+         WHERE (coalesce(told, 'open') = 'open' OR coalesce(resolved_at, now()) > now() - interval '1 minute')
+           AND EXISTS (SELECT FROM alerts WHERE told IS NULL OR (told = 'open' AND resolved_at IS NOT NULL))
+         ORDER BY opened_at, name, subject";
+    let mut recent = Vec::new();
+    for row in client.query(sql, &[]).await? {
+        let sent = match row.try_get::<_, Option<&str>>("told")? {
+            None => SentState::Unsent,
+            Some("open") => SentState::Open,
+            Some("resolved") => SentState::Resolved,
+            Some(_) => SentState::Muted,
+        };
+        let is_current = row.try_get("is_current")?;
+        let is_superseded = row.try_get("is_superseded")?;
+        recent.push(RecentAlert { alert: read_alert(&row)?, sent, is_current, is_superseded });
+    }
+    Ok(recent)
 }
 
 /// The open alerts that are not muted, oldest first, each with whether its event has been enqueued.

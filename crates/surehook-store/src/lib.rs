@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
 pub mod access;
+pub mod alert_causes;
 pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
@@ -32,6 +33,7 @@ pub mod lifecycle;
 pub mod links;
 pub mod lookup;
 pub mod manifest;
+pub mod outages;
 mod poll_periods;
 pub mod postgres;
 pub mod privileges;
@@ -94,6 +96,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_self_checks",
     "20261231_unselected_hooks",
     "20261231_installation",
+    "20261231_alert_checks",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -15,6 +15,8 @@ use super::Finding;
 use super::storage::{is_local, on_disk};
 use crate::{App, AppError};
 
+const KINDS: &[Kind] = &[Kind::DiskFull, Kind::DiskLow];
+
 /// A directory whose disk must not fill up.
 struct Directory {
     path: PathBuf,
@@ -36,10 +38,10 @@ pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     for directory in directories {
         let path = directory.path.clone();
         let read = move || directory.path.metadata().ok().map(|found| (found.dev(), evaluate(&directory)));
-        if let Some((device, found)) = on_disk(&path, read).await?
-            && devices.insert(device)
-        {
-            findings.extend(found);
+        match on_disk(&path, read).await? {
+            Some((device, found)) if devices.insert(device) => findings.extend(found),
+            Some(_) => {}
+            None => findings.push(Finding::unchecked(KINDS)),
         }
     }
     Ok(findings)
@@ -54,7 +56,7 @@ pub(super) async fn local_storages(app: &App) -> Result<Vec<(Uuid, PathBuf)>, Ap
 
 fn evaluate(directory: &Directory) -> Vec<Finding> {
     let Directory { path, subject, contents } = directory;
-    let Ok(space) = Space::of(path) else { return Vec::new() };
+    let Ok(space) = Space::of(path) else { return vec![Finding::unchecked(KINDS)] };
     let disk = format!("the disk of {contents} on {}", surehook_core::config::node_name());
     let finding = |kind: Kind, state: &str, is_tentative: bool| {
         let problem = Problem::new(kind, subject, "", format!("{disk} is {state}: {space}"));

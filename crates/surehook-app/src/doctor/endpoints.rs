@@ -46,7 +46,9 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, now)).map(Finding::problem));
     match filters(database, &all).await {
         // The check of secrets reports those that cannot be decrypted.
-        Err(DatabaseError::Unsuitable(_)) => {}
+        Err(DatabaseError::Unsuitable(_)) => {
+            findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
+        }
         problems => findings.extend(problems?.into_iter().map(Finding::problem)),
     }
     let session = database.session().await?;

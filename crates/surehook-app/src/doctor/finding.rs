@@ -34,6 +34,9 @@ pub struct Finding {
     pub(crate) kind: Option<String>,
     #[serde(skip)]
     pub(super) problem: Option<Problem>,
+    /// The kinds that the check could not look for. Their open alerts stay open.
+    #[serde(skip)]
+    pub(super) unchecked: &'static [Kind],
 }
 
 /// The findings of all checks.
@@ -50,7 +53,7 @@ impl DoctorReport {
         let result = all.iter().map(|finding| finding.result).max().unwrap_or(Level::Ok);
         let mut seen = std::collections::HashMap::new();
         let mut findings = Vec::new();
-        for finding in &all {
+        for finding in all.iter().filter(|finding| finding.unchecked.is_empty()) {
             let position = seen.entry(&finding.kind).and_modify(|position| *position += 1).or_insert(0);
             match &finding.kind {
                 Some(kind) if *position == LISTED_PER_KIND_MAX => {
@@ -68,7 +71,12 @@ impl DoctorReport {
 
 impl Finding {
     pub fn new(check: &str, result: Level, found: impl Into<String>, advice: Option<String>) -> Self {
-        Self { check: check.into(), result, found: found.into(), advice, kind: None, problem: None }
+        Self { check: check.into(), result, found: found.into(), advice, kind: None, problem: None, unchecked: &[] }
+    }
+
+    /// A part of a check that could not run, for a reason that another check reports. No report shows it.
+    pub(super) fn unchecked(kinds: &'static [Kind]) -> Self {
+        Self { unchecked: kinds, ..Self::ok("", "") }
     }
 
     /// A problem, with the result and the advice of its kind. The server's health loop opens its alert.

@@ -8,6 +8,7 @@ use surehook_outbox::DatabaseError;
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
 use surehook_store::capacity;
 use surehook_store::lookup::{self, Health};
+use surehook_store::outages::{self, Continuity};
 use uuid::Uuid;
 
 use super::{Check, Purpose, missing_builds};
@@ -25,6 +26,8 @@ pub struct Monitor {
     /// The source of the alerts about this process, unless it is the active server of a storage.
     process_source: String,
     checks: Vec<Scheduled>,
+    /// The storage whose stored problems this process has taken over.
+    inherited_from: Option<Uuid>,
 }
 
 struct Scheduled {
@@ -37,7 +40,7 @@ struct Scheduled {
 impl Monitor {
     pub fn new(app: App) -> Self {
         let checks = Check::iter().map(Scheduled::new).collect();
-        Self { app, process_source: format!("{PROCESS_SOURCE}{}", Uuid::new_v4()), checks }
+        Self { app, process_source: format!("{PROCESS_SOURCE}{}", Uuid::new_v4()), checks, inherited_from: None }
     }
 
     /// Runs the checks that are due, and stores the problems that the process has reported.
@@ -63,6 +66,16 @@ impl Monitor {
         // The next server of the storage has the same source, so it resolves these alerts.
         let source = storage_id.map_or_else(|| self.process_source.clone(), |id| format!("server:{id}"));
         let session = app.database.session().await?;
+        if storage_id.is_some() && storage_id != self.inherited_from {
+            // A new server is no evidence that they are gone. Only a capture or a push is.
+            let kinds = [Kind::CaptureFailing, Kind::PushesFailing];
+            for problem in alert_changes::open_problems(&session, &source, &kinds).await? {
+                if problem.subject.parse::<Uuid>().is_ok() || problem.subject == surehook_core::config::node_name() {
+                    app.problems.inherit(problem);
+                }
+            }
+        }
+        self.inherited_from = storage_id;
         alert_changes::reconcile(&session, Scope::Source(&source), &app.problems.reported()).await
     }
 
@@ -115,13 +128,24 @@ async fn run_check(app: &App, check: Check, health: &Health, storage_id: Option<
     }
     let findings =
         tokio::time::timeout(CHECK_TIMEOUT, check.run(app, health, Purpose::Alerts)).await.map_err(timed_out)??;
-    let problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
+    let unchecked = Vec::from_iter(findings.iter().flat_map(|finding| finding.unchecked).copied());
+    let mut problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
     let source = match storage_id.filter(|_| check.is_local()) {
         Some(storage_id) => format!("{}:{storage_id}", check.name()),
         None => check.name().to_owned(),
     };
+    // The watchdog needs the problems of this machine even if the database then fails.
+    if !check.is_local() && outages::continuity(&app.database.session().await?).await? != Continuity::Steady {
+        problems.iter_mut().for_each(Problem::excuse_delay);
+    }
     app.problems.replace(check.name(), problems.iter().filter(|problem| !problem.is_tentative).cloned().collect());
-    Ok(alert_changes::reconcile(&app.database.session().await?, Scope::Source(&source), &problems).await?)
+    let session = app.database.session().await?;
+    if !unchecked.is_empty() {
+        let mut kept = alert_changes::open_problems(&session, &source, &unchecked).await?;
+        kept.retain(|old| !problems.iter().any(|new| new.kind == old.kind && new.subject == old.subject));
+        problems.extend(kept);
+    }
+    Ok(alert_changes::reconcile(&session, Scope::Source(&source), &problems).await?)
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use surehook_capture::capture::storage::read_id;
 use surehook_core::blocking;
+use surehook_core::model::problem::Kind;
 use surehook_outbox::Database;
 use surehook_store::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin};
@@ -55,7 +56,7 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
             "Check that its volume is mounted. Until then, its repositories are not served and send no webhooks. \
              If it is lost for good: surehook storage forget {id}"
         );
-        return Ok(vec![Finding::fail("storage", found, advice)]);
+        return Ok(vec![Finding::fail("storage", found, advice), Finding::unchecked(&[Kind::RefLocked])]);
     }
     let mut findings = vec![Finding::ok("storage", found)];
     let mut watched = HashSet::new();

@@ -1,6 +1,7 @@
 //! Alerts are opened, sent and resolved.
 
 mod builds;
+mod causes;
 mod endpoints;
 mod paging;
 mod transitions;

@@ -43,7 +43,7 @@ const HARMLESS: &[(&str, &str)] = &[
          forge_comparisons.listed_until forge_pull_requests.updated_at forge_pull_requests.reconstructed_until
          forge_pull_requests.compared_until pull_request_changes.updated_at",
     ),
-    ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at"),
+    ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at alert_checks.due_at alert_checks.caught_up_at"),
 ];
 
 #[tokio::test]

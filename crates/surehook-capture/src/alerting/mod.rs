@@ -15,6 +15,7 @@ use surehook_outbox::internal::periodic::{
 };
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, Wake};
+use surehook_store::outages;
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;
@@ -43,11 +44,17 @@ pub struct AlertingTask {
     pub beat: LoopLiveness,
 }
 
+impl AlertingTask {
+    fn interval(&self) -> Duration {
+        Duration::from_secs(self.config.every_s.max(1))
+    }
+}
+
 impl PeriodicTask for AlertingTask {
     type Error = DatabaseError;
 
     fn spec(&self) -> TaskSpec {
-        let every = Duration::from_secs(self.config.every_s.max(1));
+        let every = self.interval();
         TaskSpec {
             on_stall: OnStall::ExportIterationAge(self.beat.clone()),
             on_stop: OnStop::Finish,
@@ -56,6 +63,7 @@ impl PeriodicTask for AlertingTask {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        outages::record_check(&self.database.session().await?, self.interval()).await?;
         let settings = WatchSettings {
             oldest_pending_s: self.config.oldest_pending_s,
             worker_stuck_s: self.config.worker_stuck_s,

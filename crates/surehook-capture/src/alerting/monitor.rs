@@ -12,6 +12,7 @@ use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
 use surehook_store::alert_changes::{self, Scope};
 use surehook_store::alerts;
+use surehook_store::outages::{self, Continuity};
 
 use super::affected;
 pub use crate::payload::alert::RenderedAlert;
@@ -79,8 +80,18 @@ pub async fn watch(
         Some(Problem { is_tentative: found.is_recovering, ..problem })
     }));
     affected::name_deliveries(&transaction, &mut problems).await?;
+    for problem in alert_changes::unrecovered_endpoints(&transaction).await? {
+        if !problems.iter().any(|other| other.kind == problem.kind && other.subject == problem.subject) {
+            problems.push(Problem { is_tentative: true, ..problem });
+        }
+    }
+    // During an outage, no work was done and no process could renew its alerts.
+    if outages::continuity(&transaction).await? == Continuity::Steady {
+        alert_changes::expire(&transaction, settings.drift_quiet_s).await?;
+    } else {
+        problems.iter_mut().for_each(Problem::excuse_delay);
+    }
     alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
-    alert_changes::expire(&transaction, settings.drift_quiet_s).await?;
     let unsent = alert_changes::take_unsent(&transaction, &settings.mute).await?;
     if !unsent.is_empty() {
         enqueue(&transaction, &unsent, render).await?;

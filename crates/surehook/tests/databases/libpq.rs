@@ -41,6 +41,8 @@ async fn connection_strings_are_read_as_psql_reads_them() {
     // Forms that psql rejects.
     for url in [
         " postgres://scram:p%40ss:w/rd x@localhost\n",
+        // psql waits for the silent host forever.
+        &format!("host=127.0.0.1,127.0.0.1 port={silent_port},{port} connect_timeout=0"),
         &format!("host=localhost host={socket}/absent keepalives_retries=3"),
     ] {
         exits(0, server.surehook(url).args(["token", "list"]));

@@ -4,6 +4,7 @@ mod cases;
 mod dependencies;
 mod embedded;
 mod endpoints;
+mod ordinary;
 mod process;
 mod self_check;
 mod site;

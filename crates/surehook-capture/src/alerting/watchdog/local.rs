@@ -33,10 +33,13 @@ impl LocalState {
         situation: &Situation,
         is_outage: bool,
     ) {
-        let has = |wanted: &dyn Fn(Kind) -> bool| situation.known.values().any(|known| wanted(known.kind));
-        let is_unwritable = has(&|kind| kind == Kind::DatabaseUnwritable);
-        let has_push_cause =
-            is_outage || has(&|kind| kind.covers_all_subjects() && Kind::PushesFailing.explained_by().contains(&kind));
+        let is_unwritable = situation.known.values().any(|known| known.kind == Kind::DatabaseUnwritable);
+        let has_push_cause = is_outage
+            || situation.known.values().any(|known| {
+                known.kind.covers_other_subjects()
+                    && Kind::PushesFailing.explained_by().contains(&known.kind)
+                    && !situation.causes.is_watch(&known.alert.subject)
+            });
         // Stored after the repair, it would be a second alert for the same cause. The next failure reports it again.
         let was_repaired = std::mem::replace(&mut self.had_push_cause, has_push_cause) && !has_push_cause;
         if is_outage || is_unwritable || was_repaired {

@@ -20,6 +20,7 @@ use jiff::Timestamp;
 use surehook_core::config::file::Config;
 use surehook_core::files::Space;
 use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::causes::Causes;
 use surehook_core::model::problem::{Kind, LocalProblems};
 use surehook_core::model::runbook::{self, Severity};
 pub use surehook_core::telemetry::metrics::Counts;
@@ -29,7 +30,8 @@ use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alert_changes;
+use surehook_store::outages::{self, Continuity};
+use surehook_store::{alert_causes, alert_changes};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -44,6 +46,8 @@ use super::monitor::{self, Vitals};
 use crate::payload::alert::Origin;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// A check that takes this long has outlasted its timeouts, so the process was suspended and the result says nothing.
+const SUSPENDED_AFTER: Duration = Duration::from_secs(10);
 /// A slow endpoint delays the next check by at most this long.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time allowed for unsent messages at shutdown, and for a file system call.
@@ -126,6 +130,8 @@ struct Outlet {
     markers: Markers,
     /// The open alerts at the last reading, each with whether it is enqueued. `None` before the first.
     stored: Option<Vec<(Alert, bool)>>,
+    causes: Causes,
+    continuity: Continuity,
 }
 
 impl Watchdog {
@@ -137,13 +143,17 @@ impl Watchdog {
 
     async fn check(&self, outlet: &mut Outlet, every: Duration) -> Situation {
         let config = &self.config.watchdog;
-        let began = Instant::now();
+        let mut began = Instant::now();
+        let mut vitals = self.read_vitals().await;
+        if began.elapsed() > SUSPENDED_AFTER {
+            began = Instant::now();
+            vitals = self.read_vitals().await;
+        }
         let stuck_after = Duration::from_secs(config.worker_stuck_s);
         let stuck: Vec<String> = (self.loops.liveness.ages().iter())
             .filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name) && age.age >= stuck_after)
             .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
             .collect();
-        let vitals = self.read_vitals().await;
         if let Ok(vitals) = &vitals {
             outlet.context.clock.set(vitals.now);
             match tokio::time::timeout(CHECK_TIMEOUT, self.refresh(outlet)).await {
@@ -154,7 +164,7 @@ impl Watchdog {
         }
         let now = outlet.context.clock.now();
         let stored = outlet.stored.as_deref().unwrap_or_default();
-        let known = known::merge(stored, self.problems.all(), &self.config.alerts.mute, now);
+        let known = known::merge(stored, self.problems.all(), &outlet.causes, &self.config.alerts.mute, now);
         // The other conditions already include a duration. A second check filters out momentary readings.
         let long = Duration::from_secs(config.database_away_s);
         let short = every / 2;
@@ -166,7 +176,13 @@ impl Watchdog {
         let name = &outlet.context.origin.node;
         let conditions = Condition::ALL.map(|condition| {
             let hold = if condition == Condition::DatabaseUnavailable { long } else { short };
-            (condition, self.evaluate(condition, name, &vitals, &stuck), hold)
+            let is_delay = matches!(condition, Condition::WorkersAway | Condition::OldestPending);
+            match self.evaluate(condition, name, &vitals, &stuck) {
+                Reading::Failing(_) if is_delay && outlet.continuity == Continuity::CatchingUp => {
+                    (condition, Reading::Unknown, hold)
+                }
+                reading => (condition, reading, hold),
+            }
         });
         let alerting_delay = Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every;
         // A failing self-check has already lasted, and its cause may stop the outbox too.
@@ -174,6 +190,7 @@ impl Watchdog {
         Situation {
             conditions: conditions.into(),
             known,
+            causes: outlet.causes.clone(),
             outbox_grace: graces.into_iter().filter_map(|(applies, grace)| applies.then_some(grace)).min(),
             is_database_reachable: vitals.is_ok(),
             alerting_delay,
@@ -200,6 +217,11 @@ impl Watchdog {
     async fn refresh(&self, outlet: &mut Outlet) -> Result<(), DatabaseError> {
         let session = self.database.session().await?;
         let stored = alert_changes::list_unmuted(&session).await?;
+        let local = self.problems.all();
+        let subjects = stored.iter().map(|(alert, _)| alert.subject.as_str());
+        let subjects = Vec::from_iter(subjects.chain(local.iter().map(|problem| problem.subject.as_str())));
+        outlet.causes = alert_causes::read(&session, &subjects).await?;
+        outlet.continuity = outages::continuity(&session).await?;
         // Without the master key no endpoint can be read, so those in memory must report it.
         if let Err(DatabaseError::Unsuitable(_)) = require_key(&session).await {
             outlet.stored = Some(stored);
@@ -256,6 +278,7 @@ pub async fn report_failed_start(config: &Config, role: Role, to: Direct) {
     let situation = Situation {
         conditions: vec![(condition, reading, Duration::ZERO)],
         known: BTreeMap::new(),
+        causes: Causes::default(),
         outbox_grace: None,
         is_database_reachable: false,
         alerting_delay: Duration::ZERO,
@@ -284,7 +307,14 @@ impl Outlet {
         clock.set(Timestamp::now());
         let context =
             Context { sender: Sender::new(), clock, origin: Origin { node, runbook_url, public_url }, counts };
-        let mut outlet = Self { context, recipients: BTreeMap::new(), markers, stored: None };
+        let mut outlet = Self {
+            context,
+            recipients: BTreeMap::new(),
+            markers,
+            stored: None,
+            causes: Causes::default(),
+            continuity: Continuity::Steady,
+        };
         if to.is_some() {
             outlet.recipient(CONFIGURED).channel.direct = to;
         }

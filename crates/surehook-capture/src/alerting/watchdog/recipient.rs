@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::causes::Causes;
 use surehook_core::model::problem::{Kind, Severity};
 
 use super::Condition;
@@ -22,6 +23,7 @@ pub(super) struct Situation {
     /// Each of the watchdog's own conditions, and how long it must last.
     pub(super) conditions: Vec<(Condition, Reading, Duration)>,
     pub(super) known: BTreeMap<Key, Known>,
+    pub(super) causes: Causes,
     /// Set while the outbox cannot deliver alerts: how long they still wait for it.
     pub(super) outbox_grace: Option<Duration>,
     pub(super) is_database_reachable: bool,
@@ -134,7 +136,10 @@ impl Recipient {
         self.subscribes_to(problem)
             && !self.delivered.contains(key)
             && !is_effect_of_outage
-            && !situation.known.values().any(|cause| problem.is_explained_by(cause) && self.subscribes_to(cause))
+            && !situation
+                .known
+                .values()
+                .any(|cause| problem.is_explained_by(cause, &situation.causes) && self.subscribes_to(cause))
     }
 
     /// A destination that is no alert endpoint gets only the problems of this process that the outbox has not accepted.

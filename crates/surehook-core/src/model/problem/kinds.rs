@@ -47,8 +47,8 @@ macro_rules! kinds {
 }
 
 impl Kind {
-    /// Whether an alert of this kind covers every subject, and not only its own.
-    pub fn covers_all_subjects(self) -> bool {
+    /// Whether an alert of this kind also covers the subjects that depend on its own.
+    pub fn covers_other_subjects(self) -> bool {
         matches!(
             self,
             Self::WorkersAway

@@ -1,7 +1,9 @@
 //! The problems that surehook detects. [`Kind`] is the one list behind `doctor`, alerts, the dashboard and the metrics.
 
+pub mod causes;
 mod kinds;
 mod local;
+pub mod paging;
 
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
@@ -48,6 +50,32 @@ pub struct Problem {
 impl Problem {
     pub fn new(kind: Kind, subject: impl ToString, name: impl Into<String>, details: impl Into<String>) -> Self {
         Self { kind, subject: subject.to_string(), name: name.into(), details: details.into(), is_tentative: false }
+    }
+
+    /// Keeps the problem from opening an alert if an outage of surehook itself can explain it.
+    pub fn excuse_delay(&mut self) {
+        use Kind::{
+            AlertEndpointFailing, CircuitOpen, EndpointFailing, ForgeUnreachable, JobFailed, OldestPending,
+            PartitionsMissing, PollsOverdue, RepositoryUnfinished, RetentionFailing, StorageUnserved, WorkerStuck,
+            WorkersAway,
+        };
+        // Each of these compares a stored time with the present.
+        self.is_tentative |= matches!(
+            self.kind,
+            AlertEndpointFailing
+                | CircuitOpen
+                | EndpointFailing
+                | ForgeUnreachable
+                | JobFailed
+                | OldestPending
+                | PartitionsMissing
+                | PollsOverdue
+                | RepositoryUnfinished
+                | RetentionFailing
+                | StorageUnserved
+                | WorkerStuck
+                | WorkersAway
+        );
     }
 
     pub fn database_unwritable(cause: &str) -> Self {

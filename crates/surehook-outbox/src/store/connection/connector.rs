@@ -4,8 +4,9 @@ use std::error::Error as _;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Once};
+use std::time::Duration;
 
-use futures_util::future::Either;
+use futures_util::future::{Either, select, select_ok};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
@@ -16,6 +17,9 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::settings::{ConnectionSettings, Server, Target};
 use super::tls::{self, Handshake, TlsMode};
 use crate::error::error_chain;
+
+/// After this long without a connection, all hosts are asked at once. It is shorter than every deadline of a caller.
+const ASK_ALL_AFTER: Duration = Duration::from_secs(1);
 
 /// A client, and the stream that must be polled to perform its I/O.
 type Opened = (Client, BoxStream<'static, Result<AsyncMessage, Error>>);
@@ -57,6 +61,35 @@ impl Connector {
     pub(in crate::store) async fn connect(&self, purpose: &str) -> Result<Opened, ConnectError> {
         let mut config = self.settings.driver.clone();
         config.application_name(format!("{} {purpose}", self.application_name).trim_end());
+        let in_order = Box::pin(self.connect_in_order(&config));
+        match select(in_order, Box::pin(self.find_primary(&config))).await {
+            Either::Left((result, _)) => result,
+            Either::Right((Some(opened), _)) => Ok(opened),
+            Either::Right((None, in_order)) => in_order.await,
+        }
+    }
+
+    /// Keeps a silent host from hiding the primary behind it. It accepts no standby, because the host may only be slow.
+    async fn find_primary(&self, config: &Config) -> Option<Opened> {
+        let target = match self.settings.target {
+            _ if self.settings.servers.len() < 2 => return None,
+            Target::Any | Target::ReadWrite => Target::ReadWrite,
+            Target::Primary => Target::Primary,
+            Target::ReadOnly | Target::Standby | Target::PreferStandby => return None,
+        };
+        tokio::time::sleep(ASK_ALL_AFTER).await;
+        let mut attempts = Vec::new();
+        for (position, server) in self.settings.servers.iter().enumerate() {
+            attempts.push(Box::pin(async move {
+                self.connect_server(config.clone(), server, target).await.map(|opened| (position, opened))
+            }));
+        }
+        let ((position, opened), _) = select_ok(attempts).await.ok()?;
+        self.first.store(position, Ordering::Relaxed);
+        Some(opened)
+    }
+
+    async fn connect_in_order(&self, config: &Config) -> Result<Opened, ConnectError> {
         let passes = match self.settings.target {
             Target::PreferStandby => vec![Target::Standby, Target::Any],
             target => vec![target],
