@@ -82,6 +82,8 @@ async fn a_running_server_does_not_adopt_a_database_that_replaces_its_own() {
     let test = TestApp::new().await;
     test.create_repository("app").await;
     let other = TestApp::new().await;
+    // Test databases are copies of one template.
+    other.execute("UPDATE surehook_installation SET installation_id = gen_random_uuid()").await;
     test.storage.clone().with_database(other.database.clone()).compare_with_database().await.unwrap();
     let data = test.storage.root.parent().unwrap();
     let refusal = installation::require_own_database(&other.database, data).await.unwrap_err().to_string();

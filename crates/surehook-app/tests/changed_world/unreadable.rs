@@ -6,14 +6,15 @@ use surehook_store::watches;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 
-use super::{alerts, checkout, create_bare, events, import, watch};
+use super::{alerts, checkout, create_bare, events, watch};
 
 #[tokio::test]
 async fn unreadable_hook_records_open_an_alert_and_are_captured_later() {
     let test = TestApp::new().await;
-    let path = test.git.path().join("app.git");
+    let root = test.git.path().join("forge");
+    let path = root.join("app.git");
     create_bare(&test, &path).await;
-    import(&test, &path).await;
+    watch(&test, &root).await;
     let work = checkout(&test, &path).await;
     work.commit("file", "first").await;
     // Only the records show this branch.
