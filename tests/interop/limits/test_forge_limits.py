@@ -73,7 +73,7 @@ def test_long_descriptions_on_many_pages(statuses_after_flood, limit):
 
 @covers("Response of a forge's API, with its long texts")
 def test_a_page_of_statuses_ends_at_the_limit(statuses_after_flood, limit):
-    assert statuses_after_flood(60, "x" * 2 * MIB) == limit // (2 * MIB) - 1
+    assert statuses_after_flood(60, "x" * 3 * MIB) == limit // (3 * MIB)
 
 
 @covers("Stored hooks that no endpoint selects")

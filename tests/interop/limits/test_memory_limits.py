@@ -126,7 +126,7 @@ def test_hanging_receivers_hold_up_no_push(api, add_endpoint, push_is_delivered,
         sent = []
         # An endpoint starts with eight requests at a time.
         for number in range(count // 8):
-            add_endpoint({"url": receiver.url, "event_types": [f"hanging.{number}"]})
+            add_endpoint({"url": receiver.url, "repository": "*", "event_types": [f"hanging.{number}"]})
             sent += [publish(api, f"hanging.{number}", size) for _ in range(8)]
         wait_for("the budget to fill", lambda: len(receiver.digests) >= limit // size - 1)
         push_is_delivered()
@@ -143,7 +143,7 @@ def test_all_large_inputs_at_once(api, connection, add_endpoint, push_is_deliver
     with sink() as hanging, sink() as healthy:
         hanging.gate.clear()
         add_endpoint(relayed(hanging.url))
-        add_endpoint({"url": healthy.url, "event_types": ["at-once"]})
+        add_endpoint({"url": healthy.url, "repository": "*", "event_types": ["at-once"]})
         connection.send(bodies[0])
         event = newest_event(api, "acme/a")
         hooks = [lambda body=body: connection.send(body) for body in bodies[1:]]

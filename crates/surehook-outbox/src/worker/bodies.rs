@@ -14,7 +14,7 @@ use crate::model::memory::{Reservation, Share};
 use crate::store::bodies::BodyKey;
 use crate::store::{Database, DatabaseError};
 
-/// Later lanes load the body again. Otherwise overlapping retries could keep it in memory for ever.
+/// After this long, a lane joins no body whose memory others wait for. Overlapping retries could otherwise keep it for ever.
 const SHARED_FOR: Duration = Duration::from_secs(5);
 /// Loads leave the worker's other connections to claims, results and heartbeats.
 const CONNECTIONS_MAX: usize = 2;
@@ -43,7 +43,7 @@ struct Slot {
 struct Loaded {
     bytes: Bytes,
     at: Instant,
-    _memory: Reservation,
+    memory: Reservation,
 }
 
 impl Default for Bodies {
@@ -53,10 +53,10 @@ impl Default for Bodies {
 }
 
 impl Bodies {
-    /// The body that other lanes are loading or have just loaded, or else an empty one for [`Self::load`].
+    /// The body that other lanes are loading or sending, or else an empty one for [`Self::load`].
     pub(super) fn share(&self, key: &BodyKey) -> SharedBody {
         let is_current = |slot: &Arc<Slot>| match slot.loaded.get() {
-            Some(Some(loaded)) => loaded.at.elapsed() < SHARED_FOR,
+            Some(Some(loaded)) => loaded.at.elapsed() < SHARED_FOR || !loaded.memory.is_contended(),
             Some(None) => false,
             None => true,
         };
@@ -88,7 +88,7 @@ impl Bodies {
         let _turn = self.connections.acquire().await;
         let bytes = key.load_whole(&database.worker_session().await?, size).await?;
         memory.shrink_to(size);
-        Ok(bytes.map(|bytes| Loaded { bytes: bytes.into(), at: Instant::now(), _memory: memory }))
+        Ok(bytes.map(|bytes| Loaded { bytes: bytes.into(), at: Instant::now(), memory }))
     }
 }
 
