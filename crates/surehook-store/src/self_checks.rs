@@ -51,6 +51,11 @@ pub async fn remove(database: &Database, process_id: Uuid) -> Result<(), Databas
     database.session().await?.execute("DELETE FROM self_checks WHERE process_id = $1", &[&process_id]).await.map(drop)
 }
 
+/// Deletes the rows of all processes, which a restored backup has inherited.
+pub async fn remove_all(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.execute("DELETE FROM self_checks", &[]).await.map(drop)
+}
+
 pub async fn list(database: &Database) -> Result<Vec<SelfCheck>, DatabaseError> {
     let sql = format!(
         "SELECT node, steps, failure, greatest(extract(epoch FROM now() - checked_at), 0)::bigint AS age_s FROM self_checks

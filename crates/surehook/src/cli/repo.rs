@@ -245,7 +245,7 @@ async fn execute(client: Client<'_>, command: RepoCommand, out: Out) -> Result<(
         }
         RepoCommand::Confirm { name, skip, dry_run: true } => {
             let preview = client.preview_confirmation(&name, skip).await?;
-            out.one(&preview, || text::confirmation_preview(&preview))
+            out.one(&preview, || text::confirmation_preview(&preview, skip))
         }
         RepoCommand::Confirm { name, skip, dry_run: false } => {
             let confirmed = client.confirm_repository(&name, ConfirmRepository { skip }).await?;

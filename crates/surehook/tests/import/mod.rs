@@ -3,6 +3,7 @@
 mod commands;
 mod hook_socket;
 mod kills;
+mod links;
 mod owners;
 mod rejections;
 mod scan;

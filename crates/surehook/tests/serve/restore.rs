@@ -262,6 +262,7 @@ async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_
     assert_eq!(world.push_events().await, 7);
     let preview = world.run(&["repo", "confirm", "app", "--dry-run", "--data", restored.data.to_str().unwrap()]);
     assert!(preview.contains("stale copy") && preview.contains("refs/heads/later: deleted"), "{preview}");
+    assert!(preview.contains("With --skip"), "{preview}");
     assert_eq!(world.push_events().await, 7);
     world.run(&["repo", "confirm", "app", "--data", restored.data.to_str().unwrap()]);
     let now = world.until_delivered(&world.sql, 9).await;

@@ -39,7 +39,7 @@ pub(super) fn confirmed(confirmed: &ConfirmedRepository) -> String {
     lines.join("\n").trim_start().to_owned()
 }
 
-pub(super) fn confirmation_preview(preview: &ConfirmationPreview) -> String {
+pub(super) fn confirmation_preview(preview: &ConfirmationPreview, skip: bool) -> String {
     let mut lines = vec![preview.explanation.clone()];
     lines.push(match preview.events {
         Some(events) => format!("Confirming would record {}.", count(events, "event", "events")),
@@ -48,6 +48,9 @@ pub(super) fn confirmation_preview(preview: &ConfirmationPreview) -> String {
     lines.extend(update_lines(&preview.updates, preview.events.unwrap_or(0)));
     if preview.skipped_refs > 0 {
         lines.push(format!("It would skip {}.", count(preview.skipped_refs, "ref", "refs")));
+    }
+    if preview.meaning == "stale_copy" && !skip && !preview.updates.is_empty() {
+        lines.push("With --skip, it sends no rollbacks, and you can push the lost commits again.".into());
     }
     lines.push("Nothing was changed.".into());
     lines.join("\n")
