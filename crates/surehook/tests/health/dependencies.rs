@@ -61,7 +61,7 @@ const CASES: &[Case] = &[
     Case {
         dependency: "locks",
         fault: Fault::Scripts {
-            provoke: "PGAPPNAME=operator sql 'BEGIN; LOCK TABLE remotes; SELECT pg_sleep(600)' >/dev/null 2>&1 &",
+            provoke: "exec >/dev/null 2>&1; PGAPPNAME=operator sql 'BEGIN; LOCK TABLE remotes; SELECT pg_sleep(600)' &",
             repair: r#"sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'operator'""#,
         },
         page: &["self_check_failing", "locks step", "(operator) holds AccessExclusiveLock on remotes"],
