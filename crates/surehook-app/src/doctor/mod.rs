@@ -42,7 +42,7 @@ pub use self::finding::{DoctorReport, Finding, Level};
 use super::{App, AppError};
 
 /// A check that takes longer is left out of the report.
-const DEADLINE: Duration = Duration::from_secs(9);
+const DEADLINE: Duration = Duration::from_secs(8);
 /// The further time for reading the open alerts.
 const ALERTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A command has three connections, and a check can need two.
@@ -108,7 +108,7 @@ impl Check {
     }
 }
 
-/// Runs every check, and adds the open alerts. A check that cannot run becomes a failed finding. Returns within 11 s.
+/// Runs every check, and adds the open alerts. A check that cannot run becomes a failed finding. Returns within 10 s.
 pub async fn check(app: &App) -> DoctorReport {
     let deadline = Instant::now() + DEADLINE;
     let (git, mut findings) =

@@ -19,7 +19,7 @@ use super::{CliError, Globals};
 
 const CONFIGURATION: &str = "configuration";
 /// The checks have a shorter deadline of their own. This one covers connecting, and calls that block the thread.
-const DEADLINE: Duration = Duration::from_secs(12);
+const DEADLINE: Duration = Duration::from_secs(11);
 /// The further time for finding the cause, or for closing the connection.
 const GRACE: Duration = Duration::from_secs(2);
 

@@ -210,7 +210,11 @@ impl Watchdog {
             }
             Err(_) => format!("the database does not respond within {} s", CHECK_TIMEOUT.as_secs()),
         };
-        Err(format!("{reason}{}", full_disk_note(&self.config).await))
+        let mut note = full_disk_note(&self.config).await;
+        if note.is_empty() && self.loops.self_check.is_storage_suspect() {
+            note = ", and the self-check cannot use the storage in the data directory";
+        }
+        Err(format!("{reason}{note}"))
     }
 
     /// Reads the alerts before the endpoints, so that an endpoint without pending deliveries has received them.

@@ -16,7 +16,7 @@ use surehook_core::model::problem::LocalProblems;
 use surehook_core::model::self_check::{Dependency, RoundOutcome, SelfCheckStatus, Step};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStop, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::self_checks;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::report::{DatabaseState, Reporter};
@@ -31,6 +31,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 const FIRST_DELAY: Duration = Duration::from_secs(10);
 /// The time allowed at shutdown for the running round, and again for deleting its result.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+const OVERDUE_POLL_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) struct SelfCheck {
     process: Arc<CheckedProcess>,
@@ -72,21 +73,32 @@ impl SelfCheck {
         }
     }
 
-    async fn record_failure(&mut self, log: &StepLog, mut cause: String) {
+    /// Returns the wait until the next failure may count.
+    async fn record_failure(&mut self, log: &StepLog, mut cause: String) -> NextRun {
+        let failed_at = Instant::now();
         let step = log.current();
         // The keys are looked up in the database.
-        if step.dependency() == Dependency::Database || step == Step::Keys {
-            match report::examine(&self.process.database).await {
-                DatabaseState::Down => {
-                    tracing::debug!(%step, cause, "the self-check failed because the database is down");
-                    self.status.record(RoundOutcome::DatabaseDown(step), Instant::now());
-                    return;
+        let needs_database = step.dependency() == Dependency::Database || step == Step::Keys;
+        if !needs_database {
+            self.status.record(RoundOutcome::Failed(step), failed_at);
+        }
+        match report::examine(&self.process.database).await {
+            DatabaseState::Down if needs_database => {
+                tracing::debug!(%step, cause, "the self-check failed because the database is down");
+                self.status.record(RoundOutcome::DatabaseDown(step), failed_at);
+            }
+            // The embedded database can share the hung disk. A write would open the alert only after the repair.
+            DatabaseState::Down => self.reporter.report(step, &cause, self.status.is_failing()),
+            DatabaseState::Up { blockers } => {
+                if needs_database {
+                    self.status.record(RoundOutcome::Failed(step), failed_at);
+                    blockers.iter().for_each(|blocker| cause += &format!("; {blocker}"));
                 }
-                DatabaseState::Up { blockers } => blockers.iter().for_each(|blocker| cause += &format!("; {blocker}")),
+                self.reporter.report(step, &cause, self.status.is_failing());
+                self.reporter.store(log, &cause);
             }
         }
-        self.status.record(RoundOutcome::Failed(step), Instant::now());
-        self.reporter.report(log, &cause, self.status.is_failing());
+        NextRun::After(DEADLINE.saturating_sub(failed_at.elapsed()))
     }
 }
 
@@ -103,7 +115,6 @@ impl PeriodicTask for SelfCheck {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, Infallible> {
-        let started = Instant::now();
         let is_late = self.overdue.is_some();
         let mut round = self.overdue.take().unwrap_or_else(|| self.start_round());
         let log = round.log.clone();
@@ -111,23 +122,31 @@ impl PeriodicTask for SelfCheck {
         let Ok(joined) = timeout(wait, &mut round.task).await else {
             self.overdue = Some(round);
             let cause = self.describe_wait(log.current());
-            self.record_failure(&log, cause).await;
-            return Ok(NextRun::After(DEADLINE));
+            return Ok(self.record_failure(&log, cause).await);
         };
-        match resume_panic(joined) {
+        Ok(match resume_panic(joined) {
             // The runtime is shutting down.
-            None => {}
+            None => NextRun::AfterInterval,
             Some(Ok(())) => {
                 let outcome = if is_late { RoundOutcome::PassedLate } else { RoundOutcome::Passed };
                 self.status.record(outcome, Instant::now());
-                if !self.status.is_failing() {
-                    self.reporter.resolve();
-                    return Ok(NextRun::AfterInterval);
+                if self.status.is_failing() {
+                    // Only a round that passes in time shows that the fault has ended.
+                    return Ok(NextRun::Now);
                 }
+                self.reporter.resolve();
+                NextRun::AfterInterval
             }
             Some(Err(Cause(cause))) => self.record_failure(&log, cause).await,
+        })
+    }
+
+    /// Notices the end of an overdue round, so that no alert is sent for a fault that is over.
+    async fn wake_up(&mut self) {
+        let Some(round) = &self.overdue else { return std::future::pending().await };
+        while !round.task.is_finished() {
+            sleep(OVERDUE_POLL_EVERY).await;
         }
-        Ok(NextRun::After(DEADLINE.saturating_sub(started.elapsed())))
     }
 
     async fn finish(&mut self) {

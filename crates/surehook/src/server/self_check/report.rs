@@ -72,9 +72,8 @@ impl Reporter {
         Self { process, problems, problem: None, has_failed: false, has_stored_alert: Arc::default(), writing: None }
     }
 
-    /// Stores a failure for `doctor`, and opens the alert if the failure has lasted.
-    pub(super) fn report(&mut self, log: &StepLog, cause: &str, has_lasted: bool) {
-        let step = log.current();
+    /// Logs a failure. If it has lasted, it becomes a problem of this process, which the watchdog can send.
+    pub(super) fn report(&mut self, step: Step, cause: &str, has_lasted: bool) {
         if !std::mem::replace(&mut self.has_failed, true) {
             tracing::warn!(%step, cause, "the self-check failed; retrying");
         }
@@ -89,6 +88,11 @@ impl Reporter {
             self.problems.replace(SOURCE, vec![problem.clone()]);
             self.problem = Some(problem);
         }
+    }
+
+    /// Stores a failure for `doctor`, and opens the alert for the problem, if there is one.
+    pub(super) fn store(&mut self, log: &StepLog, cause: &str) {
+        let step = log.current();
         self.write(Some(FailedRound { steps: log.passed(), failure: format!("the {step} step failed: {cause}") }));
     }
 
