@@ -29,7 +29,7 @@ impl Known {
             < (self.alert.opened_at, self.kind, &self.alert.subject);
         let is_first = cause.is_enqueued || is_older;
         let is_effect = self.kind.explained_by().contains(&cause.kind)
-            && causes.covers(cause.kind, &cause.alert.subject, &self.alert.subject)
+            && causes.covers(cause.kind, &cause.alert.subject, &self.alert)
             && (is_first || !cause.kind.explained_by().contains(&self.kind));
         let is_same_outage = |key: &CauseKey| causes.is_same_outage(key, &cause.alert, &self.alert);
         let shares_page = is_first && self.key == cause.key && self.key.as_ref().is_some_and(is_same_outage);

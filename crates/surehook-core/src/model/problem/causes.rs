@@ -52,13 +52,18 @@ pub fn subject_id(subject: &str) -> Option<Uuid> {
 }
 
 impl Causes {
-    /// Whether a cause of this kind and subject reaches `subject`.
-    pub fn covers(&self, kind: Kind, cause_subject: &str, subject: &str) -> bool {
+    /// Whether a cause of this kind and subject reaches the subject of `effect`.
+    pub fn covers(&self, kind: Kind, cause_subject: &str, effect: &Alert) -> bool {
+        let subject = effect.subject.as_str();
         if cause_subject == subject || !kind.covers_other_subjects() {
             return cause_subject == subject;
         }
         // The database, the outbox and a machine have no id, and everything may depend on them.
         let Some(cause_id) = subject_id(cause_subject) else { return true };
+        // The subject of a failing self-check is already the storage, if the step depends on one.
+        if effect.kind == Kind::SelfCheckFailing.name() {
+            return false;
+        }
         match self.of(subject).filter(|found| found.storage_id.is_some()) {
             Some(found) => [found.storage_id, found.watch_id].contains(&Some(cause_id)),
             // A process depends on its storage, but on no watch.

@@ -129,7 +129,7 @@ fn is_explained(alert: &Alert, explaining: &HashMap<&str, Vec<&RecentAlert>>, ca
         let is_mutual = cause_kind.explained_by().contains(&kind);
         explaining.get(cause_kind.name()).into_iter().flatten().any(|cause| {
             let is_older = (cause.alert.opened_at, &cause.alert.kind) < (alert.opened_at, &alert.kind);
-            causes.covers(*cause_kind, &cause.alert.subject, &alert.subject)
+            causes.covers(*cause_kind, &cause.alert.subject, alert)
                 && (cause.sent != SentState::Unsent || !is_mutual || is_older)
         })
     })
@@ -208,6 +208,8 @@ mod tests {
             (StorageUnavailable, "watch", CaptureFailing, "hosted", 100, true),
             (StorageUnavailable, "watch", PollsOverdue, "elsewhere", 100, true),
             (StorageUnavailable, "storage", CaptureFailing, "hosted", 100, false),
+            (StorageUnavailable, "storage", Kind::SelfCheckFailing, "storage", 100, false),
+            (StorageUnavailable, "storage", Kind::SelfCheckFailing, "elsewhere", 100, true),
             (RepositoryHeld, "hosted", RepositoryHeld, "sibling", 1, false),
             (RepositoryHeld, "hosted", RepositoryHeld, "sibling", 100, true),
             (RepositoryHeld, "hosted", RepositoryHeld, "watched", 1, true),

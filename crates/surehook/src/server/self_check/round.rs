@@ -147,7 +147,9 @@ impl Round<'_> {
         if report.contains_str(format!("ok {BRANCH}")) {
             return Ok(());
         }
-        Err(Cause(format!("git did not accept the push: {}", printable(&report))))
+        let packets = report.strip_suffix(pktline::FLUSH).unwrap_or(&report);
+        // A packet starts with four digits for its length.
+        Err(Cause(format!("git did not accept the push: {}", printable(packets.get(4..).unwrap_or_default()))))
     }
 
     /// Covers the tables and rows that this round does not use, such as those of forges and of users' repositories.
