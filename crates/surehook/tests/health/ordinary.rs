@@ -15,8 +15,10 @@ const OUTAGE: &str = "
     UPDATE alert_checks SET due_at = now() - interval '10 minutes', caught_up_at = NULL;
     UPDATE remotes SET next_poll_at = now() - interval '10 minutes';
     COMMIT";
-/// A followed repository that no server polls.
+/// A followed repository that no server polls. The trigger keeps the server from adopting it.
 const FOLLOW: &str = "
+    CREATE FUNCTION skip_row() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RETURN NULL; END $$;
+    CREATE TRIGGER stay BEFORE UPDATE OF storage_id ON repositories FOR EACH ROW WHEN (OLD.name = 'mirror') EXECUTE FUNCTION skip_row();
     WITH storage AS (
         INSERT INTO storages (storage_id, node, root, public_url) VALUES (gen_random_uuid(), 'other', '/other', 'http://other')
         RETURNING storage_id
