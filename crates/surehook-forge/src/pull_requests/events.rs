@@ -83,7 +83,8 @@ impl Client {
                 body["review"] = Value::Null;
                 if let Some(title) = previous_title(fields, action) {
                     body["action"] = "edited".into();
-                    body["changes"] = json!({ "title": { "from": title } });
+                    body["changes"] =
+                        json!({ "title": { "from": title }, "added_labels": null, "removed_labels": null });
                 }
             }
             ForgeKind::Github => {
