@@ -17,7 +17,7 @@ const ACTIONS: &str = "github-actions";
 pub(super) struct Github;
 
 /// What a check run of GitHub Actions does not say about itself.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 struct WorkflowRun {
     suite_id: i64,
     workflow_id: i64,
@@ -103,7 +103,7 @@ impl Client {
     /// Empty if the token cannot read them. The suites and their times then tell the check runs apart.
     async fn workflow_runs(&self, full_name: &str, sha: &str) -> Result<Vec<WorkflowRun>, ForgeError> {
         let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
-        match self.api.list(&route, PAGING, Some("workflow_runs"), |fields| Some(workflow_run(fields))).await {
+        match self.api.newest(&route, PAGING, Some("workflow_runs"), workflow_run, |run| run.suite_id).await {
             Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Ok(Vec::new()),
             found => found,
         }

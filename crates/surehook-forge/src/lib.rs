@@ -11,6 +11,7 @@ mod gitea;
 mod github;
 mod gitlab;
 mod meter;
+mod outline;
 mod pull_requests;
 mod rate_limit;
 mod shorten;
@@ -30,8 +31,8 @@ use uuid::Uuid;
 
 use self::api::{Api, Paging};
 pub use self::meter::{Meter, MeterFuture, Refusal};
+pub use self::outline::parse_outline;
 pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
-pub use self::shorten::parse_shortened;
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);

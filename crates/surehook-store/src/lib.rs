@@ -7,6 +7,7 @@
 #![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
 pub mod access;
+pub mod alert_causes;
 pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
@@ -34,6 +35,7 @@ pub mod links;
 pub mod lookup;
 pub mod manifest;
 pub mod manifest_lock;
+pub mod outages;
 mod poll_periods;
 pub mod postgres;
 pub mod privileges;
@@ -96,6 +98,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_self_checks",
     "20261231_unselected_hooks",
     "20261231_installation",
+    "20261231_alert_checks",
     "20261231_manifests",
     "20261231_request_budgets",
     "20261231_forge_identities",

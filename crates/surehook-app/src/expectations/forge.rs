@@ -12,7 +12,7 @@ use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forge_statuses::{self, DueRead};
 use surehook_store::status_reads::{self, ForgeSource};
-use surehook_store::{build_reports, forges};
+use surehook_store::{build_reports, forges, installation};
 use uuid::Uuid;
 
 use super::reader::{DatabaseClock, ReadError, Reader, client_of};
@@ -60,6 +60,9 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else { return Ok(false) };
     let push = update.target;
     let Some(source) = status_reads::source(database, push.repository_id).await? else { return Ok(false) };
+    if installation::is_paused(database).await? {
+        return Ok(false);
+    }
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
     match read_now(database, &source, &push.commit_sha, interval).await? {
         ExtraRead::Stored => {}
@@ -154,7 +157,7 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads those of later pushes.
+/// Reads a build's commit. If the build would become missing, it also reads its pull request, and the commits of later pushes.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -169,7 +172,8 @@ async fn read_build(
         let limits = (deadline.within_s, deadline.result_within_s);
         read.build.expectation.advance(reports.coverage(push), limits, read.as_of).state == ExpectationState::Missing
     };
-    if read.is_deciding && is_missing(&reports) {
+    let is_overdue = is_missing(&reports) && !reader.end_pull_request(&read.source, push).await?;
+    if read.is_deciding && is_overdue {
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
             if !is_missing(&seen_by(build_reports::reports(database, &[push], None).await?, deadline)) {

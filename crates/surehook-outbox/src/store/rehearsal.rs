@@ -47,7 +47,10 @@ impl TemporaryEndpoint {
         };
         let stored = endpoint_rows::add(transaction, &format!("self-check-{aggregate_id}"), NATIVE, change).await;
         let stored = stored.map_err(|error| {
-            DatabaseError::Unsuitable(format!("cannot add an endpoint: {}", crate::error::error_chain(&error)))
+            DatabaseError::Unsuitable(format!(
+                "cannot add an endpoint: {}",
+                crate::error::error_chain(&error.released())
+            ))
         })?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
         let sql = "
@@ -65,14 +68,14 @@ impl TemporaryEndpoint {
 
     /// Claims the endpoint's delivery with a worker's statement, decrypts its secret, and records an attempt.
     pub async fn claim(&self, transaction: &Transaction<'_>) -> Result<RehearsedDelivery, DatabaseError> {
-        // A worker's planner settings. The lock stands for the formats that this event lacks.
+        // A worker's planner settings.
         let prepare = "SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off;
-                       SET LOCAL enable_bitmapscan = off; LOCK TABLE outbox_bodies IN ROW EXCLUSIVE MODE";
+                       SET LOCAL enable_bitmapscan = off";
         transaction.batch_execute(prepare).await?;
         let Self { endpoint_id, version } = *self;
         let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
         let reading = Reading { deliveries_max: 1, not_before: version, only_native: false };
-        let claimed = claim::claim_of(transaction, endpoint_id, &[quota], reading, false).await?;
+        let claimed = claim::claim_of(transaction, endpoint_id, &[quota], reading, false, i64::MAX).await?;
         let missing = || DatabaseError::Unsuitable("the event has no delivery that can be claimed".into());
         let lane = claimed.lanes.into_iter().next().ok_or_else(missing)?;
         let delivery = lane.deliveries.into_iter().next().ok_or_else(missing)?;

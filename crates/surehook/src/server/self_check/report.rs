@@ -11,7 +11,8 @@ use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Probl
 use surehook_core::model::self_check::{Dependency, Step};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::{blockers, capacity, self_checks};
+use surehook_store::blockers::{self, Blocker};
+use surehook_store::{capacity, self_checks};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::round::{CheckedProcess, StepLog};
@@ -36,7 +37,8 @@ pub(super) async fn examine(database: &Database) -> DatabaseState {
             if capacity::is_read_only(&database).await? {
                 return Ok(DatabaseState::Down);
             }
-            blockers::list(&database).await.map(|blockers| DatabaseState::Up { blockers })
+            let kinds = [Blocker::TableLock, Blocker::RowLock, Blocker::MissingStandby];
+            blockers::list(&database, &kinds).await.map(|blockers| DatabaseState::Up { blockers })
         };
         tokio::time::timeout(EXAMINE_TIMEOUT, examine).await.unwrap_or(Ok(DatabaseState::Down))
     });
@@ -70,9 +72,8 @@ impl Reporter {
         Self { process, problems, problem: None, has_failed: false, has_stored_alert: Arc::default(), writing: None }
     }
 
-    /// Stores a failure for `doctor`, and opens the alert if the failure has lasted.
-    pub(super) fn report(&mut self, log: &StepLog, cause: &str, has_lasted: bool) {
-        let step = log.current();
+    /// Logs a failure. If it has lasted, it becomes a problem of this process, which the watchdog can send.
+    pub(super) fn report(&mut self, step: Step, cause: &str, has_lasted: bool) {
         if !std::mem::replace(&mut self.has_failed, true) {
             tracing::warn!(%step, cause, "the self-check failed; retrying");
         }
@@ -87,6 +88,11 @@ impl Reporter {
             self.problems.replace(SOURCE, vec![problem.clone()]);
             self.problem = Some(problem);
         }
+    }
+
+    /// Stores a failure for `doctor`, and opens the alert for the problem, if there is one.
+    pub(super) fn store(&mut self, log: &StepLog, cause: &str) {
+        let step = log.current();
         self.write(Some(FailedRound { steps: log.passed(), failure: format!("the {step} step failed: {cause}") }));
     }
 
@@ -119,7 +125,7 @@ impl Reporter {
         let problem = self.problem.clone();
         let has_stored_alert = Arc::clone(&self.has_stored_alert);
         has_stored_alert.fetch_or(problem.is_some(), Ordering::SeqCst);
-        let write = |database: Database| async move {
+        let write = move |database: Database| async move {
             let session = database.session().await?;
             if has_stored_alert.load(Ordering::SeqCst) {
                 let source = format!("{PROCESS_SOURCE}{id}");
