@@ -63,6 +63,11 @@ pub fn skip_pooler_check(database: &crate::Database) {
     database.skip_pooler_check();
 }
 
+/// The state of the receivers behind endpoints.
+pub mod receivers {
+    pub use crate::store::receivers::{ReceiverState, states};
+}
+
 /// A delivery that is rolled back, for the self-check.
 pub mod rehearsal {
     pub use crate::store::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};

@@ -2,16 +2,15 @@
 
 use surehook_core::model::problem::Kind;
 use surehook_core::model::problem::causes::{Causes, Dependencies, subject_id};
+use surehook_outbox::internal::receivers;
 use surehook_outbox::store::{DatabaseError, Sql};
 
 /// The dependencies of these subjects, and of the followed repositories and endpoints that are failing.
 pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Causes, DatabaseError> {
     let sql = "
         WITH failing AS (
-            (SELECT repository_id AS id, 'remote_' || problem AS kind FROM remotes
-              WHERE failures > 0 AND NOT paused AND connection_id IS NULL LIMIT 1000)
-            UNION ALL
-            (SELECT DISTINCT endpoint_id, 'circuit_open' FROM outbox_windows WHERE opened_at IS NOT NULL LIMIT 1000)
+            SELECT repository_id AS id, 'remote_' || problem AS kind FROM remotes
+             WHERE failures > 0 AND NOT paused AND connection_id IS NULL LIMIT 1000
         ), wanted AS (
             SELECT unnest($1::uuid[]) AS id UNION SELECT id FROM failing
         ), found AS (
@@ -23,9 +22,6 @@ pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Causes, Databa
             SELECT storage_id, '', storage_id, NULL, NULL, NULL FROM storages
             UNION ALL
             SELECT connection_id, name, NULL, NULL, url, last_success_at FROM forges
-            UNION ALL
-            SELECT e.endpoint_id, e.name, NULL, NULL, e.url, s.last_success_at
-              FROM endpoints AS e LEFT JOIN endpoint_successes AS s USING (endpoint_id) WHERE e.url ~ '^https?://'
         )
         SELECT id, name, storage_id, watch_id, last_success_at, failing.kind,
                lower(coalesce(substring(url FROM '^[a-z+]+://(?:[^/@]*@)?([^/?#]+)'), substring(url FROM '^([^/:]+):'))) AS host
@@ -45,6 +41,16 @@ pub async fn read(client: &impl Sql, subjects: &[&str]) -> Result<Causes, Databa
             failing_as: row.try_get::<_, Option<&str>>("kind")?.and_then(Kind::parse),
         };
         causes.0.insert(row.try_get("id")?, dependencies);
+    }
+    for receiver in receivers::states(client, &ids).await?.into_iter().filter(|receiver| receiver.host.is_some()) {
+        let dependencies = Dependencies {
+            name: receiver.name,
+            host: receiver.host,
+            worked_at: receiver.last_success_at,
+            failing_as: receiver.is_circuit_open.then_some(Kind::CircuitOpen),
+            ..Dependencies::default()
+        };
+        causes.0.insert(receiver.endpoint_id, dependencies);
     }
     Ok(causes)
 }

@@ -1,8 +1,10 @@
 //! Opens and resolves alerts in bulk, and selects the changes to send.
 
 use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::causes::subject_id;
 use surehook_core::model::problem::paging::{self, RecentAlert, SentState};
 use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::internal::receivers;
 use surehook_outbox::store::{DatabaseError, Sql};
 
 use super::alert_causes;
@@ -76,12 +78,20 @@ pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> R
 /// ends with its worker, which is no evidence that the endpoint has recovered.
 pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
     let sql = "
-        SELECT a.alert_id, a.kind, a.subject, a.name, a.details, a.opened_at, a.resolved_at
-          FROM alerts AS a JOIN endpoints AS e ON e.endpoint_id::text = a.subject
-         WHERE a.resolved_at IS NULL AND a.kind = 'circuit_open' AND e.state = 'active'
-           AND EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = e.endpoint_id AND l.ready_at IS NOT NULL)
-           AND NOT EXISTS (SELECT FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id AND s.last_success_at > a.opened_at)";
-    read_problems(&client.query(sql, &[]).await?)
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts WHERE resolved_at IS NULL AND kind = 'circuit_open'";
+    let alerts = client.query(sql, &[]).await?.iter().map(read_alert).collect::<Result<Vec<_>, _>>()?;
+    if alerts.is_empty() {
+        return Ok(Vec::new());
+    }
+    let ids = Vec::from_iter(alerts.iter().filter_map(|alert| subject_id(&alert.subject)));
+    let receivers = receivers::states(client, &ids).await?;
+    let is_unrecovered = |alert: &Alert| {
+        let receiver = receivers.iter().find(|receiver| Some(receiver.endpoint_id) == subject_id(&alert.subject));
+        receiver.is_some_and(|receiver| receiver.has_work && receiver.last_success_at <= Some(alert.opened_at))
+    };
+    let problem = |alert: Alert| Problem::new(Kind::CircuitOpen, alert.subject, alert.name, alert.details);
+    Ok(alerts.into_iter().filter(is_unrecovered).map(problem).collect())
 }
 
 fn read_problems(rows: &[tokio_postgres::Row]) -> Result<Vec<Problem>, DatabaseError> {

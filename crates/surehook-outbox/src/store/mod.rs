@@ -38,6 +38,7 @@ mod plans;
 mod pool;
 pub mod pooler;
 pub(crate) mod publish;
+pub(crate) mod receivers;
 pub mod record;
 pub(crate) mod rehearsal;
 mod remedy;

@@ -85,6 +85,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_delivery_hash",
         "outbox_enqueue", // The application's overload.
         "outbox_ignores_case",
+        "outbox_is_gone",
         "outbox_matching_endpoints",
         "outbox_scope_key",
         "outbox_scope_matches",
@@ -93,6 +94,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_subscribes_to",
         "outbox_uuid_v7",
         "outbox_uuid_v8",
+        "surehook_released_reason_code",
     ];
     let unpinned: Vec<String> = world.sql.query_one(unpinned, &[]).await.unwrap().get(0);
     assert_eq!(unpinned, expected, "add new functions to store/migrate/functions.sql");
