@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::Value;
 use surehook_core::model::alert::PAGERDUTY_URL;
 use surehook_core::model::remote::RemoteUrl;
 use surehook_outbox::model::target::PAGERDUTY;
