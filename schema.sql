@@ -58,7 +58,8 @@
 --  41. crates/surehook-outbox/migrations/20261230_fan_out_steps.sql
 --  42. crates/surehook-outbox/migrations/20261230_relayed_events.sql
 --  43. crates/surehook-outbox/migrations/20261231_expected_pull_requests.sql
---  43. crates/surehook-outbox/migrations/20261231_gone_endpoints.sql
+--  44. crates/surehook-outbox/migrations/20261231_gone_endpoints.sql
+--  45. crates/surehook-outbox/migrations/20261231_caseless_names.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -221,6 +222,8 @@ CREATE TABLE endpoints (
 CREATE INDEX endpoints_by_listed_scope ON endpoints USING gin ((jsonb_path_query_array(scopes,
     '$[*]."aggregate_id"'::jsonpath) || jsonb_path_query_array(scopes,
     '$[*]."prefix"'::jsonpath))) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
+CREATE INDEX endpoints_by_lowercase_prefix ON endpoints USING gin ((lower(jsonb_path_query_array(scopes,
+    '$[*]."prefix"'::jsonpath)::text COLLATE "C")::jsonb)) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
 CREATE INDEX endpoints_by_scope ON endpoints (aggregate_id) WHERE state <> 'removed'::text;
 CREATE INDEX endpoints_by_scope_key ON endpoints (outbox_scope_key(state, aggregate_id, aggregate_group,
     scopes) COLLATE "C");
@@ -1355,6 +1358,15 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Whether globs select this name in any case. Internal.
+CREATE OR REPLACE FUNCTION outbox_ignores_case(aggregate_name text)
+ RETURNS boolean
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT strpos($1, '/') > 0 AND surehook_is_forge_name($1)
+$function$;
+
 -- Inserts deliveries under the numbers that outbox_extend_lanes reserved. Returns whether there were any. Internal.
 CREATE OR REPLACE FUNCTION outbox_insert_deliveries(ids uuid[], aggregate_ids text[], places tid[],
     positions integer[], webhooks text[], endpoints uuid[], starts integer[], sizes integer[], lane_ids bigint[],
@@ -1519,6 +1531,39 @@ AS $function$
     SELECT s.endpoint_id, s.format, s.ordered FROM outbox_subscribed_endpoints($1, $2, $3) AS s
 $function$;
 
+-- The endpoints whose scopes include an aggregate only if case is ignored. Internal.
+CREATE OR REPLACE FUNCTION outbox_other_case_endpoints(aggregate_id text, aggregate_name text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ LANGUAGE plpgsql
+ STABLE ROWS 1
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'on'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    keys text[] := ARRAY(SELECT left(lower($2 COLLATE "C"), n) FROM generate_series(0, least(length($2), 64)) AS n);
+BEGIN
+    -- The keys of groups start with a slash, which precedes the digit 0.
+    RETURN QUERY
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
+     WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" >= '/'
+       AND outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" < '0'
+       AND starts_with(lower($2 COLLATE "C"), lower(e.aggregate_group COLLATE "C") || '/')
+       AND NOT starts_with($2, e.aggregate_group || '/');
+    RETURN QUERY
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types
+      FROM (SELECT * FROM endpoints
+             WHERE scopes IS NOT NULL
+               AND lower((jsonb_path_query_array(scopes, '$[*].prefix')::text) COLLATE "C")::jsonb ?| keys
+            OFFSET 0) AS e
+     WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) = ''
+       AND CASE WHEN EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches(s.scope, $1, $2))
+                THEN false
+                ELSE EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches_any_case(s.scope, $2)) END;
+END $function$;
+
 -- Publishes an event in the caller's transaction and returns its id. It is delivered if and only if the transaction
 -- commits.
 CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, payload jsonb,
@@ -1668,6 +1713,17 @@ AS $function$
                 ELSE ($1 ->> 'aggregate_id' = $2) IS TRUE END
 $function$;
 
+-- Whether an element of endpoints.scopes is a glob that matches a name if case is ignored. Internal.
+CREATE OR REPLACE FUNCTION outbox_scope_matches_any_case(scope jsonb, aggregate_name text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT CASE WHEN starts_with(lower($2 COLLATE "C"), lower(($1 ->> 'prefix') COLLATE "C"))
+                THEN (substr($2, length($1 ->> 'prefix') + 1) COLLATE "C") ~* ($1 ->> 'regex')
+                ELSE false END
+$function$;
+
 -- The endpoints whose scopes include an aggregate, each once. Internal.
 CREATE OR REPLACE FUNCTION outbox_scoped_endpoints(aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
@@ -1684,6 +1740,8 @@ AS $function$
     UNION ALL
     SELECT * FROM outbox_listed_endpoints($1, $2)
      WHERE (SELECT min(outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C") FROM endpoints AS e) = ''
+    UNION ALL
+    SELECT * FROM outbox_other_case_endpoints($1, $2) WHERE outbox_ignores_case($2)
 $function$;
 
 -- Maintains outbox_lanes.turn.
@@ -1841,9 +1899,28 @@ END $function$;
 --  24. crates/surehook-store/migrations/20261230_relay.sql
 --  25. crates/surehook-store/migrations/20261230_departures.sql
 --  26. crates/surehook-store/migrations/20261231_forge_comparisons.sql
---  26. crates/surehook-store/migrations/20261231_build_facts.sql
---  26. crates/surehook-store/migrations/20261231_build_alerts.sql
---  26. crates/surehook-store/migrations/20261231_reason_codes.sql
+--  27. crates/surehook-store/migrations/20261231_build_facts.sql
+--  28. crates/surehook-store/migrations/20261231_build_alerts.sql
+--  29. crates/surehook-store/migrations/20261231_reason_codes.sql
+--  30. crates/surehook-store/migrations/20261231_self_checks.sql
+--  31. crates/surehook-store/migrations/20261231_unselected_hooks.sql
+--  32. crates/surehook-store/migrations/20261231_installation.sql
+--  33. crates/surehook-store/migrations/20261231_alert_checks.sql
+--  34. crates/surehook-store/migrations/20261231_manifests.sql
+--  35. crates/surehook-store/migrations/20261231_request_budgets.sql
+--  36. crates/surehook-store/migrations/20261231_forge_identities.sql
+
+-- Shows when no process was checking for alerts. It has at most one row.
+CREATE TABLE alert_checks (
+    -- Always true.
+    singleton boolean NOT NULL DEFAULT true,
+    -- When the next check is expected.
+    due_at timestamp with time zone NOT NULL,
+    -- The end of the time to catch up after the latest outage. NULL if there was none.
+    caught_up_at timestamp with time zone,
+    CONSTRAINT alert_checks_pkey PRIMARY KEY (singleton),
+    CONSTRAINT alert_checks_singleton_check CHECK (singleton)
+);
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -2064,6 +2141,49 @@ CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) 
 CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint_id, GREATEST(started_at,
     delivered_at)) WHERE started_at IS NOT NULL;
 
+-- What a forge has said about the token and the webhook of a connection.
+CREATE TABLE forge_access (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- NULL: never, or the forge does not say.
+    token_expires_at timestamp with time zone,
+    -- Whether GitHub has sent a webhook of the organization, the only kind that can be recovered, with the current
+    -- secret. NULL: unknown.
+    has_organization_hook boolean,
+    CONSTRAINT forge_access_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT forge_access_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE
+);
+
+-- The request budget of each forge connection, which all servers share. Every request updates its row.
+CREATE TABLE forge_budgets (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- Whether the user gave forges.interval_s. Any value other than the default counts as given.
+    is_interval_chosen boolean NOT NULL,
+    -- The budget for the API and Git together.
+    requests_per_hour integer NOT NULL,
+    -- The time between the regular polls of each repository.
+    sweep_s integer NOT NULL,
+    -- Whether sweep_s is longer than forges.interval_s.
+    is_stretched boolean NOT NULL,
+    -- Until when the requests so far have used up the budget.
+    spent_until timestamp with time zone NOT NULL DEFAULT now(),
+    -- The same for the requests of Git alone.
+    git_spent_until timestamp with time zone NOT NULL DEFAULT now(),
+    -- Until when no request is sent, because the forge has reported a rate limit.
+    held_until timestamp with time zone,
+    -- Whether polls wait for a successful listing, because the API has responded with 401.
+    is_token_rejected boolean NOT NULL DEFAULT false,
+    -- When a poll last had to wait for the budget.
+    deferred_at timestamp with time zone,
+    CONSTRAINT forge_budgets_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT forge_budgets_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_budgets_requests_per_hour_check CHECK (requests_per_hour > 0),
+    CONSTRAINT forge_budgets_sweep_s_check CHECK (sweep_s > 0)
+) WITH (fillfactor=50);
+
 -- The schedule and position of the comparison of each connection's pull requests.
 CREATE TABLE forge_comparisons (
     -- The connection.
@@ -2111,6 +2231,9 @@ CREATE TABLE forge_hooks (
     requests integer NOT NULL DEFAULT 0,
     -- The time of the last of them.
     requested_at timestamp with time zone,
+    -- It was acknowledged without its event, as for an excluded repository. Recovery does not request it, but a
+    -- redelivery is not a duplicate.
+    is_dropped boolean NOT NULL DEFAULT false,
     CONSTRAINT forge_hooks_pkey PRIMARY KEY (connection_id, delivery_id),
     CONSTRAINT forge_hooks_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
@@ -2124,6 +2247,22 @@ CREATE TABLE forge_hooks (
 CREATE INDEX forge_hooks_by_age ON forge_hooks (changed_at);
 CREATE INDEX forge_hooks_not_stored ON forge_hooks (connection_id, sent_at) WHERE state <> 'stored'::text;
 CREATE INDEX forge_hooks_requested ON forge_hooks (connection_id, requested_at) WHERE requested_at IS NOT NULL;
+
+-- What a forge lists about a repository, besides the columns of remotes. For a mirror that 0.3.0 registered, the next
+-- listing adds the row.
+CREATE TABLE forge_identities (
+    -- The mirror.
+    repository_id uuid NOT NULL,
+    -- The row applies only while remotes has this value.
+    upstream_id bigint NOT NULL,
+    -- By the clock of the forge. The same id with another time is another repository.
+    created_at timestamp with time zone,
+    -- The public clone URL, for payloads. Polls use remotes.url.
+    clone_url text,
+    CONSTRAINT forge_identities_pkey PRIMARY KEY (repository_id),
+    CONSTRAINT forge_identities_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES remotes(repository_id) ON DELETE CASCADE
+);
 
 -- Which changes the webhook of each connection is expected to report.
 CREATE TABLE forge_listeners (
@@ -2153,6 +2292,8 @@ CREATE TABLE forge_pull_requests (
     head text NOT NULL,
     -- False if it is closed or merged.
     is_open boolean NOT NULL,
+    -- Whether it is marked as a draft.
+    is_draft boolean NOT NULL,
     -- The time of that state, by the clock of the forge.
     updated_at timestamp with time zone NOT NULL,
     -- hook: the forge's event was relayed. reconstructed: surehook built the event. unsent: there was no event for this
@@ -2251,6 +2392,28 @@ CREATE TABLE forge_secrets (
     CONSTRAINT forge_secrets_secret_check CHECK (secret <> ''::text)
 );
 
+-- The repositories that signed webhooks have named, until a listing has them.
+CREATE TABLE forge_unlisted_repositories (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- Its full name in the latest webhook. Empty if only its removal was reported.
+    name text NOT NULL,
+    -- reported: not looked up yet. invisible: the token cannot see it. removed: a webhook reported its deletion or
+    -- transfer, so late ones are ignored for a day.
+    state text NOT NULL,
+    -- When the first webhook arrived, or that of its removal.
+    reported_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The refs that those webhooks reported. Its first fetch sends them.
+    pushed_refs text[] NOT NULL DEFAULT '{}'::text[],
+    CONSTRAINT forge_unlisted_repositories_pkey PRIMARY KEY (connection_id, upstream_id),
+    CONSTRAINT forge_unlisted_repositories_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_unlisted_repositories_state_check CHECK (state = ANY (ARRAY['reported'::text, 'invisible'::text,
+        'removed'::text]))
+);
+
 -- The changes that a poll or a comparison found, and that the webhook should have reported. The next webhook of the
 -- repository deletes them.
 CREATE TABLE forge_unreported_changes (
@@ -2265,6 +2428,20 @@ CREATE TABLE forge_unreported_changes (
     CONSTRAINT forge_unreported_changes_pkey PRIMARY KEY (connection_id, upstream_id, change_id),
     CONSTRAINT forge_unreported_changes_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE
+);
+
+-- Counts the webhooks of a connection that no endpoint selected when they arrived.
+CREATE TABLE forge_unselected_hooks (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The day of the last one, in UTC.
+    day date NOT NULL,
+    -- Their size on that day, including those beyond the limit, which were not stored.
+    bytes bigint NOT NULL,
+    CONSTRAINT forge_unselected_hooks_pkey PRIMARY KEY (connection_id),
+    CONSTRAINT forge_unselected_hooks_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_unselected_hooks_bytes_check CHECK (bytes >= 0)
 );
 
 -- The forge connections, with the state of their listings and inbound hooks.
@@ -2340,6 +2517,49 @@ CREATE TABLE forges (
 ) WITH (fillfactor=70);
 CREATE UNIQUE INDEX forges_org_key ON forges (url, lower(org));
 
+-- Has one row while a manifest is being applied.
+CREATE TABLE manifest_lock (
+    -- Limits the table to one row.
+    is_only_row boolean NOT NULL DEFAULT true,
+    -- Random for each apply.
+    holder_id uuid NOT NULL,
+    -- After this time, another apply can take the lock. The holder extends it.
+    expires_at timestamp with time zone NOT NULL,
+    CONSTRAINT manifest_lock_pkey PRIMARY KEY (is_only_row),
+    CONSTRAINT manifest_lock_is_only_row_check CHECK (is_only_row)
+);
+
+-- The expected builds that were missing at the last health check.
+CREATE TABLE missing_builds (
+    -- The push or pull request.
+    event_id uuid NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- When a health check first found it missing.
+    missed_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The alert that reports it. NULL while it waits for one.
+    alert_id uuid,
+    CONSTRAINT missing_builds_pkey PRIMARY KEY (event_id, endpoint_id),
+    CONSTRAINT missing_builds_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE SET NULL,
+    CONSTRAINT missing_builds_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
+        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE
+);
+
+-- The repositories that a data directory has recorded, and that the database lost when it went back in time.
+CREATE TABLE missing_repositories (
+    -- Its former id.
+    repository_id uuid NOT NULL,
+    -- The storage that recorded it.
+    storage_id uuid NOT NULL,
+    -- Its former name.
+    name text NOT NULL,
+    -- Its absolute path if it was imported, as bytes.
+    path bytea,
+    -- It was added again, or an operator has accepted its loss.
+    is_settled boolean NOT NULL DEFAULT false,
+    CONSTRAINT missing_repositories_pkey PRIMARY KEY (repository_id)
+);
+
 -- The polls that found pushes. Those pushes happened between the two times.
 CREATE TABLE poll_periods (
     -- The followed repository.
@@ -2380,21 +2600,6 @@ CREATE TABLE pull_request_changes (
 CREATE INDEX pull_request_changes_by_commit ON pull_request_changes (head_sha);
 CREATE INDEX pull_request_changes_by_ref ON pull_request_changes (repository_id, ref, created_at);
 CREATE INDEX pull_request_changes_by_time ON pull_request_changes (created_at);
--- The expected builds that were missing at the last health check.
-CREATE TABLE missing_builds (
-    -- The push or pull request.
-    event_id uuid NOT NULL,
-    -- The endpoint.
-    endpoint_id uuid NOT NULL,
-    -- When a health check first found it missing.
-    missed_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- The alert that reports it. NULL while it waits for one.
-    alert_id uuid,
-    CONSTRAINT missing_builds_pkey PRIMARY KEY (event_id, endpoint_id),
-    CONSTRAINT missing_builds_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE SET NULL,
-    CONSTRAINT missing_builds_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
-        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE
-);
 
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.
@@ -2418,6 +2623,25 @@ CREATE TABLE pushes (
     CONSTRAINT pushes_check CHECK (cardinality(ids) = cardinality(refs))
 );
 CREATE INDEX pushes_by_repository ON pushes (repository_id, noted_at);
+
+-- What the listings of a forge say about the activity in each repository.
+CREATE TABLE remote_hints (
+    -- The mirror.
+    repository_id uuid NOT NULL,
+    -- The time of its last activity in the latest listing, by the clock of the forge.
+    activity_at timestamp with time zone NOT NULL,
+    -- Until when, by the same clock, a push may leave activity_at unchanged.
+    blind_until timestamp with time zone NOT NULL,
+    -- Whether activity_at has changed since the first listing.
+    has_changed boolean NOT NULL DEFAULT false,
+    -- When a listing last found a change. NULL once a poll that started later has succeeded.
+    changed_at timestamp with time zone,
+    -- The start of the last listing before that change, if it would have shown a push.
+    unchanged_at timestamp with time zone,
+    CONSTRAINT remote_hints_pkey PRIMARY KEY (repository_id),
+    CONSTRAINT remote_hints_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES remotes(repository_id) ON DELETE CASCADE
+);
 
 -- The secrets of followed repositories.
 CREATE TABLE remote_secrets (
@@ -2489,7 +2713,8 @@ CREATE TABLE remotes (
     rate_limited boolean NOT NULL DEFAULT false,
     -- The forge connection that provides the settings and the credential. NULL: it is followed individually.
     connection_id uuid,
-    -- The id of the repository in the forge; the default numeric id in payloads.
+    -- The id of the repository in the forge; the default numeric id in payloads. Negative once the forge has given the
+    -- id to another repository.
     upstream_id bigint,
     -- Why its connection no longer polls it. It is then also paused. hidden: the token does not see it, and nothing
     -- shows that it has gone.
@@ -2580,6 +2805,8 @@ CREATE TABLE repositories (
     -- The path that a watched repository had before its directory lost the suffix .git. A repository that appears there
     -- takes over its endpoints.
     retired_from bytea,
+    -- As in watches, for an imported repository outside any watch.
+    typed_path bytea,
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
     CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT repositories_watch_id_fkey FOREIGN KEY (watch_id) REFERENCES watches(watch_id) ON DELETE SET NULL,
@@ -2598,10 +2825,12 @@ CREATE TABLE repositories (
         'unavailable'::text, 'held'::text, 'deleting'::text, 'deleted'::text, 'detached'::text])),
     CONSTRAINT repositories_web_url_check CHECK (web_url <> ''::text)
 );
+CREATE INDEX repositories_by_lowercase_name ON repositories (lower(name COLLATE "C"));
 CREATE INDEX repositories_by_retired_path ON repositories (retired_from) WHERE retired_from IS NOT NULL;
 CREATE INDEX repositories_deleted_by_name ON repositories (name) WHERE state = 'deleted'::text;
 CREATE INDEX repositories_detached_by_name ON repositories (name) WHERE state = 'detached'::text;
 CREATE INDEX repositories_detached_by_path ON repositories (path) WHERE state = 'detached'::text;
+CREATE INDEX repositories_with_typed_path ON repositories (storage_id) WHERE typed_path IS NOT NULL;
 CREATE UNIQUE INDEX repositories_name_key ON repositories (name) WHERE state <> ALL (ARRAY['deleted'::text,
     'detached'::text]);
 CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHERE state <> ALL (ARRAY['deleted'::text,
@@ -2622,6 +2851,17 @@ CREATE TABLE repository_departures (
     renamed_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     CONSTRAINT repository_departures_pkey PRIMARY KEY (endpoint_id, repository_id),
     CONSTRAINT repository_departures_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES repositories(repository_id) ON DELETE CASCADE
+);
+
+-- The names that repositories had before a rename, which a manifest may still use.
+CREATE TABLE repository_former_names (
+    -- The renamed repository.
+    repository_id uuid NOT NULL,
+    -- A name that it had. Another repository may have it now.
+    name text NOT NULL,
+    CONSTRAINT repository_former_names_pkey PRIMARY KEY (repository_id, name),
+    CONSTRAINT repository_former_names_repository_id_fkey FOREIGN KEY (repository_id)
         REFERENCES repositories(repository_id) ON DELETE CASCADE
 );
 
@@ -2676,6 +2916,22 @@ CREATE TABLE repository_refs (
     CONSTRAINT repository_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[20, 32]))
 );
 CREATE INDEX repository_refs_hold ON repository_refs (repository_id) WHERE hold IS NOT NULL;
+
+-- The latest self-check of each server and worker, for display. A row expires after three minutes.
+CREATE TABLE self_checks (
+    -- The process.
+    process_id uuid NOT NULL,
+    -- Its host name and process id.
+    node text NOT NULL,
+    -- The steps that passed, with their times.
+    steps text NOT NULL DEFAULT ''::text,
+    -- The step that failed, and why. NULL if all passed.
+    failure text,
+    -- When the row was written.
+    checked_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT self_checks_pkey PRIMARY KEY (process_id),
+    CONSTRAINT self_checks_failure_check CHECK (failure <> ''::text)
+);
 
 -- What a forge says about the build behind a check run or job. A plain status has no row.
 CREATE TABLE status_origins (
@@ -2780,6 +3036,24 @@ CREATE TABLE storages (
     CONSTRAINT storages_public_url_check CHECK (public_url <> ''::text)
 );
 
+-- The identity and state of the installation as a whole.
+CREATE TABLE surehook_installation (
+    -- Limits the table to one row.
+    singleton boolean NOT NULL DEFAULT true,
+    -- Random. Also stored in each data directory.
+    installation_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- Each active server increases it, and then stores it in its data directory. A higher value there reveals lost
+    -- commits.
+    generation bigint NOT NULL DEFAULT 0,
+    -- When a server last found that commits were lost. NULL after an operator has dealt with it.
+    rewound_at timestamp with time zone,
+    -- Set by restore --paused. Servers and workers then contact nobody.
+    is_paused boolean NOT NULL DEFAULT false,
+    CONSTRAINT surehook_installation_pkey PRIMARY KEY (singleton),
+    CONSTRAINT surehook_installation_generation_check CHECK (generation >= 0),
+    CONSTRAINT surehook_installation_singleton_check CHECK (singleton)
+) WITH (fillfactor=50);
+
 -- The permissions of non-admin tokens.
 CREATE TABLE token_grants (
     -- The token.
@@ -2859,6 +3133,8 @@ CREATE TABLE watches (
     skipped jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- When watching began, by the clock of its node, because it is compared with file times.
     created_at timestamp with time zone NOT NULL,
+    -- The absolute path that the operator gave, if it has a symbolic link. path changes when it leads elsewhere.
+    typed_path bytea,
     CONSTRAINT watches_pkey PRIMARY KEY (watch_id),
     CONSTRAINT watches_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT watches_storage_id_path_key UNIQUE (storage_id, path),
@@ -2885,6 +3161,7 @@ $function$;
 --   1. crates/surehook-store/migrations/20261226_search.sql
 --   2. crates/surehook-store/migrations/20261226_remote_encryption.sql
 --   3. crates/surehook-store/migrations/20261230_forge_encryption.sql
+--   4. crates/surehook-store/migrations/20261231_forge_name_case.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -2895,6 +3172,28 @@ SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_a
        surehook_push_commits(payload, 7) COLLATE "C" AS short_commits
   FROM outbox_events
  WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
+
+-- Whether a name is in the organization of a forge connection, and no other kind of repository has it. Internal.
+CREATE OR REPLACE FUNCTION surehook_is_forge_name(repository_name text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    -- A program can enqueue its own events with privileges on the outbox's tables alone.
+    IF NOT (has_table_privilege('forges', 'SELECT') AND has_table_privilege('remotes', 'SELECT')
+            AND has_table_privilege('repositories', 'SELECT')) THEN
+        RETURN false;
+    END IF;
+    -- If two forges have an organization of this name, its case may be all that separates their endpoints.
+    IF (SELECT count(DISTINCT f.url) FROM forges AS f
+         WHERE starts_with(lower($1 COLLATE "C"), lower(f.org COLLATE "C") || '/')) <> 1 THEN
+        RETURN false;
+    END IF;
+    RETURN NOT EXISTS (
+        SELECT FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
+         WHERE r.name = $1 AND r.state NOT IN ('deleted', 'detached') AND m.connection_id IS NULL);
+END $function$;
 
 -- The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.
 CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
