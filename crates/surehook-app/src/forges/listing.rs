@@ -78,7 +78,7 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
         }
     };
     let outcome = tokio::select! {
-        outcome = list(app, forge, prune) => outcome,
+        outcome = Box::pin(list(app, forge, prune)) => outcome,
         lost = renew => {
             lost?;
             return Err(AppError::conflict("The connection was removed, or another process has taken over its listing."));

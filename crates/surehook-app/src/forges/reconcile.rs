@@ -110,7 +110,7 @@ impl<'a> Reconciler<'a> {
                         unfollowed.insert(found.id, Unfollowed::Waiting(first_fetch));
                         continue;
                     }
-                    let outcome = self.register(found, &first_fetch).await;
+                    let outcome = Box::pin(self.register(found, &first_fetch)).await;
                     if outcome.is_ok() {
                         registered += 1;
                         repositories::refresh_plans(&self.app.database, registered, "remotes").await;

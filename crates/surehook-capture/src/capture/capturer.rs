@@ -186,7 +186,8 @@ impl Capturer {
 
     /// Like [`Self::capture`], but skips refs whose files are unchanged since the last capture.
     pub async fn capture_push(&self, repository_id: Uuid) -> Result<Captured, CaptureError> {
-        self.queue.take(repository_id, || self.run(repository_id, Confirmed::No)).await
+        // Boxed, because every caller's future would otherwise contain it, and debug builds copy those on the stack.
+        self.queue.take(repository_id, || Box::pin(self.run(repository_id, Confirmed::No))).await
     }
 
     /// Like [`Self::capture`], which succeeds even if single refs are unreadable, set aside or still changing. Returns one
