@@ -23,7 +23,7 @@ use surehook_store::remotes::{self, Remote};
 use surehook_store::repositories::{self, NewRepository, Origin};
 use uuid::Uuid;
 
-use super::listing::Listing;
+use super::listing::{CLOCK_ERROR, Listing};
 use super::{Coverage, access};
 use crate::repositories::lifecycle::{self, DeleteRepository};
 use crate::{App, AppError};
@@ -267,7 +267,7 @@ impl<'a> Reconciler<'a> {
                 return Ok(first.clone());
             }
             // A later one was not the repository that the previous listing had under this id.
-            Some(_) if found.created_at.is_none_or(|at| at <= forge.listed_at) => {
+            Some(_) if found.created_at.is_none_or(|at| at <= forge.listed_at + CLOCK_ERROR) => {
                 return Ok(FirstFetch::existing(found, forge.as_of));
             }
             _ => {}
@@ -387,7 +387,8 @@ impl<'a> Reconciler<'a> {
     }
 
     async fn trash(&self, id: Uuid, name: &str) -> Result<(), AppError> {
-        lifecycle::delete(self.app, name, DeleteRepository { expected_id: Some(id), ..Default::default() }).await?;
+        let request = DeleteRepository { expected_id: Some(id), ..Default::default() };
+        Box::pin(lifecycle::delete(self.app, name, request)).await?;
         tracing::info!(repository = name, "moved a mirror to the trash, because a new repository has its name");
         Ok(())
     }
@@ -397,7 +398,9 @@ impl<'a> Reconciler<'a> {
         let repository = repositories::find_by_id(&self.app.database, id).await?;
         let repository = repository.ok_or_else(|| AppError::conflict("its mirror was deleted"))?;
         let details = json!({ "new_name": name.as_str(), "forge": self.forge.name });
-        self.app.audited("repository.rename", &repository.name, details, self.storage.rename(&repository, &name)).await
+        self.app
+            .audited("repository.rename", &repository.name, details, Box::pin(self.storage.rename(&repository, &name)))
+            .await
     }
 
     /// Commits the row, if there is a `new_name`, together with its remote and its endpoints.

@@ -96,6 +96,17 @@ async fn a_repository_whose_id_was_taken_is_reported_until_it_is_created_again()
 }
 
 #[tokio::test]
+async fn a_repository_with_the_id_of_an_excluded_one_is_new() {
+    let site = new_site(Dialect::Gitea).await;
+    let id = site.create("acme/old", &[]);
+    site.connect(json!({ "excludes": ["old"] })).await;
+    site.mock.delete("acme/old");
+    create_with_id(&site, "acme/new", id);
+    site.sync().await;
+    assert_eq!(site.events().await, ["acme/new created main"]);
+}
+
+#[tokio::test]
 async fn the_first_listing_after_an_upgrade_only_records_identities() {
     let (site, _) = connected(Dialect::Gitea).await;
     let before = mirror_ids(&site).await;
