@@ -17,7 +17,7 @@ pub(super) fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
     if host.as_ref().is_some_and(is_local) {
         steps.push(
             "The URL below works only on this machine. If the forge runs elsewhere, set public_url in surehook's\n\
-             configuration, or pass --public-url, restart the server, and take the new URL from: surehook forge show"
+             configuration, or pass --public-url, restart surehook, and take the new URL from: surehook forge show NAME"
                 .to_owned(),
         );
     }
