@@ -84,13 +84,13 @@ async fn the_table_of_a_renamed_repository_creates_no_second_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_migration_finds_earlier_renames_in_the_audit_log() {
     let site = Site::new().await;
-    site.apply("[repositories.api]\n[repositories.web]\n[repositories.other]", json!({})).await;
-    for (old, new) in [("api", "v2"), ("web", "api"), ("v2", "core")] {
+    site.apply("[repositories.app]\n[repositories.web]\n[repositories.other]", json!({})).await;
+    for (old, new) in [("app", "v2"), ("web", "app"), ("v2", "core")] {
         site.run(async |app| lifecycle::rename(app, old, new).await).unwrap();
     }
     site.app.execute("DROP TABLE manifest_lock, repository_former_names").await;
     site.app.execute(include_str!("../../../surehook-store/migrations/20261231_manifests.sql")).await;
     let sql = "SELECT string_agg(f.name || '>' || r.name, ' ' ORDER BY f.name)
                  FROM repository_former_names AS f JOIN repositories AS r USING (repository_id)";
-    assert_eq!(site.app.sql.query_one(sql, &[]).await.unwrap().get::<_, &str>(0), "api>core v2>core web>api");
+    assert_eq!(site.app.sql.query_one(sql, &[]).await.unwrap().get::<_, &str>(0), "app>core v2>core web>app");
 }
