@@ -19,7 +19,7 @@ use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
 
 use super::cache::{Cache, approximate_bytes};
-use super::meter::{Meter, Refusal};
+use super::meter::Meter;
 use super::rate_limit;
 use super::shorten::{
     KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, RELAYED_TEXT_BYTES_MAX, STEP_BYTES, Shortened, TEXT_BYTES_MAX,
@@ -38,6 +38,12 @@ const LIST_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The most items that [`Api::newest`] returns.
 const NEWEST_MAX: usize = 1000;
 const MESSAGE_CHARS_MAX: usize = 300;
+const UNAUTHORIZED: &str = "the forge rejected the token";
+
+/// Whether the forge responded with 401.
+pub fn is_unauthorized(error: &ForgeError) -> bool {
+    matches!(error, ForgeError::Rejected(message) if message.to_string().starts_with(UNAUTHORIZED))
+}
 
 /// The query parameter that sets the size of a page, and the size to request.
 #[derive(Clone, Copy)]
@@ -308,21 +314,16 @@ impl Api {
         if is_success {
             return Ok(response);
         }
-        let refusal = match status {
-            _ if is_refusal && rate_limit::is_api_only(response.headers()) => None,
-            _ if is_refusal => self.remaining_wait().map(Refusal::RateLimit),
-            StatusCode::UNAUTHORIZED => Some(Refusal::Token),
-            _ => None,
-        };
-        if let (Some(meter), Some(refusal)) = (&self.meter, refusal) {
-            meter.report(refusal).await;
+        if is_refusal
+            && !rate_limit::is_api_only(response.headers())
+            && let (Some(meter), Some(wait)) = (&self.meter, self.remaining_wait())
+        {
+            meter.hold(wait).await;
         }
         let failure = format!("{method} {}: HTTP {}{message}", path_of(route), status.as_u16());
         Err(match status.as_u16() {
             _ if is_refusal => ForgeError::RateLimited(self.remaining_wait().unwrap_or_default()),
-            401 => ForgeError::Rejected(
-                Message::from(format!("the forge rejected the token ({failure})")).about(Setting::Token),
-            ),
+            401 => ForgeError::Rejected(Message::from(format!("{UNAUTHORIZED} ({failure})")).about(Setting::Token)),
             403 => ForgeError::Rejected(
                 Message::from(format!("the token lacks a permission ({failure})")).about(Setting::Token),
             ),

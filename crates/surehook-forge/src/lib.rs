@@ -29,8 +29,9 @@ use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl};
 use uuid::Uuid;
 
+pub use self::api::is_unauthorized;
 use self::api::{Api, Paging};
-pub use self::meter::{Meter, MeterFuture, Refusal};
+pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
 pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, ForgeRepository};
 use surehook_core::model::remote::PollError;
-use surehook_forge::Client;
+use surehook_forge::{Client, is_unauthorized};
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
 use surehook_store::forges::{self, Forge, budgets};
@@ -105,7 +105,10 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
 async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, ReconcileError> {
     Coverage::check(&forge.settings)?;
     let client = forge.client(&app.database).await??;
-    let listing = Listing::read(&client, forge.as_of).await?;
-    budgets::set_token_rejected(&app.database.session().await?, forge.connection_id, false).await?;
+    let listing = Listing::read(&client, forge.as_of).await;
+    // Only the listing decides this, because a 401 for another route may concern one repository.
+    let is_rejected = listing.as_ref().is_err_and(is_unauthorized);
+    budgets::set_token_rejected(&app.database.session().await?, forge.connection_id, is_rejected).await?;
+    let listing = listing?;
     Reconciler::new(app, forge, client).await?.run(listing, prune).await
 }

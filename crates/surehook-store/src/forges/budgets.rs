@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::budget::{Backlog, Budget, FETCH_REQUESTS, Interval, Priority};
 use surehook_core::model::forge::ForgeError;
-use surehook_forge::{Meter, MeterFuture, Refusal};
+use surehook_forge::{Meter, MeterFuture};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -23,7 +23,7 @@ pub struct Account {
     pub backlog: Backlog,
     /// The end of a rate limit that the forge has reported, if that is in the future.
     pub held_until: Option<Timestamp>,
-    /// Polls wait for a successful listing.
+    /// Polls wait, because the latest listing got 401.
     pub is_token_rejected: bool,
 }
 
@@ -174,14 +174,6 @@ impl ApiMeter {
         let backlog = Backlog { total: remaining(&row, "total_s")?, ..Backlog::default() };
         Ok(if held.is_zero() { Ok(backlog.api_wait()) } else { Err(ForgeError::RateLimited(held)) })
     }
-
-    async fn record(&self, refusal: Refusal) -> Result<(), DatabaseError> {
-        let session = self.database.session().await?;
-        match refusal {
-            Refusal::RateLimit(wait) => hold(&session, self.connection_id, wait).await,
-            Refusal::Token => set_token_rejected(&session, self.connection_id, true).await,
-        }
-    }
 }
 
 /// A failure of the database is not the forge's, and the caller meets it again when it stores the response.
@@ -199,9 +191,10 @@ impl Meter for ApiMeter {
         })
     }
 
-    fn report(&self, refusal: Refusal) -> MeterFuture<'_, ()> {
+    fn hold(&self, wait: Duration) -> MeterFuture<'_, ()> {
         Box::pin(async move {
-            if let Err(error) = self.record(refusal).await {
+            let held = async { hold(&self.database.session().await?, self.connection_id, wait).await };
+            if let Err(error) = held.await {
                 tracing::warn!(%error, "cannot hold the requests of a connection");
             }
         })

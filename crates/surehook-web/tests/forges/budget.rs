@@ -153,6 +153,28 @@ async fn a_revoked_token_is_not_tried_on_every_repository() {
 }
 
 #[tokio::test]
+async fn polls_resume_when_the_token_works_again_even_if_the_api_is_down() {
+    let site = connected(Dialect::Gitlab, json!({})).await;
+    site.mock.commit("acme/b", "main");
+    site.mock.set_token("renewed");
+    site.test.run_scheduled_polls().await;
+    site.mock.set_token(TOKEN);
+    site.mock.fail(Fault::Route("/api/", MockResponse::status(500)));
+    site.test.run_scheduled_polls().await;
+    assert_eq!(site.events().await, ["acme/b updated main"]);
+}
+
+#[tokio::test]
+async fn a_401_for_one_repository_holds_no_polls() {
+    let site = connected(Dialect::Github, json!({})).await;
+    site.mock.commit("acme/b", "main");
+    site.mock.update("acme/a", |repository| repository.is_listed = false);
+    site.mock.fail(Fault::Route("/repositories/", MockResponse::status(401)));
+    site.test.run_scheduled_polls().await;
+    assert_eq!(site.events().await, ["acme/b updated main"]);
+}
+
+#[tokio::test]
 async fn a_used_up_allowance_of_githubs_api_does_not_hold_git() {
     let site = connected(Dialect::Github, json!({})).await;
     site.mock.commit("acme/b", "main");
