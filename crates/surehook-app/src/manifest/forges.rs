@@ -6,14 +6,13 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use surehook_core::model::forge::ForgeSettings;
 use surehook_core::model::message::{Setting, Warning, WarningCode};
-use surehook_store::forges::{self as rows, SecretKind};
+use surehook_store::forges::{self as rows, SecretKind, budgets};
 
 use super::document::Entry;
 use super::plan::{Plan, Step};
 use super::values::{Values, members, request};
 use super::{Installation, Kind, ResourceChange};
 use crate::forges::{self, AUTOMATIC_INTERVAL, AddForge, RemoveForge};
-use crate::remotes::DEFAULT_INTERVAL_S;
 use crate::{App, AppError, ErrorKind};
 
 /// Only the stored values of a connection that the manifest renames have this key.
@@ -22,12 +21,13 @@ pub(super) const NAME: &str = "name";
 pub(super) fn defaults() -> Values {
     members(json!({
         "kind": null, "url": null, "org": null, "token": null,
-        "interval_s": DEFAULT_INTERVAL_S, "excludes": [], "allow_private": false, "ca_certificates": "",
+        "interval_s": AUTOMATIC_INTERVAL, "excludes": [], "allow_private": false, "ca_certificates": "",
     }))
 }
 
-fn describe(settings: &ForgeSettings, token: Option<&SecretString>) -> Values {
+fn describe(settings: &ForgeSettings, token: Option<&SecretString>, is_interval_chosen: bool) -> Values {
     let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates, paused: _ } = settings;
+    let interval_s = if is_interval_chosen { *interval_s } else { AUTOMATIC_INTERVAL };
     members(json!({
         "kind": kind, "url": url.as_str(), "org": org, "token": token.map(SecretString::expose_secret),
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
@@ -39,7 +39,8 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
     let mut all = Vec::new();
     for forge in rows::list(&session).await? {
         let token = rows::secret(&session, forge.connection_id, SecretKind::Credential).await?;
-        all.push((forge.name, describe(&forge.settings, token.as_ref())));
+        let is_chosen = budgets::is_interval_chosen(&session, forge.connection_id).await?;
+        all.push((forge.name, describe(&forge.settings, token.as_ref(), is_chosen)));
     }
     Ok(all)
 }
@@ -48,20 +49,12 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
 fn add_request(name: &str, mut values: Values) -> Result<AddForge, AppError> {
     values.insert("name".into(), name.into());
     values.entry("allow_private".into()).or_insert(false.into());
-    make_default_interval_automatic(&mut values);
     if let Some(kind) = values.get_mut("kind")
         && let Some(text) = kind.as_str()
     {
         *kind = text.to_lowercase().into();
     }
     request(&values)
-}
-
-/// A manifest cannot tell a default from a choice, so the default interval is left to the request budget.
-fn make_default_interval_automatic(values: &mut Values) {
-    if let Some(interval_s) = values.get_mut("interval_s").filter(|interval_s| **interval_s == DEFAULT_INTERVAL_S) {
-        *interval_s = AUTOMATIC_INTERVAL.into();
-    }
 }
 
 /// Identifies an organization. Only one connection can follow it.
@@ -78,7 +71,7 @@ fn declared_owner(app: &App, entry: &Entry, resolved: &BTreeMap<String, String>)
         values.extend(value.map(|value| (key.to_owned(), value)));
     }
     let (settings, _) = add_request(&entry.name, values).ok()?.resolve(app).ok()?;
-    Some(owner(&describe(&settings, None)))
+    Some(owner(&describe(&settings, None, false)))
 }
 
 /// Files each connection that would be pruned under the name of the new table that has its organization.
@@ -117,8 +110,10 @@ pub(super) async fn check(
     stored: Option<&Values>,
     plan: &mut Plan,
 ) -> Result<Values, AppError> {
-    let (settings, token) = add_request(name, values)?.resolve(app)?;
-    let mut wanted = describe(&settings, Some(&token));
+    let add = add_request(name, values)?;
+    let (settings, token) = add.resolve(app)?;
+    let is_chosen = add.interval_s.is_some_and(|interval_s| interval_s != AUTOMATIC_INTERVAL);
+    let mut wanted = describe(&settings, Some(&token), is_chosen);
     wanted.extend(old_name(stored).map(|_| (NAME.to_owned(), Value::from(name))));
     plan.orgs.push(settings.org.clone());
     let own = rows::find_by_name(&app.database.session().await?, old_name(stored).unwrap_or(name)).await?;
@@ -155,7 +150,6 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
     let name = &step.entry.name;
     if step.stored.is_some() {
         let mut changes = step.changes();
-        make_default_interval_automatic(&mut changes);
         if let Some(old_name) = old_name(step.stored.as_ref()) {
             forges::rename(app, old_name, name).await?;
             changes.remove(NAME);

@@ -119,3 +119,19 @@ async fn a_manifest_names_the_repositories_of_a_forge_in_any_case() {
     site.run(async |app| forges::sync(app, "acme", SyncForge::default()).await).unwrap();
     assert_eq!(site.apply(&manifest, json!({})).await["changes"], json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chosen_interval_survives_export_and_apply_even_if_it_is_a_minute() {
+    const CHOSEN: &str = "SELECT count(*) FROM forge_budgets WHERE is_interval_chosen";
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api"]).await;
+    let automatic = connection(&mut site, &forge);
+    let chosen = automatic.replace("allow_private = true", "allow_private = true\ninterval_s = 60");
+    for (manifest, interval_s) in [(&chosen, Some(60)), (&automatic, None), (&chosen, Some(60))] {
+        assert_eq!(changes(&site.apply(manifest, json!({})).await).len(), 1);
+        assert_eq!(site.app.count(CHOSEN).await, i64::from(interval_s.is_some()));
+        assert_eq!(site.exported_tables().await["forges"]["acme"]["interval_s"].as_i64(), interval_s);
+        let exported = site.export().await;
+        assert_eq!(site.apply(&exported, json!({})).await["changes"], json!([]));
+    }
+}

@@ -66,21 +66,28 @@ pub async fn plan(client: &impl Sql, id: Uuid) -> Result<Option<Budget>, Databas
 /// The budget that the connection's present settings and repositories call for. `None` if it was removed.
 pub async fn compute(client: &impl Sql, id: Uuid) -> Result<Option<Budget>, DatabaseError> {
     let sql = "
-        SELECT f.kind, f.interval_s, coalesce(b.is_interval_chosen, false) AS is_interval_chosen,
+        SELECT f.kind, f.interval_s,
                (SELECT count(*) FROM remotes AS m WHERE m.connection_id = $1 AND m.stopped IS NULL) AS repositories
-          FROM forges AS f LEFT JOIN forge_budgets AS b USING (connection_id)
+          FROM forges AS f
          WHERE connection_id = $1";
     let Some(row) = client.query_opt(sql, &[&id]).await? else { return Ok(None) };
     let kind = row.try_get::<_, &str>("kind")?.parse();
     let kind = kind.map_err(|_| DatabaseError::Unsuitable("invalid kind in the table forges".into()))?;
     let interval_s: i32 = row.try_get("interval_s")?;
-    let interval = if row.try_get::<_, bool>("is_interval_chosen")? || interval_s != AUTOMATIC_INTERVAL_S {
+    let interval = if is_interval_chosen(client, id).await? {
         Interval::Chosen(interval_s.unsigned_abs())
     } else {
         Interval::Automatic(interval_s.unsigned_abs())
     };
     let repositories = u32::try_from(row.try_get::<_, i64>("repositories")?).unwrap_or(u32::MAX);
     Ok(Some(Budget::plan(kind, interval, repositories)))
+}
+
+/// Whether the user chose the connection's interval. Release 0.3.0 did not record that, so any but the default counts.
+pub async fn is_interval_chosen(client: &impl Sql, id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM forges AS f LEFT JOIN forge_budgets AS b USING (connection_id)
+                               WHERE connection_id = $1 AND (b.is_interval_chosen OR f.interval_s <> $2))";
+    Ok(client.query_one(sql, &[&id, &AUTOMATIC_INTERVAL_S]).await?.try_get(0)?)
 }
 
 /// Applies saved settings, and ends any hold. `is_interval_chosen` is `None` if the request did not mention the interval.
