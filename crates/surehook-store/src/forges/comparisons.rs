@@ -83,7 +83,8 @@ pub async fn repositories(
                ARRAY(SELECT e.endpoint_id FROM outbox_matching_endpoints($2, repository_id::text, r.name) AS e) AS endpoint_ids
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
-         WHERE r.state IN ('active', 'unavailable', 'held') AND m.connection_id = $1 AND m.stopped IS NULL";
+         WHERE r.state IN ('active', 'unavailable', 'held') AND m.connection_id = $1 AND m.stopped IS NULL
+         ORDER BY m.upstream_id";
     let read = |row: &Row| {
         Ok(read_row!(row => ComparedRepository { upstream_id, repository_id, name, created_at, endpoint_ids }))
     };

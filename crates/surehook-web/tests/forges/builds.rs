@@ -139,3 +139,28 @@ async fn an_unreadable_forge_opens_its_own_alert_and_makes_no_build_missing() {
     forge.throttle(Duration::from_secs(3000));
     assert_eq!(check.states_after(2).await, "finished missing expected");
 }
+
+#[tokio::test]
+async fn an_unreadable_repository_leaves_only_its_own_builds_undecided() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let (forge, app) = follow(&test, Dialect::Gitea).await;
+    forge.create("gitea/broken");
+    test.sync_forge("gitea", json!({})).await.unwrap();
+    add_endpoint(&test, &receiver).await;
+    test.execute("UPDATE endpoints SET updated_at = updated_at - interval '1 hour'").await;
+    for (name, branch) in [("gitea/broken", "main"), (app.as_str(), "built"), (app.as_str(), "ignored")] {
+        let sha = push(&test, &forge, name, branch).await;
+        test.drained().await;
+        if branch == "built" {
+            forge.add_status(name, &sha, "ci/test", "success");
+        }
+    }
+    forge.fail(Fault::Route("/broken/", MockResponse::status(401)));
+    assert_eq!(check.states_after(2).await, "expected finished missing");
+    let details = assert_reported(&test, "forge_rejected").await["details"].to_string();
+    assert!(details.contains("1 overdue build") && details.contains("gitea/broken"), "{details}");
+    assert_eq!(test.count("SELECT count(*) FROM forge_budgets WHERE is_token_rejected").await, 0);
+}

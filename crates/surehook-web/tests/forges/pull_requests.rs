@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::forges::recovery;
+use surehook_app::forges::{self, SyncForge, recovery};
 use surehook_test_app::{ForgeSite, TestListener};
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -286,4 +286,25 @@ async fn missed_pull_requests_reveal_a_silent_webhook() {
         assert!(pulls.compare().await.len() >= 3);
         assert_eq!(pulls.site.show().await["status"], status);
     }
+}
+
+#[tokio::test]
+async fn unreadable_repositories_neither_stop_a_comparison_nor_repeat_its_requests_sooner() {
+    let pulls = PullSite::new(Dialect::Gitea).await;
+    let ForgeSite { test, mock, .. } = &pulls.site;
+    let _worker = test.start_worker();
+    for number in 0..50 {
+        let prefix = if number % 10 == 0 { "search" } else { "other" };
+        mock.create(&format!("acme/{prefix}-{number}"));
+    }
+    Box::pin(forges::sync(&test.app, "acme", SyncForge::default())).await.unwrap();
+    // This refuses the search of the organization, and five repositories.
+    mock.fail(Fault::Route("/search", MockResponse::status(403)));
+    pulls.open("a", 20);
+    pulls.open("b", 10);
+    assert_eq!(pulls.compare().await, ["ci opened 1 a*", "ci opened 2 b*"]);
+    // The requests for 51 repositories are worth two intervals.
+    let postponed = "SELECT count(*) FROM forge_comparisons
+                      WHERE last_error LIKE 'acme/search-%' AND next_run_at >= failing_since + interval '2 minutes'";
+    assert_eq!(test.count(postponed).await, 1);
 }

@@ -79,12 +79,15 @@ pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError>
     let Some(forge) = forges::find(&app.database.session().await?, id).await? else { return Ok(()) };
     let repositories = update_selections(app, &forge, &mut run).await?;
     let interval = forge.schedule().after_listing(1).clamp(INTERVAL_MIN, INTERVAL_MAX);
+    let mut intervals = 1;
     let outcome = if run.selections.is_empty() {
         Ok(IDLE_INTERVAL)
     } else {
         let client = forge.client(&app.database).await?;
         match client {
-            Ok(client) => Comparer { app, forge: &forge, client, run, repositories, interval }.run().await,
+            Ok(client) => {
+                Comparer { app, forge: &forge, client, run, repositories, interval }.run(&mut intervals).await
+            }
             Err(error) => Err(ComparisonError::Forge(forge.settings.org.clone(), error)),
         }
     };
@@ -101,7 +104,7 @@ pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError>
                 // A listing shows whether the whole forge or token has failed.
                 forges::signal(&session, id).await?;
             }
-            interval.min(RETRY_AFTER_MAX)
+            interval.min(RETRY_AFTER_MAX) * intervals
         }
     };
     comparisons::postpone(&session, id, wait).await
@@ -150,11 +153,13 @@ struct Comparer<'a> {
 }
 
 impl Comparer<'_> {
-    /// Returns the wait until the next run.
-    async fn run(&self) -> Result<Duration, ComparisonError> {
+    /// Returns the wait until the next run. Sets `intervals` to the number that its requests are worth, even if it fails.
+    async fn run(&self, intervals: &mut u32) -> Result<Duration, ComparisonError> {
         let started = std::time::Instant::now();
         let mut errors = Vec::new();
-        let (listed, intervals) = self.list(&mut errors).await?;
+        let (listed, cost) = self.list(&mut errors).await?;
+        *intervals = cost;
+        let errors_max = errors.len() + FAILED_READS_PER_RUN_MAX;
         let started_by_forge = self.client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
         let skew = started_by_forge.map(|at| at.duration_since(self.run.started_at));
         let skew = skew.filter(|skew| skew.abs() > CLOCK_ERROR).unwrap_or(SignedDuration::ZERO);
@@ -176,7 +181,7 @@ impl Comparer<'_> {
                 // One that cannot be read must not hold up the others.
                 Err(error) => errors.push(error),
             }
-            if errors.len() >= FAILED_READS_PER_RUN_MAX {
+            if errors.len() >= errors_max {
                 break;
             }
         }
@@ -188,9 +193,9 @@ impl Comparer<'_> {
             let listed_until = (self.run.started_at + skew).min(self.forge.listed_at);
             comparisons::advance(&self.app.database.session().await?, &self.run, listed_until).await?;
         }
-        let wait = self.interval * intervals;
+        let wait = self.interval * cost;
         // Without a search, waiting changes alone do not justify a request for every repository.
-        let is_urgent = !is_complete || (is_waiting && intervals == 1);
+        let is_urgent = !is_complete || (is_waiting && cost == 1);
         Ok(if is_urgent { wait.min(GRACE) } else { wait })
     }
 
@@ -208,14 +213,21 @@ impl Comparer<'_> {
             return Ok((listed, 1));
         }
         let mut listed = Vec::new();
+        let mut failures_in_a_row = 0;
         for ComparedRepository { upstream_id, name, .. } in &self.repositories {
             match self.client.pull_requests_of(*upstream_id, name, since).await {
-                Ok(pulls) => listed.extend(pulls),
+                Ok(pulls) => {
+                    listed.extend(pulls);
+                    failures_in_a_row = 0;
+                }
                 Err(error @ ForgeError::RateLimited(_)) => return Err(ComparisonError::Forge(name.clone(), error)),
-                Err(error) => errors.push(ComparisonError::Forge(name.clone(), error)),
+                Err(error) => {
+                    errors.push(ComparisonError::Forge(name.clone(), error));
+                    failures_in_a_row += 1;
+                }
             }
             // So many failures concern the token or the forge.
-            if errors.len() == FAILED_READS_PER_RUN_MAX {
+            if failures_in_a_row == FAILED_READS_PER_RUN_MAX {
                 return Err(errors.remove(0));
             }
         }
