@@ -1,6 +1,6 @@
 //! The table `forge_budgets`: what each connection has spent of its request budget, on all servers together.
 //!
-//! Each statement locks only this row, so a caller may hold any other lock of the connection.
+//! Each statement waits only for the lock on this row, so a caller may hold any other lock of the connection.
 
 use std::time::Duration;
 
@@ -95,9 +95,10 @@ pub async fn is_interval_chosen(client: &impl Sql, id: Uuid) -> Result<bool, Dat
 /// Call [`plan`] before the settings change. It creates the row, whose previous sweep shows whether polls must move.
 pub async fn configure(client: &impl Sql, id: Uuid, is_interval_chosen: Option<bool>) -> Result<(), DatabaseError> {
     let sql = "UPDATE forge_budgets
-                  SET is_interval_chosen = coalesce($2, is_interval_chosen), held_until = NULL, is_token_rejected = false
+                  SET is_interval_chosen = coalesce($2, is_interval_chosen), held_until = NULL
                 WHERE connection_id = $1";
     client.execute(sql, &[&id, &is_interval_chosen]).await?;
+    set_token_rejected(client, id, false).await?;
     plan(client, id).await.map(drop)
 }
 
@@ -161,7 +162,16 @@ pub async fn hold(client: &impl Sql, id: Uuid, wait: Duration) -> Result<(), Dat
 /// Holds or resumes the polls. A forge may ban an address whose logins keep failing.
 pub async fn set_token_rejected(client: &impl Sql, id: Uuid, is_rejected: bool) -> Result<(), DatabaseError> {
     let sql = "UPDATE forge_budgets SET is_token_rejected = $2 WHERE connection_id = $1 AND is_token_rejected <> $2";
-    client.execute(sql, &[&id, &is_rejected]).await.map(drop)
+    if client.execute(sql, &[&id, &is_rejected]).await? == 0 || is_rejected {
+        return Ok(());
+    }
+    // The held polls are late only from now on. Otherwise replacing the token would open an alert about them.
+    let sql = "
+        UPDATE remotes SET next_poll_at = now()
+         WHERE repository_id = ANY (ARRAY(
+               SELECT repository_id FROM remotes WHERE connection_id = $1 AND next_poll_at < now()
+                  FOR NO KEY UPDATE SKIP LOCKED))";
+    client.execute(sql, &[&id]).await.map(drop)
 }
 
 impl ApiMeter {

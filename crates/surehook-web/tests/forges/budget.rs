@@ -165,6 +165,24 @@ async fn polls_resume_when_the_token_works_again_even_if_the_api_is_down() {
 }
 
 #[tokio::test]
+async fn polls_that_a_rejected_token_held_are_not_overdue_once_it_works() {
+    for is_replaced in [true, false] {
+        let site = connected(Dialect::Gitlab, json!({})).await;
+        site.mock.set_token("renewed");
+        site.test.run_scheduled_polls().await;
+        site.test.execute("UPDATE remotes SET next_poll_at = now() - interval '1 day'").await;
+        let shown = if is_replaced {
+            site.update(json!({ "token": "renewed" })).await
+        } else {
+            site.mock.set_token(TOKEN);
+            site.sync().await
+        };
+        assert_eq!(shown["status"], "healthy");
+        assert_cleared(&site.test, "polls_overdue").await;
+    }
+}
+
+#[tokio::test]
 async fn a_401_for_one_repository_holds_no_polls() {
     let site = connected(Dialect::Github, json!({})).await;
     site.mock.commit("acme/b", "main");
