@@ -45,7 +45,9 @@ impl Interruption {
             if !is_remote {
                 warn("interrupted; stopping after the current change");
             } else if self.has_occurred() {
-                warn("the server may have made changes. See surehook audit list, and rotate any generated secrets");
+                warn(
+                    "the server continues to apply the file. Rotate any secrets that it generates; see: surehook audit list",
+                );
                 return;
             } else {
                 warn(
