@@ -129,7 +129,9 @@ class Visitor:
             items = json.loads(self.request(collection)[1]).get("items", [])
             for item, path in itertools.product(items, (path for path in paths if path.startswith(collection + "/{"))):
                 key = next(item[k] for k in ("alert_id", "name", "delivery_id", "job_id", "event_id") if k in item)
-                assert self.request(re.sub("{.*?}", key.replace("/", "%2F"), path))[0] == 200, path
+                # No repository here has anything to confirm.
+                expected = 409 if path.endswith("/confirmation-preview") else 200
+                assert self.request(re.sub("{.*?}", key.replace("/", "%2F"), path))[0] == expected, path
 
     def read_dashboard(self):
         """Follows every link once, without its query."""
