@@ -51,8 +51,13 @@ async fn commands_show_why_the_server_of_another_process_is_unusable() {
     assert!(is_success, "{text}");
 
     signal("-STOP");
-    let (is_success, text) = run(&["doctor"]);
+    let results = std::thread::scope(|scope| {
+        let doctor = scope.spawn(|| run(&["doctor"]));
+        [(run(&["repo", "list"]), "was not ready within"), (doctor.join().unwrap(), "has not responded within")]
+    });
     signal("-CONT");
-    assert!(!is_success && text.contains("was not ready within"), "{text}");
+    for ((is_success, text), expected) in results {
+        assert!(!is_success && text.contains(expected), "{text}");
+    }
     supervisor.stop().await.unwrap();
 }
