@@ -96,6 +96,8 @@ def test_an_admin_reaches_every_operation_and_sees_no_credentials(api, world):
     for operation, method, path in requests:
         response = api.send(method, path)
         if method == "GET" and path.split("/")[1] in guarded.records():
-            assert response.status == 200, (operation, response.text)
+            # The repository has nothing to confirm.
+            expected = 409 if operation == "repositories_preview_confirmation" else 200
+            assert response.status == expected, (operation, response.text)
         assert response.status in (200, 201, 400, 404, 409, 422), (operation, response.text)
         assert "There is no route" not in response.text and CREDENTIAL not in response.text, operation
