@@ -2,6 +2,7 @@
 //! codes: 0 success, 1 failure, 2 usage error, 130 interrupted. Command and option names are stable.
 
 pub mod alert;
+mod allocator;
 mod audit;
 pub mod backfill;
 mod backup;
@@ -289,6 +290,7 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
         command => Cli { command, ..cli },
     };
     raise_open_files();
+    allocator::release_large_blocks();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
