@@ -39,6 +39,8 @@ pub(super) struct SelfCheck {
     reporter: Reporter,
     first_delay: Option<Duration>,
     overdue: Option<RunningRound>,
+    /// The database was down at the latest failure.
+    was_database_down: bool,
 }
 
 struct RunningRound {
@@ -56,7 +58,7 @@ impl SelfCheck {
         // The first heartbeat waits for the first round.
         let first_delay = config.alerts.heartbeat_url.0.is_empty().then_some(FIRST_DELAY);
         let reporter = Reporter::new(Arc::clone(&process), problems);
-        Self { process, status, reporter, first_delay, overdue: None }
+        Self { process, status, reporter, first_delay, overdue: None, was_database_down: false }
     }
 
     fn start_round(&self) -> RunningRound {
@@ -82,7 +84,9 @@ impl SelfCheck {
         if !needs_database {
             self.status.record(RoundOutcome::Failed(step), failed_at);
         }
-        match report::examine(&self.process.database).await {
+        let state = report::examine(&self.process.database).await;
+        let was_down = std::mem::replace(&mut self.was_database_down, matches!(state, DatabaseState::Down));
+        match state {
             DatabaseState::Down if needs_database => {
                 tracing::debug!(%step, cause, "the self-check failed because the database is down");
                 self.status.record(RoundOutcome::DatabaseDown(step), failed_at);
@@ -95,7 +99,10 @@ impl SelfCheck {
                     blockers.iter().for_each(|blocker| cause += &format!("; {blocker}"));
                 }
                 self.reporter.report(step, &cause, self.status.is_failing());
-                self.reporter.store(log, &cause);
+                // A round that hung with the database needs a moment to finish, and that outage has had its page.
+                if !(was_down && self.status.is_failing()) {
+                    self.reporter.store(log, &cause);
+                }
             }
         }
         NextRun::After(DEADLINE.saturating_sub(failed_at.elapsed()))
