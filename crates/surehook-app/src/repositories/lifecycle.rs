@@ -80,7 +80,9 @@ pub async fn delete(
     name: &str,
     request: DeleteRepository,
 ) -> Result<WithWarnings<DeletedRepository>, AppError> {
-    app.audited("repository.delete", without_suffix(name), json!(request), trash_or_purge(app, name, &request)).await
+    // Boxed, because a forge's listing reaches this through many frames, and each would hold copies of the future.
+    let change = Box::pin(trash_or_purge(app, name, &request));
+    app.audited("repository.delete", without_suffix(name), json!(request), change).await
 }
 
 async fn trash_or_purge(
