@@ -1,7 +1,7 @@
 //! Ends the hold of a repository, and shows beforehand what that sends.
 //!
 //! The reflogs of a stale copy have lines from before the copy was made, and lines of the pushes since it was put in
-//! place. Only the latter are news. They continue from the values that receivers know: see [`super::copies`].
+//! place. Only the latter are news. They continue from the values that receivers know: see `copies.rs`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
