@@ -290,7 +290,7 @@ fn run_with(cli: Cli, abbreviated: Option<ids::Abbreviated>) -> ExitCode {
         command => Cli { command, ..cli },
     };
     raise_open_files();
-    allocator::release_large_blocks();
+    allocator::limit_retained_memory();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
