@@ -20,5 +20,6 @@ pub mod remote;
 pub mod runbook;
 pub mod schedule;
 pub mod self_check;
+pub mod state;
 pub mod status;
 pub mod unproven;

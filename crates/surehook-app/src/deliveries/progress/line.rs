@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
+use surehook_core::model::state::StateWord;
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
 use utoipa::ToSchema;
@@ -14,6 +15,9 @@ use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;
 use crate::expectations::{BuildState, BuildView};
 use crate::wording::{count, status_line, when};
+
+/// The detail of a skipped delivery. JSON gives it the state of a dead letter, so only this text separates the two.
+const SKIPPED: &str = "skipped by an operator";
 
 /// The state of a push at one endpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -36,7 +40,9 @@ pub struct EndpointProgress {
 }
 
 /// A stage between a push and the result of its build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, strum::Display)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, strum::Display, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ProgressState {
@@ -73,6 +79,18 @@ pub enum ProgressResult {
     Success,
     Pending,
     Failure,
+}
+
+impl StateWord for EndpointProgress {
+    fn word(&self) -> &'static str {
+        match self.state {
+            ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
+            ProgressState::Undelivered => DeliveryStatus::Failed.word(),
+            ProgressState::NotSent if self.delivery_id.is_some() => DeliveryStatus::Cancelled.word(),
+            ProgressState::NotSent => "not sent",
+            state => state.into(),
+        }
+    }
 }
 
 impl EndpointProgress {
@@ -124,7 +142,7 @@ impl EndpointProgress {
                 let attempts = count(delivery.attempts, "attempt", "attempts");
                 (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
             }
-            DeliveryStatus::Skipped => (ProgressState::Undelivered, "skipped by an operator".into()),
+            DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
             DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
         };
         Self {

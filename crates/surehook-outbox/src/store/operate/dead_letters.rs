@@ -38,6 +38,7 @@ impl_sql_enum!(DeadLetterReason);
 #[strum(serialize_all = "snake_case")]
 pub enum DeadLetterState {
     /// It waits for an operator.
+    #[serde(alias = "dead letter", alias = "dead-letter", alias = "dead_letter")]
     Dead,
     /// A replay is pending.
     Replaying,

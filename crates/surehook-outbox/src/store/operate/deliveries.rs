@@ -23,7 +23,8 @@ pub enum DeliveryStatus {
     /// It reached the endpoint.
     #[serde(alias = "delivered")]
     Published,
-    /// It was dead-lettered.
+    /// It is a dead letter.
+    #[serde(alias = "dead letter", alias = "dead-letter", alias = "dead_letter")]
     Failed,
     /// An operator skipped it.
     Skipped,
