@@ -169,6 +169,9 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
         &[&repository_id, &shas, &states, &contexts, &descriptions, &urls, &creators, &keys, &times];
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
+    // Otherwise two concurrent reads would both find a status new.
+    let lock_name = format!("statuses of {repository_id}");
+    transaction.execute("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", &[&lock_name]).await?;
     transaction.execute(sql, params).await?;
     save_origins(&transaction, repository_id, new).await?;
     transaction.commit().await

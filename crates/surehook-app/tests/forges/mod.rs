@@ -5,6 +5,7 @@ mod first_pushes;
 mod identities;
 mod lifecycle;
 mod listings;
+mod statuses;
 
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
