@@ -3,5 +3,6 @@
 mod builds;
 mod causes;
 mod endpoints;
+mod heartbeat;
 mod paging;
 mod transitions;

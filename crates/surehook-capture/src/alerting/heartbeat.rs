@@ -20,6 +20,8 @@ use uuid::Uuid;
 use super::loops::LoopHealth;
 
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// A statement can wait for a lock or a stalled commit, and the other conditions would be outdated by its end.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// A process that crashes soon after every start must not look alive.
 const FIRST_DELAY: Duration = Duration::from_secs(10);
 /// A short fault delays a heartbeat by this long, instead of a whole interval.
@@ -48,10 +50,10 @@ impl HeartbeatTask {
         let mut faults = self.loops.faults();
         faults.extend(self.loops.self_check.fault(Instant::now()));
         if faults.is_empty() {
-            match self.is_pager_failing().await {
-                Ok(false) => {}
-                Ok(true) => faults.push("every alert endpoint is failing or paused".into()),
-                Err(_) => faults.push("the alert endpoints cannot be read".into()),
+            match tokio::time::timeout(READ_TIMEOUT, self.is_pager_failing()).await {
+                Ok(Ok(false)) => {}
+                Ok(Ok(true)) => faults.push("every alert endpoint is failing or paused".into()),
+                Ok(Err(_)) | Err(_) => faults.push("the alert endpoints cannot be read".into()),
             }
         }
         faults
