@@ -81,7 +81,8 @@ pub fn certificates_only(pem: &str) -> Result<String, String> {
     Ok(parse_certificates(pem)?.iter().map(|certificate| pem_section("CERTIFICATE", certificate)).collect())
 }
 
-pub(crate) fn pem_section(label: &str, der: &[u8]) -> String {
+/// Encodes one certificate or key as PEM.
+pub fn pem_section(label: &str, der: &[u8]) -> String {
     let encode = |line| base64::engine::general_purpose::STANDARD.encode(line) + "\n";
     let lines: String = der.chunks(48).map(encode).collect();
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")

@@ -92,8 +92,8 @@ impl Capturer {
         let mut updates = Vec::new();
         for (name, steps) in chains {
             for step in steps {
-                let (before, after) = (step.transition.before, step.transition.after);
-                updates.push(PlannedUpdate { name: name.clone(), before, after });
+                let transition = &step.transition;
+                updates.push(PlannedUpdate { name: name.clone(), before: transition.before, after: transition.after });
             }
         }
         Ok(HoldPlan { repository_id, is_stale_copy, updates, skipped_refs, realigned })

@@ -5,8 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use http::{HeaderValue, Request, Response, header};
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
@@ -15,6 +13,7 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use surehook_outbox::internal::endpoints::CertificateSummary;
+use surehook_outbox::internal::pem_section;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -70,8 +69,7 @@ async fn exchange(stream: impl AsyncRead + AsyncWrite + Unpin, request: Request<
 
 /// Checks the dates of the certificate and its issuer. Clients can replace the later ones with their own roots.
 fn check_validity(chain: &[CertificateDer<'_>], now: Timestamp) -> io::Result<()> {
-    let section = |der| format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
-    let pem: String = chain.iter().take(2).map(section).collect();
+    let pem: String = chain.iter().take(2).map(|der| pem_section("CERTIFICATE", der)).collect();
     match CertificateSummary::of(&pem) {
         Some(CertificateSummary { expires_at, .. }) if expires_at < now => {
             Err(io::Error::other(format!("the TLS certificate expired at {expires_at}")))

@@ -50,7 +50,8 @@ time_t time(time_t *t) {
 
 /// Builds a library that shifts the clock by `CLOCK_SHIFT_S`, or by the target of the symbolic link `CLOCK_SHIFT_LINK`.
 pub(crate) fn shift_library(directory: &Path) -> PathBuf {
-    let (source, library) = (directory.join("shift.c"), directory.join("shift.so"));
+    let source = directory.join("shift.c");
+    let library = directory.join("shift.so");
     std::fs::write(&source, SHIFT).unwrap();
     let compiler = std::env::var_os("CC").unwrap_or_else(|| "cc".into());
     let built = Command::new(compiler).args(["-shared", "-fPIC", "-O1", "-o"]).args([&library, &source]).status();
