@@ -56,7 +56,7 @@ step_lint_scripts() {
         shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh \
             packaging/build packaging/check-units packaging/debian/post* tests/install/run \
-            scripts/quick-start.sh tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
+            tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
         skip shellcheck shellcheck
     fi
@@ -201,9 +201,10 @@ demo() (
     SUREHOOK_DATA="$data" ./run --once
 )
 
+# The quick start on a forge needs Gitea, and runs in the step `interop`.
 step_readme() {
     binaries
-    sh scripts/quick-start.sh
+    tests/interop/run readme
 }
 
 # The outbox's suites through pgbouncer in transaction mode, except those that need a session of their own.

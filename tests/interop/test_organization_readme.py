@@ -1,4 +1,4 @@
-"""The two commands in the README follow an organization on a real Gitea, first by polling and then with its hook."""
+"""The README's commands connect an organization on a real Gitea to a CI, first by polling and then with its hook."""
 
 import hmac
 import re
@@ -17,10 +17,12 @@ pytestmark = pytest.mark.organization
 README = Path(__file__).parents[2] / "README.md"
 
 
-def readme_command(beginning):
-    """The arguments of the README's command for a forge, with Gitea in place of GitHub."""
-    [line] = re.findall(rf"^\$ surehook ({beginning} .*)", README.read_text(encoding="utf-8"), re.MULTILINE)
-    return shlex.split(line.replace("github", "gitea"))
+def readme_command(beginning, url):
+    """The arguments of a command in the README, with this URL, and with Gitea in place of GitHub."""
+    [line] = re.findall(rf"surehook ({beginning} [^`\n]*)", README.read_text(encoding="utf-8"))
+    arguments = shlex.split(line.replace("github", "gitea"))
+    arguments[arguments.index("--url") + 1] = url
+    return arguments
 
 
 def create_repository(forge, name, directory):
@@ -45,9 +47,8 @@ def test_pushes_to_gitea_arrive_as_webhooks(tmp_path, monkeypatch):
         existing = push(app)
         monkeypatch.chdir(tmp_path)
         Path("token.txt").write_text(forge.token)
-        connection = surehook(*readme_command("forge add"), f"--url=http://127.0.0.1:{forge.port}", "--interval=1s")
-        arguments = [url if word.startswith("https://") else word for word in readme_command("endpoint add")]
-        secret = surehook(*arguments, "--allow-private")["secret"]
+        connection = surehook(*readme_command("forge add", f"http://127.0.0.1:{forge.port}"), "--interval=1s")
+        secret = surehook(*readme_command("endpoint add ci", url), "--allow-private")["secret"]
 
         def push_and_wait(clone):
             commit = push(clone)

@@ -1,0 +1,124 @@
+"""Each quick start of the README runs as written, and prints what the README says that it prints."""
+
+import os
+import re
+import tempfile
+from pathlib import Path
+
+import pytest
+from harness import gitea
+from harness.history import Clone
+from harness.processes import TIMEOUT_S, environment, free_port, server
+
+README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
+QUICK_STARTS = ["On a forge", "On this machine", "Hosted by surehook", "From your own transactions"]
+
+# Stops the services, also after a failed command or a timeout.
+STOP_AT_EXIT = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
+# An endpoint that the reader adds later in this shell must not inherit the trial's secret.
+NO_EXPORTED_SECRET = 'test -z "$(printenv SUREHOOK_SECRET)"\n'
+# The receiver starts the build after it has responded.
+WAIT_FOR_BUILD = """
+until surehook receive log 1 2>/dev/null | grep -x "building $(git rev-parse HEAD)"; do sleep 0.1; done
+surehook receive list
+"""
+
+
+def blocks(heading, language):
+    """The README's code blocks between this heading and the next."""
+    [section] = re.findall(rf"^#+ {heading}\n(.*?)^##+ ", README, re.MULTILINE | re.DOTALL)
+    found = re.findall(rf"^```{language}\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
+    assert found, f"{heading} has no {language} block"
+    return "".join(found)
+
+
+def comparable_lines(text):
+    """The lines of an output, without commit ids, ages and column widths."""
+    text = re.sub(r"\b[0-9a-f]{7}\b", "COMMIT", text)
+    text = re.sub(r"\b(\d+ \w+ )+ago\b|\b(just )?now\b", "AGE", text)
+    return [" ".join(line.split()) for line in text.splitlines()]
+
+
+class Trial:
+    """A reader who pastes the shared block, and then the blocks of one quick start, into one shell."""
+
+    def __init__(self, home, log):
+        self.home = home
+        self.log = log
+        self.replacements = {"/var/tmp/surehook-trial": f"{home}/trial"}
+        for port in (8080, 9000, 9001):
+            self.replacements[str(port)] = str(free_port())
+
+    def localize(self, script):
+        placeholders = "|".join(re.escape(placeholder) for placeholder in self.replacements)
+        script = re.sub(placeholders, lambda found: self.replacements[found[0]], script)
+        assert set(re.findall(r"https?://(?:[^/@\s]+@)?([^/:\s]+)", script)) <= {"127.0.0.1"}, script
+        # Without --url, a connection would go to a real service.
+        assert all(" --url http://127.0.0.1:" in line for line in re.findall("forge add .*", script)), script
+        return script
+
+    def follow(self, heading, before="", after=""):
+        """Runs a quick start between the test's own commands, checks its result, and returns the output."""
+        script = self.localize(blocks("Quick start", "sh")) + before + self.localize(blocks(heading, "sh"))
+        command = ["bash", "-eu", "-c", STOP_AT_EXIT + script + NO_EXPORTED_SECRET + after]
+        binaries = Path(os.environ["SUREHOOK_BINARY"]).absolute().parent
+        variables = environment(PATH=f"{binaries}:{os.environ['PATH']}", HOME=self.home, GIT_TERMINAL_PROMPT="0")
+        with server(command, None, self.log, cwd=self.home, env=variables) as shell:
+            status = shell.wait(2 * TIMEOUT_S)
+        output = self.log.read_text()
+        assert status == 0, output
+        for line in comparable_lines(blocks(heading, "text")):
+            assert line in comparable_lines(output), output
+        return output
+
+
+def complaints(output):
+    return re.findall(r"^.*(?:Z +(?:WARN|ERROR) |[Ww]arning:|[Ee]rror:).*", output, re.MULTILINE)
+
+
+@pytest.fixture
+def trial(tmp_path):
+    # Not in pytest's private directory: root runs PostgreSQL under another account.
+    with tempfile.TemporaryDirectory(prefix="surehook-readme.", dir="/var/tmp") as home:
+        Path(home).chmod(0o755)
+        yield Trial(home, tmp_path / "output")
+
+
+@pytest.mark.readme
+def test_the_table_offers_every_quick_start():
+    assert re.findall(r"^\| \[([^]]+)\]\(#", README, re.MULTILINE) == QUICK_STARTS
+    assert re.findall(r"^### (.*)", README, re.MULTILINE) == QUICK_STARTS
+
+
+@pytest.mark.organization
+def test_a_push_to_a_forge_is_built(trial, tmp_path):
+    with gitea.start(tmp_path / "gitea.log") as forge:
+        forge.post("orgs", {"username": "acme"})
+        forge.post("orgs/acme/repos", {"name": "app", "private": True, "default_branch": "main"})
+        remote = f"http://{gitea.USER}:{forge.token}@127.0.0.1:{forge.port}/acme/app.git"
+        existing = Clone(tmp_path / "existing", remote)
+        existing.commit("Initial commit", "README.md")
+        existing.git("push", remote, "main")
+        trial.replacements["https://git.example.com/acme/app.git"] = remote
+        trial.replacements["https://git.example.com"] = f"http://127.0.0.1:{forge.port}"
+        output = trial.follow("On a forge", before=f"echo {forge.token} > token.txt\n", after=WAIT_FOR_BUILD)
+    # This Gitea has no TLS.
+    assert [line for line in complaints(output) if "unencrypted" not in line] == []
+
+
+@pytest.mark.readme
+@pytest.mark.parametrize("heading", ["On this machine", "Hosted by surehook"])
+def test_a_push_is_built(trial, heading):
+    assert complaints(trial.follow(heading, after=WAIT_FOR_BUILD)) == []
+
+
+@pytest.mark.readme
+def test_only_the_committed_event_is_delivered(trial):
+    wait_for_delivery = """
+until surehook delivery list --endpoint billing --state delivered | grep order-17; do sleep 0.1; done
+surehook event list
+"""
+    output = trial.follow("From your own transactions", after=wait_for_delivery)
+    assert "order-16" not in output
+    [warning] = complaints(output)
+    assert "order.paid" in warning
