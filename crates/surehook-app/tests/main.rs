@@ -4,6 +4,7 @@
 mod alerts;
 mod backfills;
 mod changed_world;
+mod conditions;
 mod forges;
 mod history;
 mod manifest;

@@ -41,6 +41,11 @@ pub mod clock {
     pub use crate::store::clock::{OUTBOX_TIMES, TimeColumns, TimeRule, correct_times};
 }
 
+/// The conditions under which idle loops have work.
+pub mod conditions {
+    pub use crate::store::conditions::{Condition, HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
+}
+
 /// The runner for periodic tasks.
 pub mod periodic {
     pub use crate::supervision::loops::LoopProgress;

@@ -14,6 +14,7 @@ mod examples;
 mod fairness;
 mod faults;
 mod handover;
+mod idle;
 mod jobs;
 mod large_bodies;
 mod lost_responses;

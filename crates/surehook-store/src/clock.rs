@@ -138,5 +138,5 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
 
 /// Applies [`SERVER_TIMES`]. The outbox's sweep corrects its own tables.
 pub async fn correct(database: &Database) -> Result<(), DatabaseError> {
-    correct_times(&database.session().await?, SERVER_TIMES).await
+    correct_times(&mut database.session().await?, SERVER_TIMES).await
 }

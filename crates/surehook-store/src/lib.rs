@@ -18,6 +18,7 @@ pub mod build_reports;
 pub mod build_times;
 pub mod capacity;
 pub mod clock;
+pub mod conditions;
 pub mod cursors;
 pub mod departures;
 pub mod evidence;

@@ -61,6 +61,11 @@ impl Checker {
         Ok(())
     }
 
+    /// Whether the last run found no endpoint with a deadline, and left no expired rows.
+    pub fn is_idle(&self) -> bool {
+        self.is_idle && self.prune_at > Instant::now()
+    }
+
     async fn check(&mut self) -> Result<(), DatabaseError> {
         let deadlines = self.deadlines().await?;
         if !(self.is_idle && deadlines.is_empty()) {

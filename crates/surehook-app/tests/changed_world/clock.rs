@@ -66,7 +66,7 @@ async fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
 }
 
 async fn correct(test: &TestApp) {
-    correct_times(&test.database.session().await.unwrap(), OUTBOX_TIMES).await.unwrap();
+    correct_times(&mut test.database.session().await.unwrap(), OUTBOX_TIMES).await.unwrap();
     clock::correct(&test.database).await.unwrap();
 }
 

@@ -40,8 +40,8 @@ impl PeriodicTask for Sweep {
 
 /// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
-    let session = database.session().await?;
-    let corrected = clock::correct_times(&session, clock::OUTBOX_TIMES).await;
+    let mut session = database.session().await?;
+    let corrected = clock::correct_times(&mut session, clock::OUTBOX_TIMES).await;
     let created = maintenance::ensure_partitions(&session).await?;
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");

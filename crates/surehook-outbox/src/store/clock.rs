@@ -3,7 +3,7 @@
 //! The queries that find due work compare with the clock and nothing else. A periodic task applies the rules here instead,
 //! so that none of those queries needs a case for a wrong clock.
 
-use super::{DatabaseError, Session};
+use super::{DatabaseError, Session, conditions};
 
 /// The subquery is evaluated once and after the statement's snapshot, so no visible row was written later.
 const NOW: &str = "(SELECT clock_timestamp())";
@@ -115,9 +115,11 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
 
 /// Corrects each table, even if an earlier one fails, and returns the first error. Locked rows wait for the next call.
 /// May be repeated.
-pub async fn correct_times(session: &Session, tables: &[TimeColumns]) -> Result<(), DatabaseError> {
+pub async fn correct_times(session: &mut Session, tables: &[TimeColumns]) -> Result<(), DatabaseError> {
+    let checks = Vec::from_iter(tables.iter().map(|times| format!("EXISTS (SELECT {})", times.broken_rows())));
+    let are_broken = conditions::evaluate(session, &checks).await.unwrap_or_else(|_| vec![true; tables.len()]);
     let mut result = Ok(());
-    for times in tables {
+    for (times, _) in tables.iter().zip(are_broken).filter(|(_, is_broken)| *is_broken) {
         match times.correct(session).await {
             Ok(0) => {}
             Ok(rows) => {
@@ -137,17 +139,22 @@ pub async fn correct_times(session: &Session, tables: &[TimeColumns]) -> Result<
 impl TimeColumns {
     /// Returns the number of corrected rows.
     pub(super) async fn correct(&self, session: &Session) -> Result<u64, DatabaseError> {
-        let Self { table, rows, columns } = self;
+        let Self { table, columns, .. } = self;
         let values = Vec::from_iter(columns.iter().map(|(name, rule)| format!("{name} = {}", rule.value(name))));
-        let conditions = Vec::from_iter(columns.iter().map(|(name, rule)| rule.is_broken(name)));
         let values = values.join(", ");
-        let conditions = conditions.join(" OR ");
+        let broken_rows = self.broken_rows();
         let sql = format!(
             "UPDATE {table} AS t SET {values} FROM (SELECT clock_timestamp() AS now OFFSET 0) AS clock
-              WHERE t.ctid = ANY (ARRAY(
-                    SELECT t.ctid FROM {table} AS t WHERE {rows} AND ({conditions}) FOR NO KEY UPDATE OF t SKIP LOCKED))"
+              WHERE t.ctid = ANY (ARRAY(SELECT t.ctid {broken_rows} FOR NO KEY UPDATE OF t SKIP LOCKED))"
         );
         session.execute(&sql, &[]).await
+    }
+
+    /// The FROM and WHERE clauses for the rows that need a correction.
+    fn broken_rows(&self) -> String {
+        let Self { table, rows, columns } = self;
+        let conditions = Vec::from_iter(columns.iter().map(|(name, rule)| rule.is_broken(name)));
+        format!("FROM {table} AS t WHERE {rows} AND ({})", conditions.join(" OR "))
     }
 }
 

@@ -7,6 +7,7 @@ use deadpool::managed::{Hook, PoolError, QueueMode, TimeoutType, Timeouts};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_postgres::{AsyncMessage, Client};
 
+use super::conditions::ConditionPoll;
 use super::connection::{ConnectionSettings, Connector};
 pub use super::error::DatabaseError;
 use super::plans;
@@ -53,7 +54,7 @@ impl Sessions {
     }
 
     /// Sets how long a worker's connection may be without traffic before it is closed. The default is 30 s. Heartbeats
-    /// run twice a second, and the LISTEN connection is pinged when idle.
+    /// run up to twice a second, and the LISTEN connection is pinged when idle.
     pub fn answering_within(self, response_timeout: Duration) -> Self {
         Self { response_timeout, ..self }
     }
@@ -88,6 +89,7 @@ pub struct Database {
     pooler_checked: Arc<OnceCell<()>>,
     /// Limits the connections that this handle and its clones hold.
     quota: Option<Arc<Semaphore>>,
+    condition_poll: Arc<ConditionPoll>,
 }
 
 impl Database {
@@ -156,6 +158,7 @@ impl Database {
             types,
             pooler_checked: Arc::default(),
             quota: None,
+            condition_poll: Arc::default(),
         })
     }
 
@@ -262,8 +265,12 @@ impl Database {
     }
 
     /// How long to wait for an expected response.
-    pub(super) fn response_timeout(&self) -> Duration {
+    pub(crate) fn response_timeout(&self) -> Duration {
         self.response_timeout
+    }
+
+    pub(super) fn condition_poll(&self) -> &ConditionPoll {
+        &self.condition_poll
     }
 
     /// Opens a connection outside the pool, for work that needs session state. `purpose` is appended to the application

@@ -9,6 +9,7 @@ pub mod claim;
 mod claim_statements;
 pub(crate) mod clock;
 pub mod concurrency;
+pub(crate) mod conditions;
 mod connection;
 pub(crate) mod contention;
 pub mod database;

@@ -22,30 +22,45 @@ pub struct Heartbeat {
     pub count: i64,
 }
 
+/// The response to a heartbeat.
+pub(crate) struct Beat {
+    /// This worker's counter.
+    pub(crate) count: i64,
+    /// When the counter last started from zero.
+    pub(crate) started_at: Timestamp,
+    /// The counters of all other workers.
+    pub(crate) others: Vec<Heartbeat>,
+}
+
 /// Increments and returns this worker's heartbeat counter, registering the worker if needed. A counter that did not
 /// grow means that the worker was declared dead. `stalled` names a stalled loop.
 pub async fn beat(session: &Session, worker: Uuid, node: &str, stalled: Option<&str>) -> Result<i64, DatabaseError> {
-    Ok(beat_with_start(session, worker, node, stalled).await?.0)
+    Ok(beat_with_start(session, worker, node, stalled).await?.count)
 }
 
 /// Like [`beat`], and also returns when the counter last started from zero. That reveals a takeover even if beats whose
-/// responses were lost have since raised the counter past its old value.
+/// responses were lost have since raised the counter past its old value. The same statement reads the other workers.
 pub(crate) async fn beat_with_start(
     session: &Session,
     worker: Uuid,
     node: &str,
     stalled: Option<&str>,
-) -> Result<(i64, Timestamp), DatabaseError> {
+) -> Result<Beat, DatabaseError> {
     let row = session
         .query_one(
             "INSERT INTO outbox_workers (worker_id, node, heartbeat, stalled, version) VALUES ($1, $2, 1, $3, $4)
              ON CONFLICT (worker_id) DO UPDATE SET heartbeat = outbox_workers.heartbeat + 1, heartbeat_at = now(), stalled = excluded.stalled,
                  started_at = CASE WHEN outbox_workers.heartbeat = 0 THEN now() ELSE outbox_workers.started_at END
-             RETURNING heartbeat, started_at",
+             RETURNING heartbeat, started_at,
+                 ARRAY(SELECT o.worker_id FROM outbox_workers AS o WHERE o.worker_id <> $1 ORDER BY o.worker_id),
+                 ARRAY(SELECT o.heartbeat FROM outbox_workers AS o WHERE o.worker_id <> $1 ORDER BY o.worker_id)",
             &[&worker, &node, &stalled, &env!("CARGO_PKG_VERSION")],
         )
         .await?;
-    Ok((row.get(0), row.get(1)))
+    let ids: Vec<Uuid> = row.get(2);
+    let counts: Vec<i64> = row.get(3);
+    let others = ids.into_iter().zip(counts).map(|(worker_id, count)| Heartbeat { worker_id, count }).collect();
+    Ok(Beat { count: row.get(0), started_at: row.get(1), others })
 }
 
 /// The counters of all other workers.

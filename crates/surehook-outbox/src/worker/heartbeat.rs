@@ -16,12 +16,15 @@ use uuid::Uuid;
 use super::Shared;
 use super::fence::{FenceChange, PRESUMED_ALIVE};
 use crate::error::error_chain;
-use crate::store::workers::{self, Heartbeat};
+use crate::store::workers::{self, Beat, Heartbeat};
 use crate::store::{DatabaseError, concurrency};
 use crate::supervision::liveness::Tracker;
 
 /// At this interval, a dead worker is detected within four seconds of its last heartbeat.
 const BEAT_EVERY: Duration = Duration::from_millis(500);
+/// The interval of a worker that has had neither lanes nor other workers to check for [`IDLE_AFTER`].
+const IDLE_BEAT_EVERY: Duration = Duration::from_secs(1);
+const IDLE_AFTER: Duration = Duration::from_secs(5);
 /// A longer gap between heartbeats indicates a stall.
 const LATE: Duration = Duration::from_secs(2);
 /// A heartbeat that fails after this long does not count as progress, so that minutes of timeouts are reported as one
@@ -72,10 +75,11 @@ async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tra
     // Each worker's counter, and when that value was first seen.
     let mut counters: HashMap<Uuid, (i64, Instant)> = HashMap::new();
     let mut last_beat = Instant::now();
+    let mut busy_at = Instant::now();
     loop {
         let sent = Instant::now();
         shared.progress.heartbeat.mark_busy();
-        let (count, started_at) = tracker
+        let Beat { count, started_at, others } = tracker
             .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
         handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
@@ -88,27 +92,33 @@ async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tra
         }
         last_beat = Instant::now();
         while taking_over.try_join_next().is_some() {}
-        if last_beat >= *check_from {
-            // Taken before the read, so that the length of a stall is underestimated.
-            let checked_at = Instant::now();
-            let others = workers::others(&session, shared.id).await?;
+        if !others.is_empty() || shared.limiter.active() > 0 {
+            busy_at = last_beat;
+        }
+        if sent >= *check_from {
             counters.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
             for other in others {
                 let observed = counters.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
                 if observed.0 != other.count {
                     *observed = (other.count, Instant::now());
-                } else if checked_at.duration_since(observed.1) >= PRESUMED_ALIVE && taking_over.is_empty() {
+                } else if sent.duration_since(observed.1) >= PRESUMED_ALIVE && taking_over.is_empty() {
+                    // `sent` is before the read, so the length of the stall is underestimated.
                     counters.remove(&other.worker_id);
                     taking_over.spawn(take_over(Arc::clone(shared), other));
                 }
             }
         }
         tokio::select! {
-            () = tokio::time::sleep(BEAT_EVERY) => {}
+            () = tokio::time::sleep(interval(busy_at.elapsed(), shared.database.response_timeout())) => {}
             () = shared.stops.recorder.cancelled() => return Ok(()),
             () = shared.stops.give_up.cancelled() => return Ok(()),
         }
     }
+}
+
+/// The heartbeat's connection is closed after `response_timeout` without traffic.
+fn interval(idle_for: Duration, response_timeout: Duration) -> Duration {
+    if idle_for < IDLE_AFTER { BEAT_EVERY } else { (response_timeout / 4).clamp(BEAT_EVERY, IDLE_BEAT_EVERY) }
 }
 
 fn handle_fence_change(shared: &Shared, change: FenceChange) {
@@ -133,6 +143,20 @@ async fn take_over(shared: Arc<Shared>, dead: Heartbeat) {
         Ok(None) => {}
         Err(error) => {
             tracing::debug!(error = %error_chain(&error), "cannot take over a dead worker's lanes; retrying");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_idle_worker_beats_less_often() {
+        for (idle_s, timeout_s, expected_ms) in [(0, 30, 500), (4, 30, 500), (5, 30, 1000), (60, 2, 500), (60, 1, 500)]
+        {
+            let found = interval(Duration::from_secs(idle_s), Duration::from_secs(timeout_s));
+            assert_eq!(found.as_millis(), expected_ms, "idle for {idle_s} s, timeout {timeout_s} s");
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::error::error_chain;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
 use crate::store::claim;
+use crate::store::conditions::{self, HAS_PENDING_LANES};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// An endpoint stays in the workload for this long after its last delivery.
@@ -119,9 +120,19 @@ pub(super) async fn run(shared: Arc<Shared>) {
         tokio::select! {
             () = requested, if log.failures() == 0 => {}
             () = soon, if log.failures() == 0 => {}
-            () = tokio::time::sleep(shared.settings.poll) => {}
+            () = next_poll(&shared, log.failures() == 0) => {}
             () = shared.stops.graceful.cancelled() => {}
         }
+    }
+}
+
+/// Waits for the interval. An empty workload has no settings to refresh, so it also waits until a lane has work.
+async fn next_poll(shared: &Shared, has_succeeded: bool) {
+    let is_idle = has_succeeded && shared.poller.workload.borrow().endpoints.is_empty();
+    if is_idle {
+        conditions::wait_for_work(&shared.database, shared.settings.poll, || HAS_PENDING_LANES.to_owned()).await;
+    } else {
+        tokio::time::sleep(shared.settings.poll).await;
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use surehook_app::expectations::{Checker, read_forges};
+use surehook_outbox::internal::conditions::{Condition, HAS_BUILD_DEADLINES};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
@@ -16,6 +17,7 @@ const READS_OVERDUE_AFTER: Duration = Duration::from_secs(1800);
 
 pub(super) struct DeadlineChecks {
     checker: Checker,
+    has_deadlines: Condition,
 }
 
 pub(super) struct ForgeStatusReads {
@@ -26,7 +28,10 @@ pub(super) struct ForgeStatusReads {
 impl DeadlineChecks {
     pub(super) fn new(context: &StorageContext) -> Self {
         let retention_days = context.config.retention.published_days;
-        Self { checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days) }
+        Self {
+            checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days),
+            has_deadlines: Condition::new(&context.database, HAS_BUILD_DEADLINES),
+        }
     }
 }
 
@@ -40,6 +45,10 @@ impl PeriodicTask for DeadlineChecks {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         self.checker.run_once().await?;
         Ok(NextRun::AfterInterval)
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        self.checker.is_idle().then(|| self.has_deadlines.clone())
     }
 }
 
@@ -64,5 +73,9 @@ impl PeriodicTask for ForgeStatusReads {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         read_forges(&self.database, self.storage_id).await?;
         Ok(NextRun::AfterInterval)
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(Condition::new(&self.database, HAS_BUILD_DEADLINES))
     }
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use surehook_app::App;
 use surehook_app::forges::comparison;
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use tokio::task::JoinSet;
 use uuid::Uuid;
@@ -18,6 +19,7 @@ const CLEAN_EVERY: Duration = Duration::from_secs(3600);
 /// Starts a subtask for each comparison, so that a hung forge delays no other.
 pub(super) struct PullRequestComparisons {
     app: App,
+    has_forges: Condition,
     subtasks: JoinSet<(Uuid, Result<(), DatabaseError>)>,
     /// The connections that have a subtask.
     running: Vec<Uuid>,
@@ -30,6 +32,7 @@ impl PullRequestComparisons {
     pub(super) fn new(context: &StorageContext) -> Self {
         Self {
             app: context.app.clone(),
+            has_forges: context.has_forges(),
             subtasks: JoinSet::new(),
             running: Vec::new(),
             is_forced: true,
@@ -85,6 +88,10 @@ impl PeriodicTask for PullRequestComparisons {
         let started = self.start_due().await;
         self.is_forced = started.is_err();
         started.and(finished).map(|()| NextRun::AfterInterval)
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(self.has_forges.clone())
     }
 
     async fn finish(&mut self) {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use surehook_app::App;
 use surehook_app::forges::listing;
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
 };
@@ -19,6 +20,7 @@ const CLEAN_EVERY: Duration = Duration::from_secs(60);
 /// Starts a subtask for each listing, so that a hung forge delays no other. Interrupted listings remain due.
 pub(super) struct ForgeListings {
     app: App,
+    has_forges: Condition,
     alert_after: Duration,
     running: JoinSet<()>,
     cleaned_at: Instant,
@@ -28,6 +30,7 @@ impl ForgeListings {
     pub(super) fn new(context: &StorageContext) -> Self {
         Self {
             app: context.app.clone(),
+            has_forges: context.has_forges(),
             alert_after: Duration::from_secs(context.config.follow.alert_after_s),
             running: JoinSet::new(),
             cleaned_at: Instant::now(),
@@ -69,6 +72,10 @@ impl PeriodicTask for ForgeListings {
     async fn wake_up(&mut self) {
         let Some(joined) = self.running.join_next().await else { return std::future::pending().await };
         resume_panic(joined);
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(self.has_forges.clone())
     }
 
     async fn finish(&mut self) {

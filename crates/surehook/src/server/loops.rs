@@ -21,9 +21,11 @@ use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::Git;
 use surehook_outbox::admin::jobs::JobSettings;
 use surehook_outbox::internal::JobService;
+use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{PeriodicTask, Runner};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
+use surehook_store::conditions::HAS_FORGES;
 
 use super::builds::{DeadlineChecks, ForgeStatusReads};
 use super::clock::ClockCorrection;
@@ -143,6 +145,11 @@ impl StorageContext {
         start(runner, self, HookListener::new);
         start(runner, self, Self::maintenance);
         start(runner, self, Self::cleanup);
+    }
+
+    /// The precondition of the tasks that only serve forge connections.
+    pub(super) fn has_forges(&self) -> Condition {
+        Condition::new(&self.database, HAS_FORGES)
     }
 
     fn maintenance(&self) -> MaintenanceService<Maintenance> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use surehook_app::forges::recovery;
 use surehook_app::{App, AppError};
+use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 
 use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
@@ -16,6 +17,7 @@ const OVERDUE_AFTER_TIMEOUTS: u32 = 10;
 /// Requests missed webhooks, and deletes the expired ids of inbound ones.
 pub(super) struct WebhookRecovery {
     app: App,
+    has_forges: Condition,
     retention_days: u16,
     overdue_after: Duration,
     /// Webhooks may have been missed before a start, or while the database was unavailable.
@@ -25,6 +27,7 @@ pub(super) struct WebhookRecovery {
 /// Records that this server accepts webhooks.
 pub(super) struct RecoveryBeat {
     app: App,
+    has_forges: Condition,
     /// The server has just started, or could not reach the database.
     was_interrupted: bool,
 }
@@ -33,6 +36,7 @@ impl WebhookRecovery {
     pub(super) fn new(context: &StorageContext) -> Self {
         Self {
             app: context.app.clone(),
+            has_forges: context.has_forges(),
             retention_days: context.config.retention.published_days,
             overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
             is_forced: true,
@@ -58,11 +62,15 @@ impl PeriodicTask for WebhookRecovery {
         recovered.and(removed)?;
         Ok(NextRun::AfterInterval)
     }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(self.has_forges.clone())
+    }
 }
 
 impl RecoveryBeat {
     pub(super) fn new(context: &StorageContext) -> Self {
-        Self { app: context.app.clone(), was_interrupted: true }
+        Self { app: context.app.clone(), has_forges: context.has_forges(), was_interrupted: true }
     }
 }
 
@@ -83,5 +91,9 @@ impl PeriodicTask for RecoveryBeat {
         recovery::listen(&self.app, was_interrupted).await?;
         self.was_interrupted = false;
         Ok(NextRun::AfterInterval)
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(self.has_forges.clone())
     }
 }

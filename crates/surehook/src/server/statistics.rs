@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use surehook_outbox::internal::conditions::{Condition, NEEDS_STATISTICS};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 use surehook_outbox::store::history::statistics::roll_up;
 use surehook_outbox::{Database, DatabaseError};
@@ -31,5 +32,9 @@ impl PeriodicTask for StatisticsRollup {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
         let has_more = roll_up(&self.database).await?;
         Ok(if has_more { NextRun::Now } else { NextRun::AfterInterval })
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(Condition::new(&self.database, NEEDS_STATISTICS))
     }
 }

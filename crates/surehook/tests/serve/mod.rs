@@ -12,6 +12,7 @@ mod endpoint_health;
 mod endpoint_test;
 mod faults;
 mod history;
+mod idle;
 mod jobs;
 mod lost_storage;
 mod metrics;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::JobSettings;
+use crate::store::conditions::{Condition, HAS_JOB_WORK};
 use crate::store::jobs::{Stepped, release_lane_routed, step_routed};
 use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError};
@@ -69,6 +70,10 @@ impl PeriodicTask for JobService<'_> {
 
     async fn wake_up(&mut self) {
         self.wake.signals().jobs().notified().await;
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(Condition::new(&self.database, HAS_JOB_WORK))
     }
 }
 

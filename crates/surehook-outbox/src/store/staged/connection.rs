@@ -100,12 +100,12 @@ impl Connection {
         Ok(())
     }
 
-    /// Waits for the timeout, the end of the connection or, while listening, a notification.
-    pub(crate) async fn wait(&self, timeout: Duration) {
+    /// Waits until the connection ends or must be used to stay open or, while listening, for a notification.
+    pub(crate) async fn wait(&self) {
         tokio::select! {
             () = self.notified.notified(), if self.role == Role::Listening => {}
             () = self.ended.cancelled() => {}
-            () = tokio::time::sleep(timeout.min(self.idle_max)) => {}
+            () = tokio::time::sleep(self.idle_max) => {}
         }
     }
 

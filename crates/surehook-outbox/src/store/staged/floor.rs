@@ -113,6 +113,11 @@ impl Floor {
         }
     }
 
+    /// An SQL condition that is true while an event is staged.
+    pub(crate) fn has_events_sql(&self) -> String {
+        format!("EXISTS (SELECT FROM outbox_staged_events WHERE staged_id >= {})", self.id)
+    }
+
     pub(super) fn server(&self) -> Option<Timestamp> {
         self.server
     }

@@ -11,6 +11,7 @@ use super::handle::{StepOutcome, TaskHandle};
 use super::health::HealthRecord;
 use super::task::{NextRun, OnStop, PeriodicTask, TaskSpec};
 use crate::error::error_chain;
+use crate::store::conditions::Condition;
 use crate::supervision::log_throttle::LogThrottle;
 
 /// Drives one start of a task.
@@ -26,9 +27,10 @@ impl Driver {
         let mut failures = LogThrottle::default();
         let mut steps = Vec::new();
         let mut wait = self.spec.first_delay;
+        let mut precondition = None;
         loop {
             if let Some(wait) = wait {
-                self.stop.run_until_cancelled(self.wait(&mut task, wait)).await;
+                self.stop.run_until_cancelled(self.wait(&mut task, wait, precondition.take())).await;
             }
             if self.stop.is_cancelled() {
                 break;
@@ -41,6 +43,7 @@ impl Driver {
                 Ok(next) => {
                     failures.reset();
                     wait = self.wait_before(next);
+                    precondition = wait.and_then(|_| task.precondition());
                     StepOutcome::Succeeded
                 }
                 Err(error) => {
@@ -87,14 +90,20 @@ impl Driver {
         }
     }
 
-    /// Waits for `duration`, a wake-up or a step. A test can replace the duration at any time.
-    async fn wait(&self, task: &mut impl PeriodicTask, duration: Duration) {
+    /// Waits for `duration` and `precondition`, or for a wake-up or a step. A test can replace the first two at any time.
+    async fn wait(&self, task: &mut impl PeriodicTask, duration: Duration, precondition: Option<Condition>) {
         let started = Instant::now();
         let mut wake_up = pin!(task.wake_up());
         while !self.handle.has_steps() {
-            let duration = self.handle.interval_override().unwrap_or(duration);
+            let replaced = self.handle.interval_override();
+            let due = async {
+                sleep(replaced.unwrap_or(duration).saturating_sub(started.elapsed())).await;
+                if let (Some(condition), None) = (&precondition, replaced) {
+                    condition.met().await;
+                }
+            };
             tokio::select! {
-                () = sleep(duration.saturating_sub(started.elapsed())) => return,
+                () = due => return,
                 () = &mut wake_up => return,
                 () = self.handle.changed() => {}
             }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::task::JoinError;
 
+use crate::store::conditions::Condition;
 use crate::supervision::liveness::LoopLiveness;
 use crate::supervision::loops::LoopProgress;
 
@@ -26,6 +27,12 @@ pub trait PeriodicTask: Send {
     /// limit, so it only notes the event and leaves the work to [`Self::run_once`].
     fn wake_up(&mut self) -> impl Future<Output = ()> + Send {
         std::future::pending()
+    }
+
+    /// The condition without which the next iteration would find nothing to do. After a successful iteration, the wait
+    /// continues until [`Condition::met`]. A wake-up ends it regardless.
+    fn precondition(&self) -> Option<Condition> {
+        None
     }
 
     /// Cleans up after the task has been stopped. It is not called after a panic or a stall.

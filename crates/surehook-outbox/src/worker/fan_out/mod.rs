@@ -13,7 +13,7 @@ use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::store::staged::{self, BATCH_EVENTS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
-use crate::store::{DatabaseError, Pooler, maintenance};
+use crate::store::{DatabaseError, Pooler, conditions, maintenance};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.
@@ -109,8 +109,16 @@ impl FanOut<'_> {
 
     async fn wait(&self, pause: Duration) {
         let Some(connection) = &self.connection else { return tokio::time::sleep(pause).await };
+        let due = async {
+            if connection.role() == Role::Listening {
+                conditions::wait_for_work(&self.shared.database, pause, || self.floor.has_events_sql()).await;
+            } else {
+                tokio::time::sleep(pause).await;
+            }
+        };
         tokio::select! {
-            () = connection.wait(pause) => {}
+            () = due => {}
+            () = connection.wait() => {}
             () = self.deferred.released() => {}
         }
     }

@@ -15,9 +15,11 @@ use surehook_core::files::Version;
 use surehook_git::hooks::{self, records};
 use surehook_git::owner::Owner;
 use surehook_git::scope::RefScope;
+use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, Scope};
+use surehook_store::conditions::HAS_IMPORTS;
 use surehook_store::watches::{self, Member, Watch};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -49,6 +51,8 @@ pub(super) struct Discoverer {
     interval: Duration,
     /// `None` before the first pass.
     thorough_due: Option<Instant>,
+    /// A later pass must resolve them, even if the last import is gone.
+    has_link_alerts: bool,
 }
 
 /// What a pass without unfinished work has seen. While none of it changes, a quick pass would find nothing.
@@ -99,6 +103,11 @@ impl PeriodicTask for Discoverer {
         self.notifier.changed().await;
         self.interval = INTERVAL_MIN;
     }
+
+    fn precondition(&self) -> Option<Condition> {
+        let is_idle = self.last.watches.is_empty() && self.found.borrow().is_empty() && !self.has_link_alerts;
+        is_idle.then(|| Condition::new(&self.database, HAS_IMPORTS))
+    }
 }
 
 impl Discoverer {
@@ -114,17 +123,20 @@ impl Discoverer {
             last: Arc::default(),
             interval: INTERVAL_MIN,
             thorough_due: None,
+            has_link_alerts: false,
         }
     }
 
     /// Moves the watches and imports whose symbolic links have changed, and updates the alerts about the others.
-    async fn follow_links(&self, pass: Pass) -> Result<(), DatabaseError> {
+    async fn follow_links(&mut self, pass: Pass) -> Result<(), DatabaseError> {
         let problems = self.storage.follow_links().await?;
         if problems.is_empty() && pass == Pass::Quick {
             return Ok(());
         }
         let source = format!("links:{}", self.storage.storage_id);
-        alert_changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await
+        alert_changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await?;
+        self.has_link_alerts = !problems.is_empty();
+        Ok(())
     }
 
     /// Runs a pass and replaces the last snapshot. Returns `None` instead if it is a quick pass and nothing has changed.

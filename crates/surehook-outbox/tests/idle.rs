@@ -1,0 +1,75 @@
+//! The poll that idle loops share.
+
+use std::pin::pin;
+
+use surehook_outbox::internal::conditions::{Condition, evaluate};
+use surehook_outbox::{Database, Sessions, Wake, Worker, WorkerSettings};
+use surehook_testkit::receiver::Receiver;
+use surehook_testkit::{DEADLINE, eventually};
+
+use crate::common::Outbox;
+
+const POLLS: &str = "SELECT last_value FROM polls";
+const HEARTBEATS: &str = "SELECT coalesce(sum(heartbeat), 0)::bigint FROM outbox_workers";
+
+#[tokio::test]
+async fn the_first_poll_after_a_change_ends_a_wait() {
+    let outbox = Outbox::new().await;
+    outbox.sql.batch_execute("CREATE SEQUENCE polls; CREATE TABLE flags ()").await.unwrap();
+    let flagged = Condition::new(&outbox.database, "nextval('polls') < 0 OR EXISTS (SELECT FROM flags)");
+    // A slow poll ends a wait early, so this repeats until one has lasted.
+    let further_polls = eventually(DEADLINE, async || {
+        let mut met = pin!(flagged.met());
+        let two_polls = format!("SELECT ({POLLS}) >= {}", outbox.count(POLLS).await + 2);
+        tokio::select! {
+            () = &mut met => return None,
+            () = outbox.until(&two_polls) => {}
+        }
+        outbox.sql.batch_execute("INSERT INTO flags DEFAULT VALUES").await.unwrap();
+        let before = outbox.count(POLLS).await;
+        met.await;
+        Some(outbox.count(POLLS).await - before)
+    });
+    // One poll may have been in flight.
+    assert!(further_polls.await <= 2);
+}
+
+#[tokio::test]
+async fn an_error_or_a_lock_counts_as_work() {
+    let outbox = Outbox::new().await;
+    outbox.sql.batch_execute("CREATE SEQUENCE polls; CREATE TABLE flags ()").await.unwrap();
+    let holder = outbox.test_database.client().await;
+    holder.batch_execute("BEGIN; LOCK TABLE flags").await.unwrap();
+    let mut session = outbox.database.session().await.unwrap();
+    assert!(evaluate(&mut session, &["EXISTS (SELECT FROM flags)".to_owned()]).await.is_err());
+
+    Condition::new(&outbox.database, "1 / (nextval('polls') * 0) = 1").met().await;
+    assert_eq!(outbox.count(POLLS).await, 1, "the wait ends at the first failure");
+}
+
+#[tokio::test]
+async fn an_idle_worker_finds_work_that_nobody_notifies_it_of() {
+    let enqueue = "SELECT outbox_enqueue('Happened', 'a', '{}')";
+    let stage =
+        "INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+                 VALUES (gen_random_uuid(), 'Happened', 'a', 'a', 'a', '{}')";
+    let beats_until_delivery = async |sql: &str| {
+        let outbox = Outbox::new().await;
+        let receiver = Receiver::accepting().await;
+        outbox.endpoint("ci", &receiver.url("/"), "timeout_ms = 120000").await;
+        // With this timeout, the fan-out loop runs no batch to keep its connection open.
+        let sessions = Sessions::from(2).answering_within(DEADLINE * 6);
+        let database = Database::connect(outbox.test_database.url(), "idle", sessions).unwrap();
+        let worker = Worker::start(database, WorkerSettings::default(), Wake::default());
+        outbox.until(&format!("SELECT ({HEARTBEATS}) >= 7")).await;
+        outbox.sql.batch_execute(sql).await.unwrap();
+        let before = outbox.count(HEARTBEATS).await;
+        receiver.wait_for(1).await;
+        let beats = outbox.count(HEARTBEATS).await - before;
+        worker.stop().await;
+        beats
+    };
+    // Without its condition, a loop runs after a minute, which is more than 55 heartbeats.
+    let (enqueued, staged) = tokio::join!(beats_until_delivery(enqueue), beats_until_delivery(stage));
+    assert!(enqueued < 50 && staged < 50, "after {enqueued} and {staged} heartbeats");
+}
