@@ -65,6 +65,12 @@ pub async fn expire(client: &impl Sql, drift_quiet_s: u32) -> Result<(), Databas
     client.execute(sql, &[&f64::from(drift_quiet_s), &PROCESS_SOURCE]).await.map(drop)
 }
 
+/// The sources that have an open alert.
+pub async fn open_sources(client: &impl Sql) -> Result<Vec<String>, DatabaseError> {
+    let sql = "SELECT DISTINCT source FROM alerts WHERE resolved_at IS NULL AND source IS NOT NULL";
+    client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// The open alerts of these kinds from `source`, as problems.
 pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
     let sql = "

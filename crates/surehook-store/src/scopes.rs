@@ -205,6 +205,9 @@ pub fn repository_ids(endpoint: &StoredEndpoint) -> impl Iterator<Item = Uuid> {
 
 /// For each of these endpoints that has received events, whether a recent one came from a repository.
 pub async fn last_event_was_push(session: &impl Sql, ids: &[Uuid]) -> Result<HashMap<Uuid, bool>, DatabaseError> {
+    if ids.is_empty() {
+        return Ok(HashMap::new());
+    }
     let (served, aggregates): (Vec<Uuid>, Vec<String>) = recent_aggregates(session, ids).await?.into_iter().unzip();
     let sql = "SELECT endpoint_id, repository_id IS NOT NULL FROM unnest($1::uuid[], $2::text[]) AS d (endpoint_id, aggregate_id)
                  LEFT JOIN repositories ON repository_id::text = aggregate_id";

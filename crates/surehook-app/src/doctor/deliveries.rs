@@ -6,18 +6,21 @@ use surehook_outbox::internal::outdated_workers;
 use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
 
-use super::Finding;
+use super::{Finding, Purpose};
 use crate::AppError;
 use crate::wording::{count, span_words};
 
 const PENDING_AGE_MAX_S: i64 = 600;
 const START_SERVER: &str = "Start a worker or a server: surehook serve";
 
-pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let mut findings = evaluate(health);
-    for (node, name) in diagnostics::stalled_workers(database).await? {
-        let found = format!("{node} makes no progress: its {name} loop hangs or keeps failing");
-        findings.push(Finding::fail("workers", found, "See its /readyz or its log for the cause."));
+    // The alerting loop opens the alerts about stalled workers.
+    if purpose == Purpose::Report {
+        for (node, name) in diagnostics::stalled_workers(database).await? {
+            let found = format!("{node} makes no progress: its {name} loop hangs or keeps failing");
+            findings.push(Finding::fail("workers", found, "See its /readyz or its log for the cause."));
+        }
     }
     for (node, version) in outdated_workers(&database.session().await?).await? {
         let version = version.as_deref().unwrap_or("0.2.0 or earlier");

@@ -11,7 +11,7 @@ use surehook_core::model::filter::PushFilter;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{self, CertificateSummary, FailingEndpoint, StoredEndpoint};
-use surehook_outbox::store::operate::{DeliveryFilter, database_time, list_deliveries};
+use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::departures::{self, Departure};
 use surehook_store::lookup::Health;
@@ -42,8 +42,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     let mut findings = unmatched(empty);
     findings.extend(departed.iter().filter_map(|departure| renamed(departure, &all)));
     findings.extend(scopes::former_names(&database.session().await?, &all).await?.into_iter().map(former_name));
-    let now = database_time(database).await?;
-    findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, now)).map(Finding::problem));
+    findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, health.now)).map(Finding::problem));
     match filters(database, &all).await {
         // The check of secrets reports those that cannot be decrypted.
         Err(DatabaseError::Unsuitable(_)) => {

@@ -9,13 +9,21 @@ use surehook_outbox::store::operate::database_time;
 use surehook_store::build_alerts::{self, AlertChanges, AlertUpdate};
 use uuid::Uuid;
 
-use super::Finding;
 use super::missing_builds_text::describe;
+use super::{Finding, Purpose};
 use crate::AppError;
 use crate::wording::count;
 
+pub(super) async fn check(database: &Database, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
+    match purpose {
+        Purpose::Report => report(database).await,
+        // These alerts depend on what the earlier ones have reported, so findings cannot express them.
+        Purpose::Alerts => Box::pin(update_alerts(database)).await.map(|()| Vec::new()),
+    }
+}
+
 /// Reports the missing builds as their alerts do, including those that have none yet. Changes nothing.
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+async fn report(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoints::build_deadlines(database).await?;
     let affected = build_alerts::affected_endpoints(&database.session().await?).await?;
     let mut findings = Vec::new();
@@ -33,7 +41,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 }
 
 /// Opens, updates and resolves the alerts. Several processes may run it at once.
-pub(super) async fn update_alerts(database: &Database) -> Result<(), AppError> {
+async fn update_alerts(database: &Database) -> Result<(), AppError> {
     build_alerts::record_misses(database).await?;
     let affected = build_alerts::affected_endpoints(&database.session().await?).await?;
     let deadlines = endpoints::build_deadlines(database).await?;

@@ -34,6 +34,8 @@ use strum::IntoEnumIterator as _;
 use surehook_core::blocking;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
+use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
+use surehook_store::conditions::{HAS_FORGES, HAS_MISSING_BUILDS, HAS_REMOTES};
 use surehook_store::lookup::{self, Health};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -52,6 +54,7 @@ const DATABASE_CHECKS_MAX: usize = 2;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Report,
+    /// Only the findings that have a problem are used.
     Alerts,
 }
 
@@ -84,17 +87,37 @@ impl Check {
             Self::Files => files::check(app, purpose).await,
             Self::Database => database::check(&app.database, health, purpose).await,
             Self::Secrets => secrets::check(app).await,
-            Self::Deliveries => deliveries::check(&app.database, health).await,
+            Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
             Self::Endpoints => endpoints::check(&app.database, health).await,
             Self::Builds => builds::check(&app.database).await,
-            Self::MissingBuilds => missing_builds::check(&app.database).await,
+            Self::MissingBuilds => missing_builds::check(&app.database, purpose).await,
             Self::Jobs => jobs::check(&app.database).await,
-            Self::Retention => retention::check(&app.database).await,
-            Self::Repositories => repositories::check(&app.database).await,
+            Self::Retention => retention::check(&app.database, purpose).await,
+            Self::Repositories => repositories::check(&app.database, purpose).await,
             Self::Storage => storage::check(app).await,
             Self::Forges => forges::check(&app.database).await,
             Self::Relay => relay::check(&app.database).await,
             Self::Remotes => remotes::check(&app.database).await,
+        }
+    }
+
+    /// The SQL condition without which the check finds no problem.
+    fn precondition(self) -> Option<&'static str> {
+        match self {
+            Self::Builds => Some(HAS_BUILD_DEADLINES),
+            Self::MissingBuilds => Some(HAS_MISSING_BUILDS),
+            Self::Jobs => Some(HAS_JOBS),
+            Self::Forges | Self::Relay => Some(HAS_FORGES),
+            Self::Remotes => Some(HAS_REMOTES),
+            Self::Disks
+            | Self::Files
+            | Self::Database
+            | Self::Secrets
+            | Self::Deliveries
+            | Self::Endpoints
+            | Self::Retention
+            | Self::Repositories
+            | Self::Storage => None,
         }
     }
 

@@ -5,13 +5,14 @@ use std::time::{Duration, Instant};
 use strum::IntoEnumIterator as _;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::conditions;
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
 use surehook_store::capacity;
 use surehook_store::lookup::{self, Health};
 use surehook_store::outages::{self, Continuity};
 use uuid::Uuid;
 
-use super::{Check, Purpose, missing_builds};
+use super::{Check, Purpose};
 use crate::{App, AppError};
 
 /// A check waits this many times as long as it took, so a large installation is checked less often.
@@ -37,6 +38,16 @@ struct Scheduled {
     failures: u32,
 }
 
+/// The facts that the checks of one round share.
+struct Round {
+    health: Health,
+    storage_id: Option<Uuid>,
+    /// The sources that had an open alert when the round began.
+    open_sources: Vec<String>,
+    /// The checks whose precondition is false.
+    unneeded: Vec<Check>,
+}
+
 impl Monitor {
     pub fn new(app: App) -> Self {
         let checks = Check::iter().map(Scheduled::new).collect();
@@ -55,11 +66,11 @@ impl Monitor {
         if capacity::is_read_only(&app.database).await? {
             return Ok(());
         }
-        let health = lookup::health(&app.database).await?;
+        let round = Round::read(app, storage_id).await?;
         let due = self.checks.iter_mut().filter(|scheduled| scheduled.due_at <= Instant::now());
         for scheduled in due.filter(|scheduled| storage_id.is_some() || !scheduled.check.is_local()) {
             let started = Instant::now();
-            let result = run_check(app, scheduled.check, &health, storage_id).await;
+            let result = run_check(app, scheduled.check, &round).await;
             scheduled.record(result);
             scheduled.due_at = started + scheduled.rest_after(started.elapsed());
         }
@@ -76,7 +87,11 @@ impl Monitor {
             }
         }
         self.inherited_from = storage_id;
-        alert_changes::reconcile(&session, Scope::Source(&source), &app.problems.reported()).await
+        let reported = app.problems.reported();
+        if round.needs_update(&source, &reported) {
+            alert_changes::reconcile(&session, Scope::Source(&source), &reported).await?;
+        }
+        Ok(())
     }
 
     /// The checks that keep failing.
@@ -85,6 +100,30 @@ impl Monitor {
         let active = self.checks.iter().filter(|scheduled| is_served || !scheduled.check.is_local());
         active.filter(|scheduled| scheduled.failures >= FAILURES_MAX).map(|scheduled| scheduled.check.name()).collect()
     }
+}
+
+impl Round {
+    async fn read(app: &App, storage_id: Option<Uuid>) -> Result<Self, DatabaseError> {
+        let health = lookup::health(&app.database).await?;
+        let mut session = app.database.session().await?;
+        let open_sources = alert_changes::open_sources(&session).await?;
+        let (optional, preconditions): (Vec<Check>, Vec<String>) =
+            Check::iter().filter_map(|check| Some((check, check.precondition()?.to_owned()))).unzip();
+        // After an error, every check runs.
+        let are_met = conditions::evaluate(&mut session, &preconditions).await.unwrap_or_default();
+        let unneeded =
+            optional.into_iter().zip(are_met).filter(|(_, is_met)| !is_met).map(|(check, _)| check).collect();
+        Ok(Self { health, storage_id, open_sources, unneeded })
+    }
+
+    /// Whether `source` has an alert to open, renew or resolve.
+    fn needs_update(&self, source: &str, problems: &[Problem]) -> bool {
+        self.open_sources.iter().any(|open| open == source) || problems.iter().any(can_alert)
+    }
+}
+
+fn can_alert(problem: &Problem) -> bool {
+    problem.kind.severity().is_some()
 }
 
 impl Scheduled {
@@ -119,26 +158,30 @@ fn forget_storage_problems(app: &App) {
 }
 
 /// The alerts of a check that fails stay as they are.
-async fn run_check(app: &App, check: Check, health: &Health, storage_id: Option<Uuid>) -> Result<(), AppError> {
-    let timed_out = |_| AppError::unavailable("The check timed out.");
-    if check == Check::MissingBuilds {
-        // Its alerts depend on what the earlier ones have reported, and not only on the current findings.
-        let update = Box::pin(missing_builds::update_alerts(&app.database));
-        return tokio::time::timeout(CHECK_TIMEOUT, update).await.map_err(timed_out)?;
-    }
-    let findings =
-        tokio::time::timeout(CHECK_TIMEOUT, check.run(app, health, Purpose::Alerts)).await.map_err(timed_out)??;
-    let unchecked = Vec::from_iter(findings.iter().flat_map(|finding| finding.unchecked).copied());
-    let mut problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
-    let source = match storage_id.filter(|_| check.is_local()) {
+async fn run_check(app: &App, check: Check, round: &Round) -> Result<(), AppError> {
+    let source = match round.storage_id.filter(|_| check.is_local()) {
         Some(storage_id) => format!("{}:{storage_id}", check.name()),
         None => check.name().to_owned(),
     };
+    if round.unneeded.contains(&check) && !round.open_sources.contains(&source) {
+        app.problems.replace(check.name(), Vec::new());
+        return Ok(());
+    }
+    let run = check.run(app, &round.health, Purpose::Alerts);
+    let timed_out = |_| AppError::unavailable("The check timed out.");
+    let findings = tokio::time::timeout(CHECK_TIMEOUT, run).await.map_err(timed_out)??;
+    let unchecked = Vec::from_iter(findings.iter().flat_map(|finding| finding.unchecked).copied());
+    let mut problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
     // The watchdog needs the problems of this machine even if the database then fails.
-    if !check.is_local() && outages::continuity(&app.database.session().await?).await? != Continuity::Steady {
+    let may_be_delay = !check.is_local() && problems.iter().any(can_alert);
+    // This is read after the check and not once per round, because an outage can begin during a round.
+    if may_be_delay && outages::continuity(&app.database.session().await?).await? != Continuity::Steady {
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
     app.problems.replace(check.name(), problems.iter().filter(|problem| !problem.is_tentative).cloned().collect());
+    if !round.needs_update(&source, &problems) {
+        return Ok(());
+    }
     let session = app.database.session().await?;
     if !unchecked.is_empty() {
         let mut kept = alert_changes::open_problems(&session, &source, &unchecked).await?;

@@ -11,14 +11,14 @@ use surehook_store::rewinds::{self, RecordedRepository};
 use surehook_store::storages;
 use surehook_store::watches::{self, Watch};
 
-use super::Finding;
+use super::{Finding, Purpose};
 use crate::AppError;
 use crate::wording::{count, shell_quote};
 
 const SKIPPED_NAMED_MAX: usize = 10;
 const MISSING_NAMED_MAX: usize = 20;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(database: &Database, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let mut problems = Vec::from_iter(installation::unserved_storages(database).await?.into_iter().map(unserved));
     for Unfinished { name, state } in lookup::unfinished_repositories(database).await? {
         let details = format!("{name} has been in the state {state} for over 10 minutes");
@@ -27,13 +27,20 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     problems.extend(watches::list(&database.session().await?).await?.iter().filter_map(skipped));
     problems.extend(evidence::held(&database.session().await?).await?.into_iter().map(held));
     problems.extend(rewinds::unsettled(database).await?.as_deref().map(rewound));
+    let mut findings = if purpose == Purpose::Report { notes(database).await? } else { Vec::new() };
+    findings.extend(problems.into_iter().map(Finding::problem));
+    Ok(findings)
+}
+
+/// The findings that need no alert.
+async fn notes(database: &Database) -> Result<Vec<Finding>, AppError> {
     let paused = installation::is_paused(database).await?.then(|| {
         let found = "this installation was restored as paused, and sends nothing";
         Finding::warn("installation", found, "If it is to replace the original one: surehook restore --resume")
     });
     let standbys = leases::standbys(database).await?.into_iter().map(standby);
     let lost = lost(&storages::lost_repositories(database).await?);
-    Ok(standbys.chain(paused).chain(lost).chain(problems.into_iter().map(Finding::problem)).collect())
+    Ok(standbys.chain(paused).chain(lost).collect())
 }
 
 fn rewound(missing: &[RecordedRepository]) -> Problem {

@@ -7,7 +7,7 @@ use surehook_outbox::Database;
 use surehook_outbox::store::retention::pins::{Pin, PinReason};
 use surehook_outbox::store::retention::{self, RetentionStatus};
 
-use super::Finding;
+use super::{Finding, Purpose};
 use crate::AppError;
 use crate::wording::{count, span_words};
 
@@ -15,11 +15,13 @@ const PINS_LISTED_MAX: i64 = 20;
 /// Two days.
 const LAG_MAX_S: f64 = 172_800.0;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(database: &Database, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let session = database.session().await?;
     let mut findings = vec![evaluate(&retention::read_status(&session).await?)];
-    let pins = retention::pinned(&session, PINS_LISTED_MAX).await?;
-    findings.extend(pins.iter().map(|(pin, endpoint)| explain_pin(pin, endpoint)));
+    if purpose == Purpose::Report {
+        let pins = retention::pinned(&session, PINS_LISTED_MAX).await?;
+        findings.extend(pins.iter().map(|(pin, endpoint)| explain_pin(pin, endpoint)));
+    }
     Ok(findings)
 }
 

@@ -139,7 +139,10 @@ async fn a_failing_alerting_loop_stops_the_heartbeat_and_is_reported_directly() 
     assert_eq!(heartbeats(&server, "failed").await, 1);
     assert!(world.log().contains("cannot send the heartbeat") && !world.log().contains("hunter2"));
 
-    let reject = "CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'rejected'; END $$;
+    // A health check writes only if it has an alert to open or resolve.
+    let reject =
+        "INSERT INTO alerts (kind, subject, details, source, told) VALUES ('job_failed', 'old', '', 'jobs', 'muted');
+                  CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'rejected'; END $$;
                   CREATE TRIGGER reject BEFORE INSERT OR UPDATE ON alerts EXECUTE FUNCTION reject()";
     world.sql.batch_execute(reject).await.unwrap();
     eventually(DEADLINE, async || (heartbeats(&server, "skipped").await > 0).then_some(())).await;
