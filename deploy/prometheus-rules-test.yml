@@ -132,7 +132,7 @@ tests:
           - exp_labels: { severity: warning }
             exp_annotations:
               summary: "1 lanes are blocked by a dead letter"
-              description: "`surehook delivery list --state failed`; then retry, replay or skip."
+              description: "`surehook delivery list --state dead-letter`; then retry, replay or skip."
               runbook: "docs/runbook.md#dead_letters"
       - eval_time: 6m
         alertname: SurehookAlertOpen

@@ -66,7 +66,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} lanes are blocked by a dead letter"
-          description: "`surehook delivery list --state failed`; then retry, replay or skip."
+          description: "`surehook delivery list --state dead-letter`; then retry, replay or skip."
           runbook: "docs/runbook.md#dead_letters"
       - alert: SurehookDeadLetters
         expr: max(surehook_outbox_dead_letters{job="surehook"}) > 0

@@ -67,7 +67,7 @@ def is_still_available(site, line, current):
 
 
 def command_line(site, words=()):
-    text = site.run(site.binary, *words, "-h")
+    text = site.run(site.binary, *words, "--help")
     if words:
         text = text.partition("Global options:")[0]
     prefix = " ".join(["cli", *words])
@@ -78,8 +78,10 @@ def command_line(site, words=()):
             yield f"{prefix} {flag}{'=' if value else ''}"
         for choices in re.findall(r"\[possible values: ([^]]+)]", option):
             yield from (f"{prefix} {flag}={choice}" for choice in choices.split(", "))
+        yield from (f"{prefix} {flag}={choice}" for choice in re.findall(r"(?<= - )(\w+):", option))
         yield from (" ".join(["env", *words, name]) for name in re.findall(r"\[env: (\w+)", option))
-    for command in re.findall(r"^  ([a-z-]+)", text.partition("Commands:\n")[2].partition("\n\n")[0], re.MULTILINE):
+    commands = text.partition("Usage:")[2].partition("\nOptions:")[0]
+    for command in re.findall(r"^  ([a-z-]+)  ", commands, re.MULTILINE):
         if command != "help":
             yield f"{prefix} {command}"
         # `drill` passes its arguments to another program.

@@ -71,7 +71,7 @@ impl DeadLetterQuery {
     /// Resolves the selection of a bulk change, which must not be everything by accident.
     pub(super) async fn resolve_bulk(&self, app: &App) -> Result<DeadLetterFilter, AppError> {
         if self.state.is_some_and(|state| state != DeadLetterState::Dead) {
-            return Err(AppError::invalid("Only dead letters in the state dead can be changed in bulk."));
+            return Err(AppError::invalid("Dead letters that were replayed or dismissed cannot be changed in bulk."));
         }
         let has_name = self.endpoint.is_some() || self.repository.is_some() || self.aggregate_id.is_some();
         if !(self.all

@@ -9,6 +9,7 @@ pub use explanation::{DeliveryExplanation, explain, explain_many};
 pub use request::request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
@@ -129,7 +130,7 @@ fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<
         }
         HeadOutcome::Ended(DeliveryStatus::Cancelled) => ("was cancelled".into(), "Its endpoint was removed.".into()),
         HeadOutcome::Ended(status) => {
-            (format!("was already {status}"), format!("Send it again with: surehook delivery redeliver {id}"))
+            (format!("was already {}", status.word()), format!("Send it again with: surehook delivery redeliver {id}"))
         }
     };
     Err(AppError::conflict(format!("Delivery {id} {state}.")).hint(hint))

@@ -78,7 +78,7 @@ pub(super) async fn of_delivery(
         DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
         DeliveryStatus::Failed => match dead_letters::find(app, delivery.delivery_id).await? {
             Some(letter) => return of_dead_letter(app, &letter, Some(facts)).await,
-            None => format!("Failed after {attempts}. Its dead letter has expired."),
+            None => format!("Became a dead letter after {attempts}. The dead letter has expired."),
         },
         DeliveryStatus::Published => {
             // A timeout still matters after a success, because it explains a duplicate.
@@ -134,7 +134,7 @@ pub(super) async fn of_dead_letter(
     };
     let attempts = count(letter.attempts, "attempt", "attempts");
     let mut diagnosis =
-        Diagnosis::new(format!("Dead-lettered after {attempts} ({}). {state}", reason_label(letter.reason)));
+        Diagnosis::new(format!("Became a dead letter after {attempts} ({}). {state}", reason_label(letter.reason)));
     diagnosis.cause = last_failure(app, letter.delivery_id).await?;
     if let Some(facts) = facts {
         diagnosis.suggest_fixes(app, facts).await?;

@@ -39,7 +39,7 @@ fn evaluate(health: &Health) -> Vec<Finding> {
     }
     if health.lanes_blocked > 0 {
         let found = format!("{} blocked by a dead letter", count(health.lanes_blocked, "lane is", "lanes are"));
-        let advice = "Retry, replay or skip the failed deliveries. List them: surehook delivery list --state failed";
+        let advice = "Retry, replay or skip the dead letters. List them: surehook delivery list --state dead-letter";
         findings.push(Finding::warn("lanes", found, advice));
     }
     findings.push(match health.dead_letters {

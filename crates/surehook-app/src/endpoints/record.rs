@@ -110,6 +110,14 @@ macro_rules! define_view {
 }
 endpoint_options!(define_view);
 
+impl Default for OptionsView {
+    /// The options of a new endpoint.
+    fn default() -> Self {
+        let settings = Settings::default();
+        Self::new(&settings, settings.timeout_ms)
+    }
+}
+
 /// A TLS client certificate. Its key is never included.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ClientCertificateView {

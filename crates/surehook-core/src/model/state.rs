@@ -3,7 +3,8 @@
 use surehook_outbox::store::operate::{DeadLetterState, DeliveryStatus};
 
 const DELIVERED: &str = "delivered";
-const DEAD_LETTER: &str = "dead letter";
+/// The word for a delivery that is no longer retried.
+pub const DEAD_LETTER: &str = "dead letter";
 
 /// A state whose word in text and pages can differ from its value in JSON.
 pub trait StateWord {

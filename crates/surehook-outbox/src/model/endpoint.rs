@@ -323,13 +323,17 @@ pub(super) fn parse_url(url: &str, allow_private: bool, ranges: &AddressRanges) 
     if url.contains(|c: char| c.is_ascii_control() || c.is_whitespace()) {
         return Err(fault("it contains white space or control characters".into()));
     }
-    let parsed = Url::parse(url).map_err(|error| fault(format!("{masked:?} is not a valid URL: {error}")))?;
+    let wrong_scheme = || fault(format!("{masked:?} must begin with http:// or https://"));
+    let parsed = Url::parse(url).map_err(|error| match error {
+        url::ParseError::RelativeUrlWithoutBase => wrong_scheme(),
+        _ => fault(format!("{masked:?} is not a valid URL: {error}")),
+    })?;
     if let Some(name) = subscriber_name(url) {
         check_name(name).map_err(|error| fault(format!("subscriber {}", error.problem)))?;
         return Ok(parsed);
     }
     if !matches!(parsed.scheme(), "http" | "https") {
-        return Err(fault(format!("{masked:?} must begin with http:// or https://")));
+        return Err(wrong_scheme());
     }
     if parsed.fragment().is_some() {
         return Err(fault("it contains a fragment (#…), which is never sent".into()));

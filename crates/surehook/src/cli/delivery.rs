@@ -6,17 +6,18 @@ use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuer
 use surehook_app::mask::Mask;
 use surehook_app::pushes::parse_commit;
 use surehook_app::replay::ReplayOptions;
+use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;
 
 use super::client::{Client, all_pages, with_client};
-use super::event::{OfArgs, no_matches};
+use super::event::OfArgs;
 use super::explain::{
     LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
 };
 use super::output::{Out, Row, cell, page_request, properties, when, when_or};
 use super::replay::queued_text;
-use super::values::{Since, parse_id, parse_since};
+use super::values::{Since, parse_id, parse_since, state_choices};
 use super::{CliError, Globals, suggestions};
 
 /// Deliveries.
@@ -27,10 +28,10 @@ pub enum DeliveryCommand {
         surehook delivery list --state pending\n  \
         surehook delivery list --repo team/app --endpoint ci --since 1d\n  \
         surehook delivery list --commit 3f2a91c        find the webhooks of a push\n  \
-        surehook delivery list --state failed --json")]
+        surehook delivery list --state dead-letter --json")]
     List {
-        /// Only in this state; published is the same as delivered, and failed means dead-lettered
-        #[arg(long, value_name = "STATE", value_parser = [DeliveryStatus::WORDS, &["delivered"]].concat())]
+        /// Only in this state
+        #[arg(long, value_name = "STATE", value_parser = state_choices::<DeliveryStatus>(DeliveryStatus::WORDS))]
         state: Option<String>,
         /// Only for this endpoint
         #[arg(long, value_name = "NAME")]
@@ -64,12 +65,12 @@ pub enum DeliveryCommand {
         #[arg(value_name = "ID", value_parser = parse_id)]
         delivery_id: Uuid,
     },
-    /// Explain why a delivery is waiting or has failed, and how to fix it
+    /// Explain why a delivery is pending or a dead letter, and how to fix it
     #[command(after_help = "Examples:\n  \
         surehook delivery explain 0d9bd7e6\n  \
-        surehook delivery explain $(git rev-parse HEAD)        every delivery of a commit")]
+        surehook delivery explain HEAD        every delivery of a commit")]
     Explain {
-        /// Delivery id (X-Webhook-Id), a unique prefix, or a commit (at least 7 hex digits)
+        /// Delivery id (X-Webhook-Id), a unique prefix, a commit id, or any revision of the current clone
         #[arg(value_name = "ID|COMMIT", value_parser = parse_id)]
         delivery_id: Uuid,
         /// Set instead of the id if the argument is a commit.
@@ -93,7 +94,7 @@ pub enum DeliveryCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Send a delivered, skipped or failed webhook again
+    /// Send a webhook again that was delivered, was skipped or is a dead letter
     #[command(after_help = "Examples:\n  \
         surehook delivery redeliver 0d9bd7e6\n  \
         surehook delivery redeliver 0d9bd7e6 --new-id\n\n\
@@ -115,7 +116,6 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
     let mask = globals.mask();
     with_client(globals, async |client| match command {
         DeliveryCommand::List { state, endpoint, of, event, commit, since, until, limit, cursor } => {
-            let if_empty = no_matches("deliveries", commit.is_some());
             let query = DeliveryQuery {
                 status: serde_json::from_value(state.into()).unwrap_or_default(),
                 endpoint,
@@ -128,7 +128,7 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
             };
             let page = client.list_deliveries(query, page_request(limit, cursor)).await?;
             let now = client.now().await?;
-            out.page(&page, &if_empty, |delivery| list_row(delivery, now, mask))
+            out.page(&page, "No deliveries found.", |delivery| list_row(delivery, now, mask))
         }
         DeliveryCommand::Show { delivery_id } => {
             let detail = client.show_delivery(delivery_id).await?;
@@ -157,7 +157,7 @@ pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -
 fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {
     vec![
         ("DELIVERY", delivery.delivery_id.to_string()),
-        ("STATE", delivery.status.to_string()),
+        ("STATE", delivery.status.word().into()),
         ("SOURCE", cell(delivery.source(), 40)),
         ("REF", ref_cell(&delivery.push)),
         ("COMMIT", commit_cell(&delivery.push)),
@@ -190,13 +190,13 @@ fn heading(delivery: &DeliveryView, mask: Mask) -> Vec<(&'static str, String)> {
 fn detail_text(DeliveryDetail { delivery, attempt_list }: &DeliveryDetail, now: Timestamp, mask: Mask) -> String {
     let mut rows = heading(delivery, mask);
     rows.extend([
-        ("state", delivery.status.to_string()),
+        ("state", delivery.status.word().into()),
         ("event", format!("{} ({})", delivery.event_id, delivery.event_type.as_deref().unwrap_or("expired"))),
         ("webhook", delivery.webhook_name.clone()),
         ("attempts", delivery.attempts.to_string()),
         ("next attempt", next_attempt(delivery, now)),
         ("created", when(delivery.created_at, now)),
-        ("published", when_or(delivery.published_at, now, "-")),
+        ("delivered", when_or(delivery.published_at, now, "-")),
         ("last error", error_cell(delivery.last_error.as_deref(), mask, LINE_CHARS_MAX)),
         ("replay", if delivery.replay { "yes" } else { "no" }.into()),
     ]);
@@ -212,7 +212,7 @@ async fn explain_commit(client: Client<'_>, commit: String, mask: Mask, out: Out
     let views: Vec<_> = views.into_iter().map(with_commands).collect();
     if views.is_empty() {
         return Err(CliError::new(
-            format!("No delivery has an id that begins with {commit}, or belongs to that commit."),
+            format!("No delivery belongs to the commit {commit}, or has an id that begins with it."),
             format!("See whether the commit was pushed or filtered: surehook status {commit}"),
         ));
     }

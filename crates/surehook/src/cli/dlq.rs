@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use surehook_app::mask::Mask;
+use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;
 
@@ -14,7 +15,7 @@ use super::event::OfArgs;
 use super::explain::{commit_cell, error_cell, ref_cell, report, source_text};
 use super::output::{Out, Row, cell, count, page_request, when};
 use super::replay::{self, ReplayArgs};
-use super::values::{Since, parse_id, parse_since};
+use super::values::{Since, parse_id, parse_since, state_choices};
 use super::{CliError, Globals};
 
 /// Dead letters.
@@ -29,7 +30,7 @@ pub enum DlqCommand {
         #[command(flatten)]
         which: WhichArgs,
         /// Only in this state
-        #[arg(long, value_name = "STATE", value_parser = DeadLetterState::WORDS.to_vec())]
+        #[arg(long, value_name = "STATE", value_parser = state_choices::<DeadLetterState>(DeadLetterState::WORDS))]
         state: Option<String>,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
@@ -88,16 +89,16 @@ pub struct WhichArgs {
     endpoint: Option<String>,
     #[command(flatten)]
     of: OfArgs,
-    /// Only those dead-lettered for this reason
+    /// Only those given up for this reason
     #[arg(long, value_name = "REASON", value_parser = DeadLetterReason::WORDS.to_vec())]
     reason: Option<String>,
     /// Only those with this last failure, such as http_500, unreachable, timeout, dns or certificate
     #[arg(long, value_name = "CAUSE")]
     cause: Option<String>,
-    /// Only those that failed since this time: a date, a timestamp, or an age such as 2h or 3d
+    /// Only those given up since this time: a date, a timestamp, or an age such as 2h or 3d
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     since: Option<Since>,
-    /// Only those that failed before this time
+    /// Only those given up before this time
     #[arg(long, value_name = "TIME", value_parser = parse_since)]
     until: Option<Since>,
 }
@@ -111,7 +112,7 @@ impl ChosenArgs {
 impl WhichArgs {
     fn into_query(self, state: Option<&str>) -> DeadLetterQuery {
         DeadLetterQuery {
-            state: state.and_then(DeadLetterState::from_word),
+            state: serde_json::from_value(state.into()).unwrap_or_default(),
             endpoint: self.endpoint,
             repository: self.of.repo,
             aggregate_id: self.of.aggregate,
@@ -158,7 +159,7 @@ fn dismissal_text(dismissal: &Dismissal) -> String {
     match dismissal.stop_their_lanes {
         0 => text,
         kept => format!(
-            "{text}\nKept {} later deliveries and must be skipped or replayed first. See: surehook dlq list --state dead",
+            "{text}\nKept {} later deliveries and must be skipped or replayed first. See: surehook dlq list --state dead-letter",
             count(kept, "that blocks", "that block")
         ),
     }
@@ -167,14 +168,14 @@ fn dismissal_text(dismissal: &Dismissal) -> String {
 fn list_row(letter: &DeadLetterView, now: Timestamp, mask: Mask) -> Row {
     vec![
         ("DELIVERY", letter.delivery_id.to_string()),
-        ("STATE", letter.state.to_string()),
+        ("STATE", letter.state.word().into()),
         ("SOURCE", cell(&letter.aggregate_name, 40)),
         ("REF", ref_cell(&letter.push)),
         ("COMMIT", commit_cell(&letter.push)),
         ("ENDPOINT", letter.endpoint_name.clone()),
         ("REASON", letter.reason.to_string()),
         ("ATTEMPTS", letter.attempts.to_string()),
-        ("FAILED", when(letter.failed_at, now)),
+        ("GAVE UP", when(letter.failed_at, now)),
         ("LAST ERROR", error_cell(letter.last_error.as_deref(), mask, 60)),
     ]
 }
@@ -187,7 +188,7 @@ fn detail_text(detail: &DeadLetterDetail, now: Timestamp, mask: Mask) -> String 
         ("source", source_text(&letter.aggregate_name, &letter.push)),
         ("event", format!("{} ({})", letter.event_id, cell(&letter.event_type, 60))),
         ("endpoint", format!("{} ({})", letter.endpoint_name, mask.url(&letter.url))),
-        ("failed", format!("{} ({})", when(letter.failed_at, now), letter.reason)),
+        ("gave up", format!("{} ({})", when(letter.failed_at, now), letter.reason)),
         ("replays", letter.replays.to_string()),
     ];
     let body = detail.body.as_ref().map(|body| format!("Request body:\n{body:#}\n\n")).unwrap_or_default();

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::events::{EventDetail, EventOutcome, EventQuery, EventView};
 use surehook_app::pushes::parse_commit;
-use surehook_outbox::store::operate::SCANNED_MAX;
+use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
 use super::client::with_client;
@@ -70,7 +70,6 @@ pub struct OfArgs {
 pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> Result<(), CliError> {
     match command {
         EventCommand::List { of, commit, ref_name, since, until, limit, cursor } => {
-            let if_empty = no_matches("events", commit.is_some() || ref_name.is_some());
             let since = since.map(Into::into);
             let query = EventQuery {
                 repository: of.repo,
@@ -85,7 +84,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             let (page, now) =
                 with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
                     .await?;
-            out.page(&page, &if_empty, |event| list_row(event, now))?;
+            out.page(&page, "No events found.", |event| list_row(event, now))?;
         }
         EventCommand::Show { event_id } => {
             let (detail, now) =
@@ -99,12 +98,6 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
         }
     }
     Ok(())
-}
-
-/// The message for an empty list, with the limit of a payload search if there was one.
-pub(super) fn no_matches(plural: &str, is_search: bool) -> String {
-    let limit = if is_search { format!(" The search covers the newest {SCANNED_MAX} events.") } else { String::new() };
-    format!("No {plural} found.{limit}")
 }
 
 fn list_row(event: &EventView, now: Timestamp) -> Row {
@@ -136,11 +129,11 @@ fn outcome_table(outcomes: &[EventOutcome]) -> String {
     if outcomes.is_empty() {
         return "There are no endpoints.".into();
     }
-    let mut table = table(&["ENDPOINT", "STATUS", "DELIVERY OR REASON"]);
+    let mut table = table(&["ENDPOINT", "STATE", "DELIVERY OR REASON"]);
     for EventOutcome { name, deliveries, reason, .. } in outcomes {
         for delivery in deliveries {
             let detail = format!("{} ({})", delivery.delivery_id, cell(&delivery.webhook_name, 60));
-            table.add_row([name, &delivery.status, &detail]);
+            table.add_row([name, delivery_word(&delivery.status), &detail]);
         }
         if let Some(reason) = reason {
             table.add_row([name, "not sent", &cell(reason, LINE_CHARS_MAX)]);

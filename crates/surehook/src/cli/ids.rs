@@ -5,12 +5,12 @@
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use surehook_app::ids::{DIGITS_MIN, Kind, Prefix};
-use surehook_app::pushes::parse_commit;
 use surehook_app::{AppError, ErrorKind};
 use uuid::Uuid;
 
 use super::client::{select_installation, with_client};
 use super::delivery::DeliveryCommand;
+use super::status::resolve_revision;
 use super::values::parse_id;
 use super::{Cli, CliError, Globals};
 
@@ -43,21 +43,34 @@ impl Abbreviated {
         parse_id(text).is_err().then(|| Self { kind, text: text.to_owned() })
     }
 
-    /// Parses the command line again with the whole id. For `delivery explain`, text that matches no id is a commit.
+    /// Parses the command line again with the whole id. For `delivery explain`, text that matches no id is a revision.
     pub(super) async fn expand(&self, globals: &Globals) -> Result<Cli, CliError> {
         let found = with_client(globals, async |client| Ok(client.resolve_id(self.kind, &self.text).await)).await?;
         let mut cli = parse_with(*found.as_ref().unwrap_or(&Uuid::nil())).0;
-        let is_no_id = |error: &AppError| error.kind == ErrorKind::NotFound || Prefix::parse(&self.text).is_none();
-        match (found, &mut cli.command, parse_commit(&self.text)) {
-            (Err(error), super::Command::Delivery(DeliveryCommand::Explain { commit, .. }), Ok(id))
-                if is_no_id(&error) =>
-            {
-                *commit = Some(id);
+        match (found, &mut cli.command) {
+            (Err(error), super::Command::Delivery(DeliveryCommand::Explain { commit, .. })) => {
+                *commit = Some(self.commit(error).await?);
             }
-            (Err(error), ..) => return Err(error.into()),
-            (Ok(_), ..) => {}
+            (Err(error), _) => return Err(error.into()),
+            (Ok(_), _) => {}
         }
         Ok(cli)
+    }
+
+    /// The commit that the text names, given the error of its lookup as an id.
+    async fn commit(&self, error: AppError) -> Result<String, CliError> {
+        let is_prefix = Prefix::parse(&self.text).is_some();
+        if is_prefix && error.kind != ErrorKind::NotFound {
+            return Err(error.into());
+        }
+        match resolve_revision(&self.text).await {
+            Some(commit) => Ok(commit),
+            None if is_prefix => Err(error.into()),
+            None => Err(CliError::new(
+                format!("{} is neither a delivery id nor a commit in the current directory.", self.text),
+                "Run the command in a clone, or find the id with: surehook delivery list",
+            )),
+        }
     }
 
     fn find(matches: &ArgMatches) -> Option<Self> {
@@ -74,7 +87,7 @@ impl Abbreviated {
 }
 
 fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
-    let matches = accepting_prefixes(Cli::command(), resolved).get_matches();
+    let matches = super::help::matches_or_exit(|| accepting_prefixes(Cli::command(), resolved));
     let mut cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if let Err(message) = select_installation(&mut cli, &matches) {
         Cli::command().error(clap::error::ErrorKind::ArgumentConflict, message).exit();
@@ -84,9 +97,9 @@ fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
 }
 
 fn accepting_prefixes(command: Command, resolved: Uuid) -> Command {
-    let takes_commit = command.get_name() == "explain";
+    let takes_revision = command.get_name() == "explain";
     let parser = move |text: &str| {
-        let needs_lookup = Prefix::parse(text).is_some() || (takes_commit && parse_commit(text).is_ok());
+        let needs_lookup = Prefix::parse(text).is_some() || (takes_revision && !text.is_empty());
         let id = parse_id(text).ok().or(needs_lookup.then_some(resolved));
         id.ok_or_else(|| format!("expected an id as lists show it, or at least its first {DIGITS_MIN} digits"))
     };

@@ -2,6 +2,7 @@
 //! codes: 0 success, 1 failure, 2 usage error, 130 interrupted. Command and option names are stable.
 
 pub mod alert;
+mod aliases;
 mod allocator;
 mod audit;
 pub mod backfill;
@@ -24,6 +25,7 @@ mod failure;
 mod filter;
 mod follow;
 mod forge;
+mod help;
 mod ids;
 pub mod import;
 mod installation;
@@ -74,20 +76,22 @@ pub use values::{SecretArgs, Since, parse_duration_ms};
     name = "surehook",
     version,
     about = "git push, and the webhook arrives.",
-    long_about = "surehook hosts Git repositories and sends a webhook for every push. Once a push is accepted, its \
-                  webhook reaches every subscribed endpoint, even after crashes and outages. It requires only \
-                  PostgreSQL and git.",
+    long_about = "surehook sends webhooks for Git pushes and for your application's events. It can follow a forge, \
+                  watch the repositories on this machine, or host them. Once an event is recorded, its webhook \
+                  reaches every subscribed endpoint, even after crashes and outages. It requires only PostgreSQL \
+                  and git.",
     after_help = "Examples:\n  \
                   surehook demo                                          run an end-to-end demo\n  \
-                  surehook serve                                         host repositories and deliver webhooks\n  \
+                  surehook serve                                         run the server\n  \
                   surehook repo create team/app                          create a repository\n  \
                   surehook endpoint add ci --repo team/app --url URL     send its pushes to a CI server\n  \
                   surehook status --wait                                 wait for the build of HEAD\n  \
-                  surehook delivery list --state pending                 list undelivered webhooks\n  \
+                  surehook delivery list --state pending                 list pending webhooks\n  \
                   surehook doctor                                        diagnose problems\n\n\
                   Exit codes: 0 success, 1 failure, 2 usage error, 130 interrupted.",
     propagate_version = true,
-    max_term_width = 110
+    max_term_width = help::WIDTH_MAX,
+    mut_subcommands = aliases::add
 )]
 pub struct Cli {
     /// Options shared by all commands.
@@ -163,7 +167,7 @@ pub enum LogFormat {
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Host repositories over HTTP and deliver their webhooks
+    /// Run the server, which follows, watches and hosts repositories, and delivers webhooks
     Serve(ServeArgs),
     /// Deliver webhooks without hosting repositories
     Worker(WorkerArgs),
@@ -184,7 +188,7 @@ pub enum Command {
     /// Check or print the configuration
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Inject faults during pushes and verify that no webhook is lost (runs surehook-drill)
+    /// Inject faults and verify that no webhook is lost (runs surehook-drill)
     Drill(drill::DrillArgs),
     /// Back up the database and hosted repositories without stopping the server
     #[command(after_help = "Example:\n  surehook backup /srv/backups/monday\n\n\
@@ -203,7 +207,7 @@ pub enum Command {
     #[command(after_help = "Example:\n  surehook export > manifest.toml\n\n\
         Secrets are replaced by references to variables. See docs/guides/apply.md.")]
     Export,
-    /// Manage repositories
+    /// Follow, watch or host repositories
     #[command(subcommand)]
     Repo(repo::RepoCommand),
     /// Follow all repositories of an organization on GitHub, GitLab or Gitea
@@ -218,7 +222,7 @@ pub enum Command {
     /// Manage the master key that encrypts stored secrets
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// Manage webhook endpoints
+    /// Manage the endpoints that webhooks are sent to
     #[command(subcommand)]
     Endpoint(Box<endpoint::EndpointCommand>),
     /// Inspect recorded events
@@ -233,7 +237,7 @@ pub enum Command {
     /// List the builds that endpoints expect, or dismiss missing ones
     #[command(subcommand)]
     Build(build::BuildCommand),
-    /// Manage dead letters: deliveries that failed and are no longer retried
+    /// Replay or dismiss dead letters: deliveries that are no longer retried
     #[command(subcommand)]
     Dlq(dlq::DlqCommand),
     /// Manage background jobs: replays and backfills

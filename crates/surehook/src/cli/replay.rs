@@ -88,7 +88,7 @@ fn finished_text(job: &JobView) -> String {
     let mut lines = vec![format!("Queued {} for delivery.", count(job.items_done, "dead letter", "dead letters"))];
     lines.extend(skipped_lines("Skipped", &job.skipped));
     if job.items_skipped() > 0 {
-        lines.push("List the remaining dead letters with: surehook dlq list --state dead".into());
+        lines.push("List the remaining dead letters with: surehook dlq list --state dead-letter".into());
     }
     lines.join("\n")
 }

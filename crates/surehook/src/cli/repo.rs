@@ -73,7 +73,7 @@ pub enum RepoCommand {
         /// Repository name
         name: String,
     },
-    /// Change a repository's default branch, its access rules, or the URLs and id that its payloads report
+    /// Change a repository's default branch, access rules, or the URLs and id in its payloads
     #[command(after_help = "Examples:\n  \
         surehook repo set team/app --default-branch develop\n  \
         surehook repo set team/app --public-read --protect main --protect 'release/*'\n  \

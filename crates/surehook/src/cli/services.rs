@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args};
 use futures_util::future::OptionFuture;
 use surehook_app::{encryption, installation};
 use surehook_capture::alerting::watchdog::{Role, report_failed_start};
@@ -20,7 +20,7 @@ use super::config::Selection;
 use super::connect::{data_dir, open_service};
 use super::installation::IfMissing;
 use super::network::NetworkArgs;
-use super::{CliError, Connected, Globals, LogFormat};
+use super::{CliError, Connected, Globals, LogFormat, Out};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 
 const RESUME_POLL_EVERY: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ const PAUSE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
     surehook serve                                         on 127.0.0.1:8080, with embedded PostgreSQL\n  \
     surehook serve --listen 0.0.0.0:8080 --data /srv/surehook\n  \
     surehook serve --database-url postgres://surehook@db/surehook\n\n\
-    Serves /NAME.git (Git over HTTP), /api/v1, /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
+    Serves the dashboard, /NAME.git (Git over HTTP), /api/v1, /healthz, /readyz and /metrics. SUREHOOK_LOG sets the log level.\n\
     SIGTERM or Ctrl-C finishes in-flight work and exits; a second signal exits immediately.")]
 pub struct ServeArgs {
     /// Address to listen on, instead of http.listen in the configuration file; port 0 picks a free port
@@ -78,10 +78,20 @@ pub struct WorkerArgs {
 #[command(after_help = "Examples:\n  \
     surehook demo                 pushes once, then keeps serving your own pushes\n  \
     surehook demo --once          exits after the build, with 0 only if it succeeded")]
+// A field for `--listen` would break programs that construct this struct. `Configuration` holds the value.
+#[command(arg = demo_listen())]
 pub struct DemoArgs {
     /// Exit after the build
     #[arg(long)]
     pub once: bool,
+}
+
+fn demo_listen() -> Arg {
+    Arg::new("listen")
+        .long("listen")
+        .value_name("ADDRESS")
+        .value_parser(surehook_core::config::input::listen_address)
+        .help("Address of the server and its dashboard [default: 127.0.0.1:8080, or else a free port]")
 }
 
 pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode, CliError> {
@@ -107,6 +117,8 @@ pub(super) async fn serve(globals: Globals, args: ServeArgs) -> Result<ExitCode,
         };
         if std::mem::take(&mut is_first_start) {
             println!("surehook serves on {scheme}://{}", server.address);
+            // A script may have closed the output after it has read the address, which must not stop the server.
+            let _ = Out::new(false).one(&(), || "To open the dashboard, run: surehook dashboard".into());
         }
         listen = server.address;
         if until_stopped(server, connected, &mut signals).await == Stopped::BySignal {

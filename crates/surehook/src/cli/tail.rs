@@ -7,6 +7,7 @@ use clap::Args;
 use surehook_app::feed::{Feed, FeedItem, FeedQuery};
 use surehook_app::mask::Mask;
 use surehook_app::{AppError, ErrorKind, PageRequest};
+use surehook_core::model::state::DEAD_LETTER;
 use surehook_outbox::store::operate::DeliveryStatus;
 
 use super::client::{Client, with_client};
@@ -73,7 +74,7 @@ async fn next_page(client: Client<'_>, query: &FeedQuery, cursor: String) -> Res
 fn describe(item: &FeedItem, mask: Mask) -> String {
     let attempt = &item.attempt;
     let outcome =
-        if attempt.ends == Some(DeliveryStatus::Failed.into()) { "dead letter" } else { attempt.outcome_label() };
+        if attempt.ends == Some(DeliveryStatus::Failed.into()) { DEAD_LETTER } else { attempt.outcome_label() };
     let result = attempt.error.clone().or(attempt.status_code.map(|code| format!("HTTP {code}")));
     format!(
         "{:.0}  {outcome:11}  {:.8}  {} -> {}  attempt {}, {} ms  {}",

@@ -1,12 +1,15 @@
-//! Parsers for values that several commands accept: durations, times, secrets, headers and ids.
+//! Parsers for values that several commands accept: durations, times, states, secrets, headers and ids.
 
 use std::path::PathBuf;
+use std::str::FromStr;
 
 use clap::Args;
+use clap::builder::PossibleValue;
 use jiff::Timestamp;
 use secrecy::SecretString;
 use surehook_app::time::TimeSpec;
 use surehook_core::config::input;
+use surehook_core::model::state::{DEAD_LETTER, StateWord};
 use uuid::Uuid;
 
 use super::CliError;
@@ -50,6 +53,16 @@ impl From<Since> for TimeSpec {
             Since::At(at) => Self::At(at),
         }
     }
+}
+
+/// The choices of a `--state` option: the word of each state, with its JSON value as an alias. Serde parses all of them.
+pub(super) fn state_choices<State: StateWord + FromStr>(values: &[&'static str]) -> Vec<PossibleValue> {
+    let choice = |value: &&'static str| match value.parse::<State>().map_or(*value, |state| state.word()) {
+        // The listed form needs no quotes in a shell.
+        DEAD_LETTER => PossibleValue::new("dead-letter").aliases([DEAD_LETTER, "dead_letter", *value]),
+        word => PossibleValue::new(word).alias(*value),
+    };
+    values.iter().map(choice).collect()
 }
 
 /// `Name: value`.

@@ -2,6 +2,7 @@
 
 mod backfills;
 mod endpoints;
+mod help;
 mod input;
 mod lists;
 mod receive_filters;
@@ -11,6 +12,7 @@ mod reference;
 mod remote_errors;
 mod secret_source;
 mod status;
+mod wording;
 mod world;
 
 use std::process::Command;
@@ -77,7 +79,7 @@ fn every_command_has_help_with_an_example() {
         let output = program().args(&printed).arg("--help").output().unwrap();
         let help = String::from_utf8(output.stdout).unwrap();
         assert!(output.status.success() && help.contains("Usage: surehook"), "{command}");
-        let is_group = help.contains("Commands:") && !["", "receive"].contains(&command);
+        let is_group = help.contains("<COMMAND>") && !["", "receive"].contains(&command);
         assert!(is_group || help.contains("Example"), "{command} has no example:\n{help}");
     }
 }

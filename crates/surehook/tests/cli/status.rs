@@ -77,10 +77,10 @@ async fn each_endpoint_shows_its_own_reason_and_nothing_about_its_receiver() {
         "held paused",
         "busy blocked HTTP 503 Service Unavailable, behind 1 earlier delivery; next attempt in",
         "stuck blocked HTTP 401 Unauthorized on an earlier delivery",
-        "lost undelivered HTTP 404 Not Found",
+        "lost dead letter HTTP 404 Not Found",
     ];
     assert_has(&shown, &lines);
-    assert_has(&run(status(&world, &clone, &["HEAD~2"]), 0), &["busy retrying HTTP 503", "stuck undelivered HTTP 401"]);
+    assert_has(&run(status(&world, &clone, &["HEAD~2"]), 0), &["busy retrying HTTP 503", "stuck dead letter HTTP 401"]);
     assert_has(&run(status(&world, &clone, &[&inner[..8]]), 0), &["was part of this push", &head[..7]]);
     let json = run(status(&world, &clone, &["--json", "--reveal"]), 0);
     assert_eq!(serde_json::from_str::<Value>(&json).unwrap()["result"], "failure");
@@ -181,7 +181,7 @@ async fn waiting_ends_with_the_result_of_the_build() {
     let mut waiting =
         status(&world, &clone, &["--wait"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(progress.any(|line| line.contains("ci  waiting")));
+    assert!(progress.any(|line| line.contains("ci  expected")));
     report(&sha, "pending", "https://ci.test/1");
     assert!(progress.any(|line| line.contains("ci  running")));
     report(&sha, "success", "https://ci.test/1");

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
+use surehook_core::model::build::ExpectationState;
 use surehook_core::model::state::StateWord;
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
@@ -88,6 +89,8 @@ impl StateWord for EndpointProgress {
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
             ProgressState::NotSent if self.delivery_id.is_some() => DeliveryStatus::Cancelled.word(),
             ProgressState::NotSent => "not sent",
+            // As in the list of builds.
+            ProgressState::Waiting => ExpectationState::Expected.into(),
             state => state.into(),
         }
     }

@@ -6,6 +6,7 @@ const URL_BYTES_MAX: usize = 2048;
 /// A longer user name in an HTTP URL is taken for a token.
 const USERNAME_BYTES_MAX: usize = 39;
 const SSH_PORT: u16 = 22;
+const NO_SCHEME: &str = "it has no scheme; begin it with https://, ssh:// or, for a local path, file://";
 const EXPECTED: &str = "expected https://HOST/PATH, ssh://USER@HOST/PATH, USER@HOST:PATH or file:///PATH";
 
 /// The protocol of a remote.
@@ -38,6 +39,7 @@ impl RemoteUrl {
             // `NAME::ADDRESS` would select a remote helper.
             Some((_, path)) if path.starts_with([':', '-']) => return Err(EXPECTED),
             Some((host, path)) => Url::parse(&format!("ssh://{host}/{}", path.trim_start_matches('/'))),
+            None if !text.contains(':') => return Err(NO_SCHEME),
             None => Url::parse(text),
         };
         let parsed = parsed.map_err(|_| EXPECTED)?;
@@ -65,6 +67,7 @@ impl RemoteUrl {
     pub fn parse_displayed(text: &str) -> Result<(Self, Option<String>), &'static str> {
         let text = text.trim();
         let text = text.strip_prefix("git clone ").map_or(text, |url| url.trim().trim_matches(['"', '\'']));
+        check_port_has_scheme(text)?;
         let bracketed = text.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
         if let Some((server, path)) = bracketed.filter(|(server, _)| server.contains('@')) {
             return Ok((Self::parse(&format!("ssh://{server}/{}", path.trim_start_matches('/')))?, None));
@@ -140,6 +143,16 @@ fn is_plain(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }
 
+/// Rejects `HOST:PORT/PATH`, which Git would read as the path `PORT/PATH` on an SSH server.
+pub(crate) fn check_port_has_scheme(text: &str) -> Result<(), &'static str> {
+    let authority = text.trim().split('/').next().unwrap_or_default();
+    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port && !authority.contains('@') {
+        return Err("it has a port but no scheme; begin it with https://, http:// or ssh://");
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,12 +180,21 @@ mod tests {
             ("git clone \"ssh://ada@example.com:29418/app\"", "ssh://ada@example.com:29418/app", None),
             ("[git@example.com:2222]:team/app.git", "ssh://git@example.com:2222/team/app.git", None),
             ("https://example.com/@team/app", "https://example.com/@team/app", None),
+            ("git@example.com:2024/app.git", "git@example.com:2024/app.git", None),
+            ("example.com:team/app.git", "example.com:team/app.git", None),
         ] {
             let (parsed, name) = RemoteUrl::parse_displayed(text).unwrap();
             assert_eq!((parsed.as_str(), name.as_deref()), (url, username));
         }
         for user in ["ada:password", "glpat-0123456789", &"0".repeat(40)] {
             assert!(RemoteUrl::parse_displayed(&format!("https://{user}@example.com/app")).is_err(), "{user}");
+        }
+    }
+
+    #[test]
+    fn a_missing_scheme_is_named() {
+        for text in ["example.com/team/app", "example.com:3000/team/app", "[::1]:3000/app", "/srv/app.git"] {
+            assert!(RemoteUrl::parse_displayed(text).unwrap_err().contains("no scheme"), "{text}");
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod location;
 
+pub(crate) use self::location::check_port_has_scheme;
 pub use self::location::{RemoteUrl, Transport};
 use super::message::{Message, ReasonCode};
 

@@ -26,6 +26,8 @@ pub struct Configuration {
     overrides: BTreeMap<&'static str, Source>,
     /// The source of each option, by field name. Empty if another program parsed the command line.
     options: BTreeMap<String, ValueSource>,
+    /// The value of `demo --listen`.
+    pub(in crate::cli) demo_listen: Option<SocketAddr>,
 }
 
 /// The origin of a setting's value.
@@ -78,6 +80,7 @@ impl Configuration {
         }
         let add = matches.subcommand_matches("endpoint").and_then(|endpoint| endpoint.subcommand_matches("add"));
         self.options.extend(add.and_then(|add| Some(("secret".to_owned(), add.value_source("secret")?))));
+        self.demo_listen = matches.subcommand_matches("demo").and_then(|demo| demo.get_one("listen")).copied();
     }
 
     /// The address of `serve`, given the value of its `--listen` option.

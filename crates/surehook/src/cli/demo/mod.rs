@@ -5,7 +5,7 @@ mod client;
 mod faulty;
 mod timeline;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ use super::{CliError, Connected, Globals, dashboard};
 use crate::server::{ServeSettings, Server};
 
 /// The demo's address, if it is free.
-const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8080);
+const LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
 /// How long to wait for the build.
 const BUILD_WITHIN: Duration = Duration::from_secs(60);
 
@@ -106,24 +106,21 @@ impl Demo {
     ) -> Result<(ExitCode, Option<Self>), CliError> {
         let database = &connected.database;
         let data = &data_dir(globals);
-        let server = start_server(database, data, once).await?;
-        step("server", &format!("http://{}", server.address));
+        let server = start_server(database, data, globals.configuration.demo_listen, once).await?;
+        let address = reachable(server.address);
+        step("server", &format!("http://{address}"));
         let app = App::new(database.clone()).with_storage(Storage::open(data, database).await?);
         let RepositorySummary { name, repository_id, .. } = create_repository(&app).await?;
-        let note = Some("demo".to_owned());
-        let own = vec![name.clone()];
-        let created =
-            tokens::create(&app, CreateToken { note, push: own.clone(), status: own, ..CreateToken::default() })
-                .await?;
-        step("repository", &format!("http://{}/{name}.git", server.address));
+        let created = tokens::create(&app, token_request(&name)).await?;
+        step("repository", &format!("http://{address}/{name}.git"));
         let secret = surehook_outbox::internal::generate_secret().map_err(AppError::from)?;
         let secret_text = SecretString::from(secret.expose_text().to_owned());
         let work = data.join("work").join(name.as_str());
         let statuses = Reporter::authenticate(&app, &created.token).await?;
         let token = SecretString::from(created.token);
         let receiver_stop = CancellationToken::new();
-        let login = Login::write(&work.with_extension("login"), server.address, name.as_str(), &token)?;
-        let api = (server.address, &token);
+        let login = Login::write(&work.with_extension("login"), address, name.as_str(), &token)?;
+        let api = (address, &token);
         let receiver = start_receiver(&receiving.database, data, secret, &login, api, receiver_stop.clone()).await?;
         let mut faulty_receivers = JoinSet::new();
         let faulty = faulty::start(&mut faulty_receivers, receiver_stop.clone()).await?;
@@ -164,7 +161,7 @@ impl Demo {
             println!("\nThe build failed or did not finish. For details, run the demo with SUREHOOK_LOG=info.");
         }
         if !once {
-            let link = sessions::create_link(&app, Some(format!("http://{}", demo.server.address))).await?;
+            let link = sessions::create_link(&app, Some(format!("http://{address}"))).await?;
             println!("\n{}\n\n{}", dashboard::invitation(&link), next_steps(&work, globals));
         }
         Ok((if built { ExitCode::SUCCESS } else { ExitCode::FAILURE }, Some(demo)))
@@ -191,17 +188,31 @@ impl Demo {
     }
 }
 
-/// An interactive demo uses the default port if it is free.
-async fn start_server(database: &Database, data: &Path, once: bool) -> Result<Server, CliError> {
+/// Unless an address is chosen, an interactive demo uses the default port if it is free.
+async fn start_server(
+    database: &Database,
+    data: &Path,
+    chosen: Option<SocketAddr>,
+    once: bool,
+) -> Result<Server, CliError> {
     let any = SocketAddr::from((LISTEN.ip(), 0));
     let is_free = || std::net::TcpListener::bind(LISTEN).is_ok();
-    let listen = if !once && is_free() { LISTEN } else { any };
-    let public_url = if listen == LISTEN { format!("http://{LISTEN}") } else { String::new() };
+    let listen = chosen.unwrap_or_else(|| if !once && is_free() { LISTEN } else { any });
+    let public_url = if listen.port() == 0 { String::new() } else { format!("http://{}", reachable(listen)) };
     let mut config = Config { public_url, ..Config::default() };
     // Shortens the wait for the alert.
     config.alerts.every_s = 1;
     let settings = ServeSettings { listen, database: database.clone(), data: data.to_owned(), watchdog: None, config };
     Ok(Server::start(settings).await?)
+}
+
+/// The address at which this machine reaches a listener. Browsers refuse `0.0.0.0`.
+fn reachable(listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, listen.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, listen.port()).into(),
+        _ => listen,
+    }
 }
 
 async fn create_repository(app: &App) -> Result<RepositorySummary, CliError> {
@@ -214,6 +225,12 @@ async fn create_repository(app: &App) -> Result<RepositorySummary, CliError> {
         }
     }
     Err(CliError::new("There are too many demo repositories.", "Choose another directory with --data."))
+}
+
+/// A token that can push to the demo's repository and report its builds.
+fn token_request(repository: &str) -> CreateToken {
+    let own = vec![repository.to_owned()];
+    CreateToken { note: Some("demo".to_owned()), push: own.clone(), status: own, ..CreateToken::default() }
 }
 
 async fn start_receiver(

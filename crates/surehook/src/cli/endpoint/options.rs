@@ -22,66 +22,68 @@ use crate::cli::values::{parse_header, parse_ms, parse_s};
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OptionArgs {
     /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
-    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     timeout: Option<i32>,
     /// The longest delay between attempts [default: 5m]
-    #[arg(long, value_name = "TIME", value_parser = parse_ms)]
+    #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     retry_max_delay: Option<i32>,
-    /// Rejected attempts allowed before dead-lettering [default: 5]
-    #[arg(long, value_name = "N")]
+    /// Rejected attempts after which a delivery becomes a dead letter [default: 5]
+    #[arg(long, value_name = "N", help_heading = "Retries and order")]
     max_attempts: Option<i32>,
-    /// Timeouts or connection failures allowed before dead-lettering. They count only while other deliveries to the
-    /// endpoint succeed [default: 20]
-    #[arg(long, alias = "max-unanswered", value_name = "N")]
+    /// Timeouts or connection failures after which a delivery becomes a dead letter. They count only while other
+    /// deliveries to the endpoint succeed [default: 20]
+    #[arg(long, alias = "max-unanswered", value_name = "N", help_heading = "Retries and order")]
     max_transient_failures: Option<i32>,
-    /// How long a delivery is retried before dead-lettering [default: 3d]
-    #[arg(long, value_name = "TIME", value_parser = parse_s)]
+    /// How long a delivery is retried before it becomes a dead letter [default: 3d]
+    #[arg(long, value_name = "TIME", value_parser = parse_s, help_heading = "Retries and order")]
     max_age: Option<i32>,
     /// Maximum concurrent requests per worker [default: 256]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", help_heading = "Requests and responses")]
     in_flight_max: Option<i32>,
     /// Maximum requests per second per worker; 0 for no limit [default: no limit]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", help_heading = "Requests and responses")]
     rate_max: Option<i32>,
     /// After a dead letter, skip to the next delivery or block until an operator acts [default: skip]
-    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec())]
+    #[arg(long, value_name = "MODE", value_parser = OnDead::WORDS.to_vec(), help_heading = "Retries and order")]
     on_dead: Option<String>,
     /// How a 409 response counts. auto accepts it if the delivery may be a duplicate [default: auto]
-    #[arg(long, value_name = "MODE")]
+    #[arg(long, value_name = "MODE", help_heading = "Requests and responses")]
     #[arg(value_parser = ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")])]
     conflict: Option<String>,
     /// A custom request header, "Name: value". May be repeated; replaces all existing headers
-    #[arg(long = "header", value_name = "HEADER", value_parser = parse_header)]
+    #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
     headers: Vec<(String, String)>,
     /// Only events of this type: push; also create and delete (github, gitea) or tag_push (gitlab); or one that a forge connection relays, such as pull_request. May be repeated; replaces the list
-    #[arg(long = "event-type", value_name = "TYPE")]
+    #[arg(long = "event-type", value_name = "TYPE", help_heading = "Filters")]
     event_types: Vec<String>,
     /// Allow only these private addresses, such as 10.1.0.0/16, instead of --allow-private. Replaces the list; none clears it
-    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', help_heading = "Network and TLS")]
     allow_range: Option<Vec<String>>,
     /// Also trust the certificates in this PEM file. Its contents are stored, not its path
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Network and TLS")]
     ca_file: Option<PathBuf>,
     /// Remove the certificates stored with --ca-file
-    #[arg(long, conflicts_with = "ca_file")]
+    #[arg(long, conflicts_with = "ca_file", help_heading = "Network and TLS")]
     no_ca_file: bool,
     /// Present the TLS client certificate in this PEM file, with any intermediates after it. Its contents are stored
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", help_heading = "Network and TLS")]
     client_cert_file: Option<PathBuf>,
     /// The certificate's PEM private key, without a passphrase [default: the key in --client-cert-file, or the stored one]
-    #[arg(long, value_name = "FILE", requires = "client_cert_file")]
+    #[arg(long, value_name = "FILE", requires = "client_cert_file", help_heading = "Network and TLS")]
     client_key_file: Option<PathBuf>,
     /// Remove the client certificate and its key
-    #[arg(long, conflicts_with_all = ["client_cert_file", "client_key_file"])]
+    #[arg(long, conflicts_with_all = ["client_cert_file", "client_key_file"], help_heading = "Network and TLS")]
     no_client_cert: bool,
     /// Statuses that count as delivered besides 2xx, such as 301,404 or 300-399 or 3xx. Replaces the list; none clears it
     #[arg(long, value_name = "STATUS", value_delimiter = ',', value_parser = parse_statuses)]
+    #[arg(help_heading = "Requests and responses")]
     accept_status: Vec<Statuses>,
     /// Text before the digest in X-Signature: sha256= (as Flux expects) or none
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "sha256=")]
+    #[arg(help_heading = "Requests and responses")]
     signature_prefix: Option<String>,
     /// Undo --timeout: start at 10s and double it, up to 60s, when the receiver is slow
-    #[arg(long, conflicts_with = "timeout")]
+    #[arg(long, conflicts_with = "timeout", help_heading = "Retries and order")]
     adaptive_timeout: bool,
     #[command(flatten)]
     refs: RefFilterArgs,
@@ -233,6 +235,13 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),
         ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),
     ]
+}
+
+/// The rows whose values differ from those of a new endpoint.
+pub(super) fn changed_rows(options: &OptionsView) -> Vec<(&'static str, String)> {
+    // The deadlines of a build have rows only if some status is expected. No endpoint expects the empty one.
+    let defaults = rows(&OptionsView { expect_status: Some(String::new()), ..OptionsView::default() });
+    rows(options).into_iter().filter(|row| !defaults.contains(row)).collect()
 }
 
 fn non_empty<T>(items: Vec<T>) -> Option<Vec<T>> {

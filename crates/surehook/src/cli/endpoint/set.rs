@@ -40,17 +40,17 @@ pub struct SetArgs {
     allow_private: Option<bool>,
     /// Whether each repository's events are delivered in order. Pending and later deliveries may interleave after a
     /// change
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", help_heading = "Retries and order")]
     ordered: Option<bool>,
     /// Whether timeouts and connection failures count towards --max-transient-failures even while the whole endpoint is
     /// down
-    #[arg(long, alias = "count-every-silence", value_name = "BOOL")]
+    #[arg(long, alias = "count-every-silence", value_name = "BOOL", help_heading = "Retries and order")]
     count_all_failures: Option<bool>,
     /// Receive every event type again
-    #[arg(long, conflicts_with = "event_types")]
+    #[arg(long, conflicts_with = "event_types", help_heading = "Filters")]
     all_event_types: bool,
     /// Remove all custom headers
-    #[arg(long, conflicts_with = "headers")]
+    #[arg(long, conflicts_with = "headers", help_heading = "Requests and responses")]
     no_headers: bool,
     /// Remove all filters first. Otherwise each filter option replaces only its own patterns
     #[arg(long, help_heading = "Filters")]

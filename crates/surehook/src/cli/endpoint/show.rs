@@ -13,10 +13,23 @@ use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_o
 /// Names and values. Rows with an empty value are not printed.
 type Rows = Vec<(&'static str, String)>;
 
+/// The rows of [`request_rows`] that no option has changed.
+const REQUEST_DEFAULTS: [(&str, &str); 3] =
+    [("format", "native"), ("refs", "branches and tags"), ("event types", "all")];
+
 pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(), CliError> {
     out.list(endpoints, "There are no endpoints. To add one, see: surehook endpoint add --help", || {
-        let mut table =
-            table(&["NAME", "HEALTH", "PENDING", "DEAD", "RECEIVES", "FORMAT", "URL", "LAST SUCCESS", "LAST ERROR"]);
+        let mut table = table(&[
+            "NAME",
+            "HEALTH",
+            "PENDING",
+            "DEAD LETTERS",
+            "RECEIVES",
+            "FORMAT",
+            "URL",
+            "LAST SUCCESS",
+            "LAST ERROR",
+        ]);
         for endpoint in endpoints.iter().map(|endpoint| endpoint.clone().masked(mask)) {
             let note = match (&endpoint.scope_warning, &endpoint.event_type_warning) {
                 (Some(_), _) => " (matches nothing)",
@@ -52,17 +65,29 @@ pub(super) fn added(saved: &SavedEndpoint, secret_source: SecretSource, mask: Ma
         secret_source: SecretSource,
     }
     print_warnings(&saved.detail);
-    out.one(&AddedEndpoint { saved, secret_source }, || describe_saved(saved, Some(secret_source), mask))
+    out.one(&AddedEndpoint { saved, secret_source }, || {
+        let description = describe_new(&saved.detail.endpoint.clone().masked(mask));
+        with_consequences(format!("{description}\n\n{}", secret_source.sentence()), saved)
+    })
 }
 
 pub(super) fn saved(saved: &SavedEndpoint, mask: Mask, out: Out) -> Result<(), CliError> {
     print_warnings(&saved.detail);
-    out.one(saved, || describe_saved(saved, None, mask))
+    out.one(saved, || with_consequences(describe(&saved.detail, mask), saved))
 }
 
-fn describe_saved(saved: &SavedEndpoint, secret_source: Option<SecretSource>, mask: Mask) -> String {
-    let mut parts = vec![describe(&saved.detail, mask)];
-    parts.extend(secret_source.map(|source| source.sentence().to_owned()));
+/// Shows only the settings that differ from their defaults.
+fn describe_new(endpoint: &EndpointView) -> String {
+    let name = &endpoint.record.name;
+    let mut rows = [request_rows(endpoint), options::changed_rows(&endpoint.record.options)].concat();
+    rows.retain(|(label, value)| !value.is_empty() && !REQUEST_DEFAULTS.contains(&(*label, value.as_str())));
+    let settings = properties(&rows);
+    format!("Added endpoint {name}.\n\n{settings}\n\nFor all its settings, run: surehook endpoint show {name}")
+}
+
+/// Adds the generated secret, and the work that saving has started.
+fn with_consequences(description: String, saved: &SavedEndpoint) -> String {
+    let mut parts = vec![description];
     if let Some(secret) = &saved.secret {
         parts.push(format!("secret  {secret}\nThe secret is shown only once. Configure the receiver with it."));
     }

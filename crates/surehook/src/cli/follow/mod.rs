@@ -17,7 +17,7 @@ use super::values::parse_s;
 #[derive(Debug, Subcommand)]
 #[non_exhaustive]
 pub enum FollowCommand {
-    /// Mirror a repository on GitHub, GitLab or any Git server, and send webhooks for its changes
+    /// Mirror a repository from any Git server, and send webhooks for its changes
     #[command(after_help = "Examples:\n  \
         surehook repo follow https://github.com/team/app.git --token-file token.txt\n  \
         surehook repo follow git@example.com:team/app.git --ssh-key-file key --known-hosts-file hosts\n\n\

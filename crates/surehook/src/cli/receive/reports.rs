@@ -17,19 +17,22 @@ use crate::cli::values::read_secret_file;
 pub(super) struct ReportArgs {
     /// Report builds as commit statuses to this GitHub-compatible API, such as https://git.example.com/api/v3
     #[arg(long, value_name = "URL", value_parser = parse_base_url, requires = "status_token_file")]
+    #[arg(help_heading = "Commit statuses")]
     status_url: Option<Url>,
     /// File with the token for --status-url, from `surehook token create --status REPO`
-    #[arg(long, value_name = "FILE", requires = "status_url")]
+    #[arg(long, value_name = "FILE", requires = "status_url", help_heading = "Commit statuses")]
     status_token_file: Option<PathBuf>,
     /// Name under which builds are reported
     #[arg(long, value_name = "CONTEXT", default_value = CONTEXT, requires = "status_url")]
+    #[arg(help_heading = "Commit statuses")]
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     status_context: String,
     /// This receiver's address in links to build logs [default: the listen address]
     #[arg(long, value_name = "URL", value_parser = parse_base_url, requires = "status_url")]
+    #[arg(help_heading = "Commit statuses")]
     log_url: Option<Url>,
     /// Neither link nor serve build logs. Otherwise, whoever can read a status can read its log
-    #[arg(long, requires = "status_url", conflicts_with = "log_url")]
+    #[arg(long, requires = "status_url", conflicts_with = "log_url", help_heading = "Commit statuses")]
     no_log_links: bool,
 }
 

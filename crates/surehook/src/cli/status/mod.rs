@@ -10,6 +10,7 @@ use clap::Args;
 use surehook_app::deliveries::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
 use surehook_app::pushes::parse_commit;
 use surehook_app::{App, AppError, ErrorKind};
+use surehook_core::model::state::StateWord as _;
 use surehook_git::working_copy;
 
 use self::locate::Origin;
@@ -57,16 +58,20 @@ impl StatusArgs {
     /// Completes the options from the current clone. Runs before the configuration is loaded, which a server makes needless.
     pub(super) async fn locate(&mut self, globals: &mut Globals) -> Result<(), CliError> {
         let revision = &self.revision;
-        self.revision =
-            working_copy::commit(revision).await.or_else(|| parse_commit(revision).ok()).ok_or_else(|| {
-                CliError::new(
-                    format!("{revision} is not a commit in the current directory."),
-                    "Run the command in a clone, or give at least 7 digits of a commit id.",
-                )
-            })?;
+        self.revision = resolve_revision(revision).await.ok_or_else(|| {
+            CliError::new(
+                format!("{revision} is not a commit in the current directory."),
+                "Run the command in a clone, or give at least 7 digits of a commit id.",
+            )
+        })?;
         self.origin = locate::apply(globals).await?;
         Ok(())
     }
+}
+
+/// The commit that a revision names in the current clone. Elsewhere, the digits of a commit id stand for themselves.
+pub(super) async fn resolve_revision(revision: &str) -> Option<String> {
+    working_copy::commit(revision).await.or_else(|| parse_commit(revision).ok())
 }
 
 pub(super) async fn run(globals: &Globals, args: StatusArgs, out: Out) -> Result<ExitCode, CliError> {
@@ -173,7 +178,7 @@ fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
 
 fn cells(line: &EndpointProgress) -> [String; 3] {
     let detail = format!("{}  {}", line.detail, line.target_url.as_deref().unwrap_or_default());
-    [cell(&line.endpoint, 100), line.state.to_string().replace('_', " "), cell(&detail, LINE_CHARS_MAX)]
+    [cell(&line.endpoint, 100), line.word().to_owned(), cell(&detail, LINE_CHARS_MAX)]
 }
 
 fn not_pushed(commit: &str, query: &CommitQuery) -> CliError {

@@ -201,6 +201,9 @@ fn first_tag(url: &str) -> Option<usize> {
 /// Splits a URL into its fixed part and, if it contains template tags, the template for its path and query.
 pub fn split_url(url: &str) -> Result<(&str, Option<String>), String> {
     let Some(tag) = first_tag(url) else { return Ok((url, None)) };
+    if tag > 0 && !url.contains("://") {
+        return Err("the URL must begin with http:// or https://".into());
+    }
     let origin_end = url[..tag]
         .split_once("://")
         .and_then(|(scheme, rest)| Some(scheme.len() + "://".len() + rest.find(['/', '?'])?))
