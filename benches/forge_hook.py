@@ -1,0 +1,146 @@
+#!/usr/bin/env python3
+"""Measures how long after Gitea's own webhook surehook's arrives, through a forge connection with a signed hook.
+
+One client pushes single commits to a private repository of an organization, which has 500. The pushes come at irregular
+intervals, so that they fall into every phase of a periodic loop. Gitea sends each one to surehook and to the receiver
+of surehook's webhooks. All run on loopback: surehook with its defaults, and Gitea as in git_servers.py.
+
+Needs Linux, git, curl and Gitea. Prints a row of the summary table, or nothing if Gitea is not installed.
+"""
+
+import argparse
+import base64
+import json
+import os
+import random
+import shutil
+import statistics
+import sys
+import time
+from contextlib import closing
+from dataclasses import dataclass
+from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from follow import serve
+from git_servers import ARRIVALS, Client, Contender, create_history, gitea, start_receiver
+from push import Servers, row, wait_for
+
+PUSHES = 30
+WARM_UP_PUSHES = 2
+# From the arrival of both webhooks to the next push.
+PAUSE_S = (0.3, 1.0)
+TARGET_RATIO = 0.5
+
+
+@dataclass
+class Sample:
+    push_ms: float
+    # From Gitea's webhook to surehook's.
+    delay_ms: float
+
+
+@dataclass
+class GiteaApi:
+    address: str
+    token: str
+
+    def post(self, path: str, body: dict[str, Any]) -> None:
+        headers = {"Authorization": f"token {self.token}", "Content-Type": "application/json"}
+        with closing(HTTPConnection(self.address)) as connection:
+            connection.request("POST", f"/api/v1/{path}", json.dumps(body), headers)
+            if (response := connection.getresponse()).status != 201:
+                sys.exit(f"Gitea rejected {path}: {response.read()!r}")
+
+    def add_hook(self, url: str, secret: str) -> None:
+        config = {"url": url, "content_type": "json", "secret": secret}
+        events = ["push", "create", "delete", "repository"]
+        self.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
+
+
+def connect(server: Servers, forge: Contender, receiver: str, pushes: int) -> Client:
+    """Creates the organization and its repository, follows them, and returns a client of that repository."""
+    url, authorization = forge.create("personal")
+    token = base64.b64decode(authorization.removeprefix("Basic ")).decode().partition(":")[2]
+    api = GiteaApi(urlsplit(url).netloc, token)
+    api.post("orgs", {"username": "acme"})
+    api.post("orgs/acme/repos", {"name": "app", "private": True, "default_branch": "main"})
+    directory = server.root / "client.git"
+    commits = create_history(directory, pushes)
+    client = Client(directory, f"http://{api.address}/acme/app.git", authorization, iter(commits))
+    client.push()
+
+    (server.root / "token").write_text(token)
+    address = ["--kind=gitea", f"--url=http://{api.address}", "--allow-private", "--org=acme"]
+    added = server.surehook("forge", "add", "acme", *address, f"--token-file={server.root}/token")
+    endpoint = ["--repo=acme/*", "--format=gitea", f"--url={receiver}/surehook", "--allow-private"]
+    server.surehook("endpoint", "add", "ci", *endpoint)
+    api.add_hook(server.url + urlsplit(added["hook_url"]).path, added["hook_secret"])
+    api.add_hook(f"{receiver}/gitea", "")
+    return client
+
+
+def push(client: Client) -> Sample:
+    start = time.perf_counter()
+    commit = client.push()
+    push_s = time.perf_counter() - start
+    theirs, ours = ("gitea", commit), ("surehook", commit)
+    wait_for("both webhooks", lambda: theirs in ARRIVALS and ours in ARRIVALS, interval_s=0.02)
+    return Sample(1000 * push_s, 1000 * (ARRIVALS[ours] - ARRIVALS[theirs]))
+
+
+def measure(client: Client, pushes: int) -> list[Sample]:
+    pauses = random.Random(0)
+    samples = []
+    for _ in range(pushes):
+        time.sleep(pauses.uniform(*PAUSE_S))
+        samples.append(push(client))
+    return samples
+
+
+def report(samples: list[Sample]) -> None:
+    delays = [sample.delay_ms for sample in samples]
+    print("delays", *(f"{delay:.0f}" for delay in delays), file=sys.stderr)
+    delay_ms = statistics.median(delays)
+    push_ms = statistics.median(sample.push_ms for sample in samples)
+    ratio = round(delay_ms / push_ms, 2)
+    row(
+        "Through a forge connection: our webhook after Gitea's own",
+        f"{delay_ms:.0f} ms, at most {max(delays):.0f}",
+        f"the push to Gitea {push_ms:.0f}",
+        ratio,
+        f"at most {TARGET_RATIO}: {'met' if ratio <= TARGET_RATIO else 'missed'}",
+    )
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
+    tools = os.environ.get("SUREHOOK_TOOLS", "/var/tmp/surehook-tools")
+    installed = shutil.which("gitea") or f"{tools}/gitea/bin/gitea"
+    parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
+    parser.add_argument("--gitea", type=Path, default=installed, help="default: on PATH, or that of tests/interop/run")
+    parser.add_argument("--pushes", type=int, default=PUSHES)
+    parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
+    arguments = parser.parse_args()
+    if arguments.pushes < 1:
+        parser.error("--pushes must be at least 1")
+    if not shutil.which(arguments.binary.absolute()):
+        parser.error(f"cannot find {arguments.binary}")
+    if not shutil.which(arguments.gitea.absolute()):
+        print("The forge path is left out; `tests/interop/run gitea` installs Gitea", file=sys.stderr)
+        return
+    pushes = WARM_UP_PUSHES + (1 if arguments.smoke else arguments.pushes)
+    with (
+        start_receiver() as receiver,
+        serve(arguments.binary.absolute()) as server,
+        gitea(arguments.gitea.absolute(), server.root / "gitea", receiver) as forge,
+    ):
+        client = connect(server, forge, receiver, pushes)
+        report(measure(client, pushes)[WARM_UP_PUSHES:])
+
+
+if __name__ == "__main__":
+    main()
