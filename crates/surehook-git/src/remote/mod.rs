@@ -8,6 +8,7 @@ mod listing;
 mod relay;
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -17,13 +18,13 @@ use std::time::Duration;
 
 use command_fds::CommandFdExt as _;
 use gix::ObjectId;
+use gix::bstr::ByteSlice as _;
 use secrecy::SecretString;
 use surehook_core::model::remote::{PollError, RemoteSettings};
 use tokio::process::Command;
 
 use self::access::{Access, memory_file};
-use self::listing::Listing;
-pub use self::listing::{RefValues, is_mirrored};
+pub use self::listing::{Listing, RefValues, is_mirrored};
 use super::command::{Git, GitError};
 
 /// Identifies the reflog lines that a poll wrote.
@@ -32,11 +33,14 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(45);
 const FETCH_TIMEOUT: Duration = Duration::from_secs(3600);
 const OUTPUT_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The part of a packet trace that is searched for `HEAD`, which a server sends first.
-const TRACE_BYTES_MAX: usize = 64 * 1024;
+const HEAD_TRACE_BYTES_MAX: u64 = 64 * 1024;
 /// Over HTTP, a command requests the server's capabilities and then its result.
 const REQUESTS_PER_COMMAND: u32 = 2;
 const FETCH: [&str; 6] =
     ["fetch", "--quiet", "--no-tags", "--no-write-fetch-head", "--no-auto-gc", "--no-recurse-submodules"];
+/// Makes the server list `HEAD`, and matches no ref.
+const HEAD_REFSPEC: &str = "HEAD*/none:refs/none/*";
+const MIRROR_REFSPECS: [&str; 3] = [HEAD_REFSPEC, "refs/heads/*:refs/none/heads/*", "refs/tags/*:refs/none/tags/*"];
 
 /// A remote whose address has been checked.
 pub struct Upstream<'a> {
@@ -65,6 +69,26 @@ impl<'a> Upstream<'a> {
         Ok(self.ls_remote(&["--heads", "--tags"], &[]).await?.refs)
     }
 
+    /// Lists branches, tags and the default branch, and downloads their objects, with one command instead of three.
+    ///
+    /// Returns `None` if the separate commands are needed, for example because the download has failed or has taken
+    /// longer than a listing may. An error is one that a listing would have met too.
+    pub async fn list_and_download(&self, mirror: &Path) -> Result<Option<Listing>, PollError> {
+        let trace = memory_file(b"").map_err(PollError::local)?;
+        let fetched = self.trace_fetch(mirror, &MIRROR_REFSPECS, &trace).await;
+        let trace = read_start(&trace, OUTPUT_BYTES_MAX)?;
+        let listing = Listing::from_trace(&trace);
+        // The request for the pack.
+        self.requests.fetch_add(u32::from(trace.contains_str("> want")), Ordering::Relaxed);
+        match fetched {
+            // A server that accepts names in place of object ids sends their newest values, and not the listed ones.
+            Ok(()) if trace.contains_str("> want-ref ") => Ok(None),
+            Ok(()) => Ok(listing),
+            Err(error) if error.is_rate_limited || listing.is_none() => Err(error),
+            Err(_) => Ok(None),
+        }
+    }
+
     /// The full name of the default branch, if it exists.
     ///
     /// `ls-remote` would request every ref for this, including those of pull requests, so it is only the fallback.
@@ -76,19 +100,22 @@ impl<'a> Upstream<'a> {
         }
     }
 
-    /// Runs a fetch that requests only `HEAD` and matches no ref. Git shows the response only in its packet trace.
     async fn trace_head(&self, mirror: &Path) -> Result<Option<Vec<u8>>, PollError> {
         let trace = memory_file(b"").map_err(PollError::local)?;
-        std::os::unix::fs::fchown(&trace, self.git.run_as().map(|owner| owner.user), None).map_err(PollError::local)?;
+        self.trace_fetch(mirror, &[HEAD_REFSPEC], &trace).await?;
+        Ok(listing::traced_head(&read_start(&trace, HEAD_TRACE_BYTES_MAX)?))
+    }
+
+    /// Runs a fetch that changes no ref. Git shows the server's refs only in its packet trace, which goes to `trace`.
+    async fn trace_fetch(&self, mirror: &Path, refspecs: &[&str], trace: &File) -> Result<(), PollError> {
+        std::os::unix::fs::fchown(trace, self.git.run_as().map(|owner| owner.user), None).map_err(PollError::local)?;
         let inherited = OwnedFd::from(trace.try_clone().map_err(PollError::local)?);
         let mut command = self.access.command(self.git, Some(mirror)).map_err(PollError::local)?;
-        command.env("GIT_DIR", mirror).env("GIT_TRACE_PACKET", format!("/proc/self/fd/{}", inherited.as_raw_fd()));
-        command.args(FETCH).args(["--dry-run", "--", self.access.url(), "HEAD*/none:refs/none/*"]);
+        command.env("GIT_DIR", mirror).env("GIT_TRACE_BARE", "1");
+        command.env("GIT_TRACE_PACKET", format!("/proc/self/fd/{}", inherited.as_raw_fd()));
+        command.args(FETCH).args(["--dry-run", "--update-shallow", "--", self.access.url()]).args(refspecs);
         command.stdin(Stdio::null()).preserved_fds(vec![inherited]);
-        self.run("fetch", command, LIST_TIMEOUT).await?;
-        let mut start = vec![0; TRACE_BYTES_MAX];
-        let length = trace.read_at(&mut start, 0).map_err(PollError::local)?;
-        Ok(listing::traced_head(&start[..length]))
+        self.run("fetch", command, LIST_TIMEOUT).await.map(drop)
     }
 
     /// Downloads everything that is reachable from the values of `refs`. Git verifies that nothing is missing.
@@ -124,6 +151,14 @@ impl<'a> Upstream<'a> {
             error => PollError::unreachable(surehook_outbox::error_chain(&error)),
         })
     }
+}
+
+/// Reads at most `bytes_max` of a file in memory.
+fn read_start(file: &File, bytes_max: u64) -> Result<Vec<u8>, PollError> {
+    let length = file.metadata().map_err(PollError::local)?.len().min(bytes_max);
+    let mut start = vec![0; usize::try_from(length).map_err(PollError::local)?];
+    file.read_exact_at(&mut start, 0).map_err(PollError::local)?;
+    Ok(start)
 }
 
 /// Sets refs in one transaction; a null id deletes. Git inherits `lock`, so it stays held if this process is killed.

@@ -87,8 +87,18 @@ impl Mirror {
             plan = newer;
             retries += 1;
         }
+        self.apply(git, &plan, upstream.head(&self.path).await?).await
+    }
+
+    /// Applies a plan whose objects have been downloaded.
+    pub(super) async fn apply(
+        &self,
+        git: &Git,
+        plan: &Plan,
+        default_branch: Option<Vec<u8>>,
+    ) -> Result<Synced, PollError> {
         // HEAD comes first, because a scan may capture the refs at any moment and events name the default branch.
-        if let Some(target) = upstream.head(&self.path).await? {
+        if let Some(target) = default_branch {
             in_directory(&self.path, move |path| head::follow(path, &target)).await?;
         }
         // Git cannot replace `a` with `a/b` in one transaction.
@@ -96,8 +106,9 @@ impl Mirror {
         let rejected = self.update(git, plan.updates.clone()).await.map_err(PollError::local)?;
         let updated = plan.updates.len() - rejected.len();
         let deleted = plan.deletions.len();
-        plan.set_aside.extend(rejected);
-        Ok(Synced { updated, deleted, withheld: plan.withheld, set_aside: plan::describe(&plan.set_aside) })
+        let mut set_aside = plan.set_aside.clone();
+        set_aside.extend(rejected);
+        Ok(Synced { updated, deleted, withheld: plan.withheld, set_aside: plan::describe(&set_aside) })
     }
 
     /// Sets refs in one transaction. If Git rejects it, halves it until the refs at fault are found, and returns those.
