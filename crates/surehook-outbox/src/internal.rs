@@ -23,6 +23,7 @@ pub use crate::store::operate::head::retry_endpoint;
 pub use crate::store::worker_records::{forget_lost_workers, outdated_workers};
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::{certificates_only, pem_section};
+pub use crate::worker::schedule::ScheduleChanges;
 
 /// Like [`Sender::send_direct`], with the certificates of an endpoint at the same URL.
 pub async fn send_direct_as(

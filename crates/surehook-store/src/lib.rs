@@ -103,6 +103,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_manifests",
     "20261231_request_budgets",
     "20261231_forge_identities",
+    "20261231_poll_notifications",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -36,6 +36,32 @@ impl StorageStatus {
     }
 }
 
+/// What the other storages require of a server.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Peers {
+    pub exist: bool,
+    pub have_mirrors: bool,
+    /// One of them lacks a server or its directory, or any storage is forgotten. Otherwise there is nothing to adopt or
+    /// to retire.
+    pub need_care: bool,
+}
+
+/// Examines the storages other than `storage_id`.
+pub async fn peers(client: &impl Sql, storage_id: Uuid) -> Result<Peers, DatabaseError> {
+    // Without the first `EXISTS`, a server that is alone could read all repositories.
+    let sql = format!(
+        "WITH others AS MATERIALIZED (SELECT storage_id FROM storages WHERE storage_id <> $1)
+         SELECT EXISTS (SELECT FROM others) AS exist,
+                EXISTS (SELECT FROM others) AND EXISTS (
+                    SELECT FROM repositories AS r JOIN remotes AS m USING (repository_id)
+                     WHERE r.storage_id = ANY (ARRAY(SELECT storage_id FROM others))) AS have_mirrors,
+                EXISTS (SELECT FROM storages AS s WHERE forgotten_at IS NOT NULL
+                            OR (storage_id <> $1 AND ({IS_UNAVAILABLE} OR NOT {IS_LEASED}))) AS need_care"
+    );
+    let row = client.query_one(&sql, &[&storage_id]).await?;
+    Ok(read_row!(row => Peers { exist, have_mirrors, need_care }))
+}
+
 /// Whether any process of release 0.2.0 or earlier is running. Legacy storages may then have a server.
 async fn has_legacy_processes(database: &Database) -> Result<bool, DatabaseError> {
     Ok(outdated_workers(&database.session().await?).await?.iter().any(|(_, version)| version.is_none()))

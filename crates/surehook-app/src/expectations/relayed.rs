@@ -1,32 +1,32 @@
 //! Records what a relayed event means for builds.
 
 use serde_json::Value;
-use surehook_capture::payload::relayed::json_of;
 use surehook_core::model::build::pull_request::{self, PullRequestEvent};
 use surehook_core::model::forge::ForgeKind;
-use surehook_forge::parse_outline;
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::{pull_request_changes, status_reads};
 
 /// Stores the change of a pull request, or requests a read of the commit whose build an event reports on. Call it in the
 /// transaction that stores the event. It ignores the events of a repository that has no mirror yet.
-pub(crate) async fn note_relayed(client: &impl Sql, event: &NewEvent<'_>) -> Result<(), DatabaseError> {
+///
+/// `outline` is that of the event's payload.
+pub(crate) async fn note_relayed(
+    client: &impl Sql,
+    event: &NewEvent<'_>,
+    outline: &Value,
+) -> Result<(), DatabaseError> {
     let ["surehook", "relay", kind, name, ..] = Vec::from_iter(event.event_type.split('.'))[..] else { return Ok(()) };
     let Ok(kind) = kind.parse::<ForgeKind>() else { return Ok(()) };
     let Some((event_id, repository_id)) = event.event_id.zip(event.aggregate_id.parse().ok()) else { return Ok(()) };
     if pull_request::is_pull_request_event(name) {
-        if let Some(change) = PullRequestEvent::read(kind, &json(event.payload)) {
+        if let Some(change) = PullRequestEvent::read(kind, outline) {
             pull_request_changes::insert(client, event_id, repository_id, &change).await?;
         }
     } else if let Some(pointer) = pull_request::built_commit_pointer(name)
-        && let Some(sha) = json(event.payload).pointer(&pointer).and_then(pull_request::commit)
+        && let Some(sha) = outline.pointer(&pointer).and_then(pull_request::commit)
     {
         status_reads::request(client, repository_id, &sha).await?;
     }
     Ok(())
-}
-
-fn json(body: &[u8]) -> Value {
-    parse_outline(&json_of(body))
 }

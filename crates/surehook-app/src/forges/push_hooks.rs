@@ -15,6 +15,7 @@ const TEXT_BYTES_MAX: usize = 1024;
 pub(super) struct PushHook {
     r#ref: Value,
     ref_type: Value,
+    before: Value,
     after: Value,
     sha: Value,
     sender: Value,
@@ -48,6 +49,14 @@ impl PushHook {
             email: text(email).filter(|email| email.contains('@')).map(str::to_owned),
         };
         Some((pushed, pusher))
+    }
+
+    /// The ref before the update that the event `name` reports.
+    pub(super) fn before(&self, name: &str) -> Option<PushedRef> {
+        match name {
+            "create" => Some(PushedRef::deletion(&self.full_ref()?)),
+            _ => PushedRef::parse(text(&self.r#ref)?, self.before.as_str()?),
+        }
     }
 
     /// The changes that a webhook which has sent this event can be expected to report.

@@ -2,10 +2,12 @@
 
 use http::HeaderMap;
 use serde::Deserialize as _;
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use surehook_capture::payload::formats::Forge as ForgeFormat;
 use surehook_capture::payload::relayed::{self, Change, Relayed, Subject};
 use surehook_capture::routing::EventRouter;
+use surehook_core::model::build::pull_request::built_commit_pointer;
 use surehook_core::model::comparison::{HookVerdict, PullSource, judge_hook};
 use surehook_core::model::forge::{ForgeKind, name_in};
 use surehook_forge::{PullHook, parse_outline};
@@ -68,6 +70,23 @@ pub(super) struct Target {
     pub(super) name: String,
 }
 
+/// An event for the outbox.
+pub(super) struct RelayedEvent<'a> {
+    /// The event's id follows from it, so receivers see the same one after a restore of the database.
+    pub(super) name: &'a str,
+    pub(super) relayed: Relayed<'a>,
+    pub(super) body: &'a [u8],
+    pub(super) outline: &'a Value,
+}
+
+/// The mirror of a webhook's repository.
+struct Mirror {
+    repository_id: Uuid,
+    name: String,
+    /// The webhook has its name and its creation time, and not only its id.
+    is_certain: bool,
+}
+
 impl ConnectionHook {
     /// `None` if no connection has this id.
     pub async fn open(app: &App, id: Uuid) -> Result<Option<Self>, AppError> {
@@ -111,15 +130,16 @@ impl ConnectionHook {
         // These precede the transaction, which would otherwise lock the connection's row against its other webhooks.
         forges::record_hook(&session, id).await?;
         let upstream_id = request.subject.as_ref().and_then(|subject| subject.id);
+        let mirror = mirror_of(&session, id, request.subject.as_ref()).await?;
         if let Some(upstream_id) = upstream_id {
-            // Before the poll is triggered, so that its capture finds the account.
-            note_contents(&session, &forge, upstream_id, &request).await?;
+            // Before the poll is triggered, so that it finds the update and its account.
+            note_contents(&session, &forge, upstream_id, mirror.as_ref(), &request).await?;
         }
         if forge.settings.kind == ForgeKind::Github {
             let source = headers.get("x-github-hook-installation-target-type");
             access::record_hook_source(&session, id, source.is_none_or(|source| source == "organization")).await?;
         }
-        let target = locate(&session, &forge, &request).await?;
+        let target = locate(&session, &forge, mirror, &request).await?;
         silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;
 
         let transaction = session.transaction().await?;
@@ -127,9 +147,10 @@ impl ConnectionHook {
         {
             (false, ..) => HookOutcome::Duplicate,
             (true, Some(relayed), Some(target)) => {
+                let event = RelayedEvent { name: &request.delivery_id, relayed, body, outline: &request.outline };
                 if is_superseded(&transaction, id, &target, &request, body).await? {
                     HookOutcome::Superseded
-                } else if target.enqueue(&transaction, &EventRouter, id, &request.delivery_id, relayed, body).await? {
+                } else if target.enqueue(&transaction, &EventRouter, id, event).await? {
                     HookOutcome::Stored
                 } else {
                     HookOutcome::Unselected
@@ -152,18 +173,16 @@ impl ConnectionHook {
 }
 
 impl Target {
-    /// Adds an event to the outbox. Its id follows from `name`, so receivers see the same one after a restore of the
-    /// database.
+    /// Adds an event to the outbox.
     /// Returns false if it is not stored, because no endpoint selects it and their limit is reached.
     pub(super) async fn enqueue(
         &self,
         transaction: &Transaction<'_>,
         router: &dyn Router,
         connection_id: Uuid,
-        name: &str,
-        relayed: Relayed<'_>,
-        body: &[u8],
+        event: RelayedEvent<'_>,
     ) -> Result<bool, DatabaseError> {
+        let RelayedEvent { name, relayed, body, outline } = event;
         // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
         let key = format!("{connection_id}/{}", self.upstream_id);
         let aggregate_id = self.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
@@ -178,7 +197,7 @@ impl Target {
             idempotency_key: None,
         };
         // The webhooks that report on builds are rarely selected, and count even if they are not stored.
-        crate::expectations::note_relayed(transaction, &event).await?;
+        crate::expectations::note_relayed(transaction, &event, outline).await?;
         if !forges::unselected_hooks::admit(transaction, connection_id, &event).await? {
             return Ok(false);
         }
@@ -196,18 +215,20 @@ pub(super) fn format_of(kind: ForgeKind) -> ForgeFormat {
     }
 }
 
-/// Stores the account of a ref update, and what the webhook is shown to subscribe to.
+/// Stores a ref update with its account, and what the webhook is shown to subscribe to.
 async fn note_contents(
     client: &impl Sql,
     forge: &Forge,
     upstream_id: i64,
+    mirror: Option<&Mirror>,
     request: &Request<'_>,
 ) -> Result<(), DatabaseError> {
     let id = forge.connection_id;
-    if let Some((pushed, pusher)) =
-        request.push.as_ref().and_then(|push| push.pusher(forge.settings.kind, &request.name))
+    if let Some(push) = &request.push
+        && let Some((pushed, pusher)) = push.pusher(forge.settings.kind, &request.name)
     {
-        pushers::record(client, id, upstream_id, &pushed, &pusher).await?;
+        let before = push.before(&request.name).filter(|_| mirror.is_some_and(|mirror| mirror.is_certain));
+        pushers::record(client, id, upstream_id, &pushed, &pusher, before.as_ref()).await?;
     }
     let topics: &[HookTopic] = match (&request.push, &request.pull) {
         (Some(push), _) => push.topics(),
@@ -243,7 +264,12 @@ async fn is_superseded(
 }
 
 /// Finds the repository of a webhook, and triggers the poll or listing that it calls for.
-async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Result<Option<Target>, DatabaseError> {
+async fn locate(
+    client: &impl Sql,
+    forge: &Forge,
+    mirror: Option<Mirror>,
+    request: &Request<'_>,
+) -> Result<Option<Target>, DatabaseError> {
     let id = forge.connection_id;
     let subject = request.subject.as_ref();
     let name = subject.and_then(|subject| subject.full_name.as_deref());
@@ -253,7 +279,7 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
         LISTING_EVENTS.contains(&request.name.as_str()) || (request.is_ref_update() && name.is_none());
     let mut target = None;
     if let Some((upstream_id, subject)) = subject.and_then(|subject| subject.id).zip(subject) {
-        let (repository_id, mirror_name) = mirror_of(client, id, upstream_id, subject).await?.unzip();
+        let (repository_id, mirror_name) = mirror.map(|mirror| (mirror.repository_id, mirror.name)).unzip();
         let is_in_org = |name: &&str| name_in(name, &forge.settings.org).is_some();
         match repository_id.zip(subject.change.as_ref()) {
             Some((_, Change::Transferred(name))) if is_in_org(&name.as_str()) => needs_listing = true,
@@ -304,17 +330,21 @@ async fn locate(client: &impl Sql, forge: &Forge, request: &Request<'_>) -> Resu
     Ok(target)
 }
 
-/// The id and name of the mirror of a webhook's repository. `None` also if only its id is the same.
+/// `None` also if a mirror has only the same id as the webhook's repository.
 async fn mirror_of(
     client: &impl Sql,
     connection_id: Uuid,
-    upstream_id: i64,
-    subject: &Subject,
-) -> Result<Option<(Uuid, String)>, DatabaseError> {
-    let Some((id, name)) = forges::repository_of(client, connection_id, upstream_id).await? else { return Ok(None) };
-    let identity = identities::find(client, connection_id, id).await?;
-    let is_other = identity.is_some_and(|known| known.is_other(subject.full_name.as_deref(), subject.created_at()));
-    Ok((!is_other).then_some((id, name)))
+    subject: Option<&Subject>,
+) -> Result<Option<Mirror>, DatabaseError> {
+    let Some((upstream_id, subject)) = subject.and_then(|subject| subject.id).zip(subject) else { return Ok(None) };
+    let Some((repository_id, name)) = forges::repository_of(client, connection_id, upstream_id).await? else {
+        return Ok(None);
+    };
+    let identity = identities::find(client, connection_id, repository_id).await?;
+    let full_name = subject.full_name.as_deref();
+    let is_other = identity.as_ref().is_some_and(|known| known.is_other(full_name, subject.created_at()));
+    let is_certain = identity.is_some_and(|known| known.is_certain(full_name, subject.created_at()));
+    Ok((!is_other).then_some(Mirror { repository_id, name, is_certain }))
 }
 
 /// GitLab's system hooks name their event only in the body.
@@ -335,6 +365,8 @@ struct Request<'a> {
     subject: Option<Subject>,
     push: Option<PushHook>,
     pull: Option<PullHook>,
+    /// Null for an event whose fields are not read.
+    outline: Value,
 }
 
 impl<'a> Request<'a> {
@@ -367,15 +399,14 @@ impl<'a> Request<'a> {
                 hex::encode(Sha256::new().chain_update(format!("{name}\n{id}\n")).chain_update(body).finalize())
             }
         };
-        let mut push = None;
-        let mut pull = None;
-        if REF_EVENTS.contains(&name.as_str()) {
-            push = PushHook::deserialize(parse_outline(&relayed::json_of(body))).ok();
-        } else if name == Relayed::pull_request(format).name() {
-            pull = PullHook::read(kind, &parse_outline(&relayed::json_of(body)));
-        }
+        let is_ref_update = REF_EVENTS.contains(&name.as_str());
+        let is_pull_request = name == Relayed::pull_request(format).name();
+        let is_read = is_ref_update || is_pull_request || built_commit_pointer(&name).is_some();
+        let outline = if is_read { parse_outline(&relayed::json_of(body)) } else { Value::Null };
+        let push = if is_ref_update { PushHook::deserialize(&outline).ok() } else { None };
+        let pull = if is_pull_request { PullHook::read(kind, &outline) } else { None };
         let subtype = first(&["x-gitea-event-type", "x-forgejo-event-type"]);
-        Ok(Self { format, name, subtype, delivery_id, subject, push, pull })
+        Ok(Self { format, name, subtype, delivery_id, subject, push, pull, outline })
     }
 
     fn is_ref_update(&self) -> bool {

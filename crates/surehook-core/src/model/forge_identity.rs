@@ -35,6 +35,12 @@ impl ForgeIdentity {
         }
     }
 
+    /// Whether a repository that has the same id is certainly this one, and still has its name.
+    pub fn is_certain(&self, name: Option<&str>, created_at: Option<Timestamp>) -> bool {
+        let has_times = self.created_at.is_some() && created_at.is_some();
+        has_times && name == Some(self.name.as_str()) && !self.is_other(name, created_at)
+    }
+
     /// Whether a listing of the same repository has something to record.
     pub fn lacks(&self, listed: &ForgeRepository) -> bool {
         (self.created_at.is_none() && listed.created_at.is_some()) || self.public_clone_url != listed.public_clone_url

@@ -13,7 +13,8 @@ pub use crate::compat::in_listen::*;
 
 const NOTIFY: &str = "NOTIFY surehook_work";
 /// Notifications are useless after a crash, so this connection does not wait for the disk.
-const LISTEN: &str = "SET synchronous_commit = off; LISTEN surehook_work";
+const LISTEN: &str = "SET synchronous_commit = off; LISTEN surehook_work; LISTEN surehook_schedule";
+const SCHEDULE_CHANNEL: &str = "surehook_schedule";
 
 /// Notifies current listeners that there may be work. Runs in its own transaction.
 pub async fn notify(session: &Session) -> Result<(), DatabaseError> {
@@ -31,6 +32,7 @@ pub struct NotificationSender {
 #[derive(Debug)]
 pub struct NotificationReceiver {
     notifications: Arc<Notify>,
+    schedule: Arc<Notify>,
     ended: CancellationToken,
 }
 
@@ -48,6 +50,8 @@ pub async fn listen(database: &Database) -> Result<(NotificationSender, Notifica
     let notifications = Arc::new(Notify::new());
     let ended = CancellationToken::new();
     let notifier = Arc::clone(&notifications);
+    let schedule = Arc::new(Notify::new());
+    let schedule_notifier = Arc::clone(&schedule);
     let end_guard = ended.clone().drop_guard();
     // The process id is set before LISTEN runs, and so before the first notification.
     let own = Arc::new(std::sync::OnceLock::new());
@@ -57,7 +61,8 @@ pub async fn listen(database: &Database) -> Result<(NotificationSender, Notifica
         if let AsyncMessage::Notification(notification) = message
             && known.get() != Some(&notification.process_id())
         {
-            notifier.notify_one();
+            let signal = if notification.channel() == SCHEDULE_CHANNEL { &schedule_notifier } else { &notifier };
+            signal.notify_one();
         }
     });
     let client = client.await?;
@@ -66,7 +71,7 @@ pub async fn listen(database: &Database) -> Result<(NotificationSender, Notifica
     client.batch_execute(LISTEN).await?;
     Ok((
         NotificationSender { client, ping_interval: database.response_timeout() / 2 },
-        NotificationReceiver { notifications, ended },
+        NotificationReceiver { notifications, schedule, ended },
     ))
 }
 
@@ -85,6 +90,11 @@ impl NotificationSender {
 }
 
 impl NotificationReceiver {
+    /// Waits until a trigger reports that a stored schedule has changed. Cancel safe.
+    pub(crate) async fn schedule_changed(&self) {
+        self.schedule.notified().await;
+    }
+
     /// Waits for the next event. Cancel safe.
     pub async fn next(&self) -> ListenEvent {
         tokio::select! {

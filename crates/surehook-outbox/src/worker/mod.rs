@@ -26,6 +26,7 @@ mod poller;
 mod progress;
 mod quotas;
 mod recorder;
+pub(crate) mod schedule;
 mod settings;
 mod shared;
 mod signals;

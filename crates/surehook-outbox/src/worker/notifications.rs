@@ -77,7 +77,9 @@ pub async fn run(database: Database, wake: Wake, observer: Option<ListenerObserv
                 retry_after = RETRY_FIRST;
                 // Notifications may have been missed while disconnected.
                 wake.wake_here();
+                wake.signals().schedule().send_replace(true);
                 relay(&sender, &listener, &wake, &mut notifier, &stop).await;
+                wake.signals().schedule().send_replace(false);
                 observe(ListenerState::Deaf);
             }
             Err(error) => {
@@ -106,6 +108,7 @@ async fn relay(
                 ListenEvent::News => wake.wake_here(),
                 ListenEvent::End => return,
             },
+            () = listener.schedule_changed() => wake.signals().schedule().send_modify(|_| {}),
             () = notifier.notify_next(wake, || sender.tell()) => {}
             () = sender.ask() => {}
             () = stop.cancelled() => return,

@@ -1,13 +1,14 @@
 //! The in-process signals that wake a worker's loops. They carry no data, and every loop also polls.
 
-use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
     local: Notify,
     remote: Notify,
     jobs: Notify,
+    schedule: watch::Sender<bool>,
     is_polling_only: bool,
 }
 
@@ -37,6 +38,11 @@ impl Signals {
     /// Resolves when other processes should be notified.
     pub(super) fn remote_requested(&self) -> Notified<'_> {
         self.remote.notified()
+    }
+
+    /// Whether the listener is connected. It is sent again for each notification of a changed schedule.
+    pub(super) fn schedule(&self) -> &watch::Sender<bool> {
+        &self.schedule
     }
 
     /// The signal that wakes the job service.

@@ -17,11 +17,14 @@ use crate::{alerts, forges, poll_periods, reason_codes};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
 const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
-/// Whether a remote of the storage `$1` is due. Signals cause at most one poll per second.
-/// [`list_due`] and [`find_due`] must agree on this rule, so they share it.
-const IS_DUE: &str = "storage_id = $1 AND NOT paused
-    AND (next_poll_at <= now() OR ((signals > 0 OR (state = 'unavailable' AND failures = 0))
-                                   AND NOT rate_limited AND last_poll_at < now() - interval '1 second'))";
+/// When the poll of a remote is due. Signals cause at most one poll per second. Those of a connection may cause three,
+/// because its budget limits them too. [`list_due`], [`find_due`] and [`until_due`] must agree on this rule.
+const DUE_AT: &str = "least(next_poll_at, last_poll_at + CASE
+    WHEN rate_limited THEN NULL
+    WHEN signals > 0 AND failures = 0 AND connection_id IS NOT NULL THEN interval '300 milliseconds'
+    WHEN signals > 0 OR (state = 'unavailable' AND failures = 0) THEN interval '1 second' END)";
+/// Whether the server of the storage `$1` polls a remote.
+const IS_POLLED: &str = "storage_id = $1 AND NOT paused";
 /// The most working, and the most failing, remotes of one forge connection and priority that are listed at a time.
 const LISTED_MAX: usize = 500;
 /// A poll may have been for a push, so its first retries precede the sweep.
@@ -76,7 +79,8 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
                                  ELSE 'sweep' END AS priority
                        FROM remotes AS m
                        JOIN repositories AS r USING (repository_id)
-                      WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_DUE}) AS due) AS m
+                      WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}
+                        AND {DUE_AT} <= now()) AS due) AS m
           WHERE nth <= {LISTED_MAX} ORDER BY since"
     );
     let rows = client.query(&sql, &[&storage_id]).await?;
@@ -106,10 +110,24 @@ pub async fn find_due(client: &impl Sql, storage_id: Uuid, id: Uuid) -> Result<O
            FROM remotes AS m
            JOIN repositories AS r USING (repository_id)
           WHERE r.state IN ('active', 'unavailable', 'held')
-            AND {IS_DUE}
+            AND {IS_POLLED} AND {DUE_AT} <= now()
             AND repository_id = $2"
     );
     client.query_opt(&sql, &[&storage_id, &id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// The time until the next poll of a storage is due, or `limit` if that is shorter. This reads all remotes.
+///
+/// The triggers of `remotes` and `repositories` send a notification when a write shortens it.
+pub async fn until_due(client: &impl Sql, storage_id: Uuid, limit: Duration) -> Result<Duration, DatabaseError> {
+    let sql = format!(
+        "SELECT extract(epoch FROM least(min({DUE_AT}), now() + make_interval(secs => $2)) - now())::float8
+           FROM remotes AS m
+           JOIN repositories AS r USING (repository_id)
+          WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}"
+    );
+    let seconds = client.query_one(&sql, &[&storage_id, &limit.as_secs_f64()]).await?.try_get(0)?;
+    Ok(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 
 /// Records an inbound webhook, which makes a poll due.

@@ -6,6 +6,7 @@ mod budget;
 mod build_results;
 mod builds;
 mod hooks;
+mod poll_requests;
 mod pull_request_builds;
 mod pull_requests;
 mod push_hooks;

@@ -1,5 +1,5 @@
 //! Polls followed repositories when they are due, a bounded number at a time. The schedule is in the database,
-//! as is the request budget of each forge connection.
+//! as is the request budget of each forge connection. While nothing is due, it sleeps until the next poll or a notification.
 //! Also adopts the repositories that no server polls, and takes over some from servers that poll more.
 
 use std::collections::{HashMap, VecDeque};
@@ -10,6 +10,7 @@ use surehook_capture::repository::remote::{PollMode, Poller, Synced};
 use surehook_core::model::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
+use surehook_outbox::internal::ScheduleChanges;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
 };
@@ -17,15 +18,19 @@ use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::remotes::polls::{self, Due};
 use surehook_store::remotes::{self, Remote};
-use surehook_store::storages;
+use surehook_store::storages::{self, Peers};
 use tokio::task::{Id, JoinSet};
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
 use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
-/// The interval between checks for due polls, which also bounds the delay after an inbound webhook.
+/// The interval between checks while polls are due, while notifications cannot arrive, and for mirrors to adopt.
 const TICK: Duration = Duration::from_millis(500);
+/// The longest sleep, which bounds the delay that a lost notification causes.
+const SLEEP_MAX: Duration = Duration::from_secs(10);
+/// After listing the due polls, notifications wait this many times as long as that took, and at most a tick.
+const REST_PER_LISTING: u32 = 4;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// After a database outage every lease has expired. This long without a gap gives the other servers time to renew theirs.
 const ADOPT_AFTER: Duration = Duration::from_secs(3);
@@ -42,9 +47,11 @@ pub(super) struct Follower {
     polls_max: usize,
     running: Running,
     sharing: Sharing,
-    /// Before this time, a finished poll only frees a slot for a remote that is already waiting.
-    tick_at: Instant,
-    has_finished_poll: bool,
+    changes: ScheduleChanges,
+    /// When the due polls are listed. Until then, a finished poll only frees a slot for a remote that is already waiting.
+    list_at: Instant,
+    /// Notifications wait until then, so that a flood of them cannot keep the database busy.
+    rest_until: Instant,
     has_failed: bool,
 }
 
@@ -53,7 +60,7 @@ pub(super) struct Follower {
 struct Running {
     tasks: JoinSet<bool>,
     remotes: HashMap<Id, Due>,
-    /// The remotes that were due at the last tick, the most urgent first.
+    /// The remotes that were due at the last listing, the most urgent first.
     waiting: VecDeque<Due>,
 }
 
@@ -78,7 +85,8 @@ impl Running {
 struct Sharing {
     /// Since when the loop has run without a gap. A database error causes one.
     connected_at: Instant,
-    checked_at: Instant,
+    peers: Peers,
+    check_at: Instant,
     balance_at: Instant,
     /// The poll that takes a repository from another server.
     taking: Option<Id>,
@@ -98,27 +106,39 @@ impl PeriodicTask for Follower {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let is_tick = !self.has_finished_poll || self.tick_at <= Instant::now();
-        self.has_finished_poll = false;
-        let scheduled = self.schedule(is_tick).await;
-        self.has_failed = scheduled.is_err();
-        scheduled?;
-        if is_tick {
-            self.tick_at = Instant::now() + TICK;
+        // The scan reports an unavailable storage, and the other servers then adopt its repositories.
+        if self.poller.storage.check().is_err() {
+            return Ok(NextRun::AfterInterval);
         }
-        Ok(NextRun::After(self.tick_at.saturating_duration_since(Instant::now())))
+        let scheduled = self.schedule().await;
+        self.has_failed = scheduled.is_err();
+        if self.has_failed {
+            self.check_now();
+        }
+        scheduled?;
+        Ok(NextRun::After(self.list_at.min(self.sharing.check_at).saturating_duration_since(Instant::now())))
     }
 
     async fn wake_up(&mut self) {
         // The full wait after an error is the gap that delays adoption.
-        let joined = if self.has_failed { None } else { self.running.tasks.join_next_with_id().await };
-        let Some((task, has_succeeded)) = joined.and_then(resume_panic) else { return std::future::pending().await };
+        if self.has_failed {
+            return std::future::pending().await;
+        }
+        let Self { changes, rest_until, running, .. } = self;
+        let notified = async {
+            sleep_until((*rest_until).into()).await;
+            changes.changed().await;
+        };
+        let joined = tokio::select! {
+            () = notified => None,
+            Some(joined) = running.tasks.join_next_with_id() => resume_panic(joined),
+        };
+        let Some((task, has_succeeded)) = joined else { return self.check_now() };
         if self.sharing.taking.take_if(|taking| *taking == task).is_some() {
             let wait = if has_succeeded { Duration::ZERO } else { BALANCE_RETRY_AFTER };
             self.sharing.balance_at = Instant::now() + wait;
         }
         self.running.remotes.remove(&task);
-        self.has_finished_poll = true;
     }
 
     async fn finish(&mut self) {
@@ -141,49 +161,96 @@ impl Follower {
             metrics: context.metrics.clone(),
             polls_max: context.config.follow.polls_max,
             running: Running::default(),
-            sharing: Sharing { connected_at: now, checked_at: now, balance_at: now, taking: None },
-            tick_at: now,
-            has_finished_poll: false,
+            sharing: Sharing {
+                connected_at: now,
+                peers: Peers::default(),
+                check_at: now,
+                balance_at: now,
+                taking: None,
+            },
+            changes: ScheduleChanges::of(&context.wake),
+            list_at: now,
+            rest_until: now,
             has_failed: false,
         }
     }
 
-    async fn schedule(&mut self, is_tick: bool) -> Result<(), DatabaseError> {
-        // The scan reports an unavailable storage, and the other servers then adopt its repositories.
-        if self.poller.storage.check().is_err() {
-            return Ok(());
+    /// Makes the next iteration read the schedule and the other storages.
+    fn check_now(&mut self) {
+        self.list_at = Instant::now();
+        // Storages with mirrors are checked at every tick anyway.
+        if self.has_failed || !self.sharing.peers.have_mirrors {
+            self.sharing.check_at = self.sharing.check_at.min(self.list_at);
         }
-        if is_tick {
-            let sharing = &mut self.sharing;
-            if sharing.checked_at.elapsed() > ADOPT_AFTER {
-                sharing.connected_at = Instant::now();
-            }
-            sharing.checked_at = Instant::now();
-            if sharing.connected_at.elapsed() >= ADOPT_AFTER {
-                self.share().await?;
-            }
-            let session = self.database.session().await?;
-            self.running.waiting = polls::list_due(&session, self.poller.storage.storage_id).await?.into();
+    }
+
+    async fn schedule(&mut self) -> Result<(), DatabaseError> {
+        if self.sharing.check_at <= Instant::now() {
+            self.check_peers().await?;
+        }
+        if self.list_at <= Instant::now() {
+            self.list_due().await?;
         }
         self.start_due().await
+    }
+
+    /// Lists the due polls, and decides when to do that again. A poll remains due until it has been recorded.
+    async fn list_due(&mut self) -> Result<(), DatabaseError> {
+        let storage_id = self.poller.storage.storage_id;
+        let session = self.database.session().await?;
+        let started = Instant::now();
+        self.running.waiting = polls::list_due(&session, storage_id).await?.into();
+        let can_sleep = self.running.waiting.is_empty() && self.changes.is_listening();
+        let wait = if can_sleep { polls::until_due(&session, storage_id, SLEEP_MAX).await? } else { TICK };
+        self.list_at = Instant::now() + wait;
+        self.rest_until = Instant::now() + TICK.min(started.elapsed() * REST_PER_LISTING);
+        Ok(())
+    }
+
+    /// Shares the work with the other storages, and decides when to do that again.
+    async fn check_peers(&mut self) -> Result<(), DatabaseError> {
+        let peers = storages::peers(&self.database.session().await?, self.poller.storage.storage_id).await?;
+        let interval = if peers.have_mirrors {
+            TICK
+        } else if peers.exist || peers.need_care || !self.changes.is_listening() {
+            BALANCE_EVERY
+        } else {
+            SLEEP_MAX
+        };
+        let sharing = &mut self.sharing;
+        if sharing.check_at.elapsed() + TICK > ADOPT_AFTER {
+            sharing.connected_at = Instant::now();
+        }
+        sharing.peers = peers;
+        sharing.check_at = Instant::now() + interval;
+        if sharing.connected_at.elapsed() >= ADOPT_AFTER { self.share().await } else { Ok(()) }
     }
 
     /// Adopts as many repositories as there are free slots. If there are none to adopt, starts to take one from a busier server.
     async fn share(&mut self) -> Result<(), DatabaseError> {
         let Self { running, sharing, .. } = self;
+        let Peers { have_mirrors, need_care, .. } = sharing.peers;
         let ids = running.ids();
         let storage_id = self.poller.storage.storage_id;
         let free = self.polls_max.saturating_sub(ids.len());
-        let adopted = storages::adopt_mirrors(&self.database, storage_id, &ids, free as i64).await?;
-        for repository in &adopted {
-            tracing::info!(repository, "adopted a followed repository that had no server");
+        if have_mirrors && need_care {
+            let adopted = storages::adopt_mirrors(&self.database, storage_id, &ids, free as i64).await?;
+            for repository in &adopted {
+                tracing::info!(repository, "adopted a followed repository that had no server");
+            }
+            if !adopted.is_empty() {
+                self.list_at = Instant::now();
+                return Ok(());
+            }
         }
-        if !adopted.is_empty() || sharing.taking.is_some() || sharing.balance_at > Instant::now() {
+        if sharing.taking.is_some() || sharing.balance_at > Instant::now() {
             return Ok(());
         }
         sharing.balance_at = Instant::now() + BALANCE_EVERY;
-        storages::retire_unused(&self.database).await?;
-        let surplus = storages::mirror_to_take(&self.database, storage_id).await?;
+        if need_care {
+            storages::retire_unused(&self.database).await?;
+        }
+        let surplus = if have_mirrors { storages::mirror_to_take(&self.database, storage_id).await? } else { None };
         let Some(repository_id) = surplus.filter(|id| free > 0 && !ids.contains(id)) else { return Ok(()) };
         let found = remotes::find(&self.database.session().await?, repository_id).await?;
         let Some(remote) = found else { return Ok(()) };
@@ -220,7 +287,7 @@ impl Follower {
             let found = polls::find_due(&self.database.session().await?, storage_id, due.repository_id).await?;
             let Some(remote) = found else { continue };
             let Admission::Granted(reservation) = admit(&self.database, &due).await? else {
-                // The next tick lists them again.
+                // The next listing finds them again.
                 running
                     .waiting
                     .retain(|other| other.connection_id != due.connection_id || other.priority < due.priority);

@@ -62,6 +62,7 @@ pub(super) struct ProcessContext {
 pub(super) struct StorageContext {
     pub(super) config: Config,
     pub(super) database: Database,
+    pub(super) wake: Wake,
     pub(super) storage: Storage,
     pub(super) app: App,
     pub(super) git: Git,

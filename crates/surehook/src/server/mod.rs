@@ -355,6 +355,7 @@ impl Server {
         let context = StorageContext {
             config: config.clone(),
             database: database.clone(),
+            wake: engine.wake.clone(),
             storage: storage.clone(),
             app: App::new(database.clone()).with_lease(Some(keeper.lease.clone())).with_storage(storage.clone()),
             git,

@@ -65,7 +65,7 @@ async fn starting_a_poll_does_not_read_all_remotes() {
     eventually(DEADLINE, async || (world.log().matches("poll failed").count() >= DUE).then_some(())).await;
     drop(server);
     let reads = full_reads(&world, "remotes").await;
-    // The due remotes are listed twice a second. The rest allows for the start and the other loops.
+    // The remotes are listed twice a second while some are due. The rest allows for the start and the other loops.
     let most = 20 + 4 * started.elapsed().as_secs() as i64;
     assert!(reads <= most, "the remotes were read {reads} times, and not at most {most}");
 }

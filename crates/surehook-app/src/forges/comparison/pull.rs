@@ -6,7 +6,7 @@ use surehook_capture::routing::EventRouter;
 use surehook_core::model::comparison::{
     PullAction, PullComparison, PullSelection, PullSource, PullVerdict, RecordedPull,
 };
-use surehook_forge::{ListedPull, PullDetails};
+use surehook_forge::{ListedPull, PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Transaction};
@@ -16,7 +16,7 @@ use surehook_store::forges::silence;
 use uuid::Uuid;
 
 use super::{Comparer, ComparisonError};
-use crate::forges::relay::{Target, format_of};
+use crate::forges::relay::{RelayedEvent, Target, format_of};
 
 /// A pull request that may differ from what was relayed.
 pub(super) struct Candidate<'a> {
@@ -146,7 +146,9 @@ impl Comparer<'_> {
                 let relayed = Relayed::reconstructed(format_of(self.forge.settings.kind), *action);
                 let id = format!("pull request {upstream_id} {number} {action} {} {}", state.head, state.updated_at);
                 let router = OnlyEndpoints(endpoint_ids);
-                target.enqueue(transaction, &router, connection_id, &id, relayed, body.as_bytes()).await?;
+                let body = body.as_bytes();
+                let event = RelayedEvent { name: &id, relayed, body, outline: &parse_outline(body) };
+                target.enqueue(transaction, &router, connection_id, event).await?;
                 (PullSource::Reconstructed, None)
             }
         };

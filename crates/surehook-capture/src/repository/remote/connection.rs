@@ -19,6 +19,7 @@ use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Transaction;
+use surehook_store::forges::pushers::{self, PushedRef};
 use surehook_store::forges::{self, identities, members, silence};
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::Repository;
@@ -77,6 +78,16 @@ impl Poller {
             return Err(PollError::unreachable("the repository was renamed or replaced; waiting for the next listing"));
         }
         Ok(())
+    }
+
+    /// Whether signed webhooks of this very repository have reported all of `plan`, which makes
+    /// [`Self::require_same_repository`] unnecessary. A deletion always needs that check.
+    pub(super) async fn is_reported(&self, remote: &Remote, plan: &Plan) -> Result<bool, DatabaseError> {
+        if remote.connection_id.is_none() || !plan.deletions.is_empty() {
+            return Ok(false);
+        }
+        let updates = Vec::from_iter(plan.updates.iter().map(|(name, value)| PushedRef::new(name, *value)));
+        pushers::are_reported(&self.storage.database.session().await?, remote.repository.repository_id, &updates).await
     }
 
     /// Records the updates of `plan` as evidence of a silent webhook, unless one has triggered the poll.

@@ -1,5 +1,6 @@
 //! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,14 +195,24 @@ impl Poller {
             Condition::Ahead => self.capturer.capture(id).await.map(drop).map_err(PollError::local)?,
             Condition::Unusable => return Ok(None),
         }
+        // After a problem, a download could fetch objects that the mirror will not use, again and again.
+        let is_ordinary = current.failures == 0 && current.set_aside.is_none() && !current.deletions_held;
         // Listing under the lock keeps a slow poll from undoing a newer one.
-        let listing = upstream.list_refs().await?;
+        let downloaded = if is_ordinary { upstream.list_and_download(&path).await? } else { None };
+        let listed = match &downloaded {
+            Some(listing) => Cow::Borrowed(&listing.refs),
+            None => Cow::Owned(upstream.list_refs().await?),
+        };
         let prune = mode.prune(&current);
-        let plan = self.compare(remote, &listing, prune).await?;
-        if !plan.is_empty() {
+        let plan = self.compare(remote, &listed, prune).await?;
+        if !plan.is_empty() && !self.is_reported(remote, &plan).await.map_err(PollError::local)? {
             self.require_same_repository(remote).await?;
         }
-        match mirror.sync(git, upstream, &listing, prune).await {
+        let synced = match &downloaded {
+            Some(listing) => mirror.apply(git, &plan, listing.head.clone()).await,
+            None => mirror.sync(git, upstream, &listed, prune).await,
+        };
+        match synced {
             Ok(synced) => {
                 self.capture(id, mode).await?;
                 self.note_unreported(remote, &plan).await?;
