@@ -26,6 +26,14 @@ pub(crate) fn dropped_exclusion(glob: &str) -> Warning {
 pub(crate) fn unmatched_scope(unmatched: &UnmatchedEndpoint) -> Warning {
     let UnmatchedEndpoint { scope, problem, advice, .. } = unmatched;
     let elsewhere = message!["Add the repository, or correct ", Setting::Repositories, "."];
-    let message = message![problem, ". ", Message::either(advice, elsewhere)];
+    let mut message = message![problem, ". ", Message::either(advice, elsewhere)];
+    if unmatched.may_be_for_application {
+        message = message![
+            message,
+            " (If it is for your application's events, name their types with ",
+            Setting::EventTypes,
+            ".)"
+        ];
+    }
     Warning { code: WarningCode::UnmatchedScope(scope.clone()), message }
 }

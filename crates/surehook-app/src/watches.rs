@@ -172,7 +172,41 @@ async fn apply(app: &App, storage: &Storage, watch: &Watch, pass: Pass) -> Resul
     warnings.extend(status.unavailable_reason.clone().map(Warning::from));
     warnings.extend(status.skipped.iter().map(|(path, reason)| format!("{path} is not watched: {reason}").into()));
     let size = watches::sizes(&database.session().await?).await?.remove(&watch.watch_id);
+    if size.unwrap_or(0) == 0 {
+        let watch = watch.clone();
+        let root = storage.root.clone();
+        let found = surehook_core::blocking::run(move || only_work_trees(&watch, &root)).await.ok().flatten();
+        warnings.extend(found.map(|OnlyWorkTrees { problem, advice }| format!("{problem}.\n{advice}").into()));
+    }
     Ok(WithWarnings { value: WatchView::new(Watch { status, ..watch.clone() }, size), warnings })
+}
+
+/// The warning about a watch that has work trees, but no bare repository.
+pub(crate) struct OnlyWorkTrees {
+    /// Has no final period.
+    pub(crate) problem: String,
+    /// One step per line.
+    pub(crate) advice: String,
+}
+
+/// Searches the watched directory, and blocks.
+pub(crate) fn only_work_trees(watch: &Watch, storage_root: &Path) -> Option<OnlyWorkTrees> {
+    let work_tree = Tree::new(watch, storage_root).work_tree_instead_of_repositories()?;
+    let found = match work_tree == watch.path {
+        true => "is a work tree".to_owned(),
+        false => format!("has only work trees, such as {}", work_tree.display()),
+    };
+    let path = watch.path.display();
+    Some(OnlyWorkTrees {
+        problem: format!(
+            "{path} {found}, so it sends no webhooks: only bare repositories, which receive pushes, are watched"
+        ),
+        advice: format!(
+            "End this watch with: surehook repo unwatch {}\n\
+             Then watch the directory that you push to, or follow a repository on another server with: surehook repo follow URL",
+            shell_quote(&watch.path)
+        ),
+    })
 }
 
 /// Lists the watches of all servers, by path.

@@ -115,8 +115,8 @@ pub mod endpoints {
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
-        BuildDeadline, FailingEndpoint, build_deadlines, failing, has_alert_endpoint, recent_aggregates,
-        with_deliveries_of,
+        BuildDeadline, FailingEndpoint, build_deadlines, failing, has_alert_endpoint, has_application_events,
+        recent_aggregates, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,

@@ -10,6 +10,7 @@ mod damaged_rows;
 mod deliver;
 mod endpoints;
 mod enqueue;
+mod event_types;
 mod examples;
 mod fairness;
 mod faults;

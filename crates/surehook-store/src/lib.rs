@@ -12,6 +12,7 @@ pub mod alert_changes;
 pub mod alerts;
 pub mod audit;
 pub mod blockers;
+pub mod branches;
 pub mod build_alerts;
 pub mod build_checks;
 pub mod build_reports;

@@ -11,12 +11,12 @@ use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-/// The event types of ref updates, in all formats.
-pub(super) const PUSH_EVENT_TYPES: [&str; 5] = ["RepositoryPushed", "push", "tag_push", "create", "delete"];
+/// The event types that select ref updates, in all formats. No other glob does.
+pub(super) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
 /// The CTE `matches`: the repositories in each element of `$1`, which [`distinct_scopes`] builds. Globs are joined by
 /// their prefix, so the cost does not grow with scopes times repositories.
-const MATCHES: &str = "
+pub(super) const MATCHES: &str = "
     live AS MATERIALIZED (SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')),
     scopes AS MATERIALIZED (SELECT nth - 1 AS scope_id, scope, scope ->> 'prefix' AS prefix
                               FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS s (scope, nth)),
@@ -39,6 +39,8 @@ pub struct UnmatchedEndpoint {
     pub expects_pushes: bool,
     /// Another of its scopes matches a repository.
     pub has_other_matches: bool,
+    /// It has received nothing, and none of its settings shows that it is for Git.
+    pub may_be_for_application: bool,
     /// The repository name or glob.
     pub scope: String,
     /// Names the endpoint and the cause; no final period.
@@ -75,7 +77,8 @@ pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEnd
 
 /// Lists the scopes of these endpoints that are a glob without a match, or a deleted or detached repository.
 ///
-/// An endpoint that receives another producer's events is not reported.
+/// A glob can also select an application's aggregates, which surehook cannot list. It is therefore not reported for an
+/// endpoint that receives such events, nor for one that may wait for them in an installation that is not [`is_git_only`].
 pub async fn unmatched(
     session: &impl Sql,
     endpoints: &[StoredEndpoint],
@@ -83,6 +86,7 @@ pub async fn unmatched(
     let endpoints = Vec::from_iter(endpoints.iter().filter(|endpoint| endpoint.state != EndpointState::Removed));
     let causes = causes(session, &endpoints).await?;
     let mut found = Vec::new();
+    let mut undecided = BTreeSet::new();
     for endpoint in endpoints {
         let scopes = &endpoint.settings.scopes;
         let own = Vec::from_iter(scopes.iter().filter_map(|scope| causes.get(scope)));
@@ -90,18 +94,45 @@ pub async fn unmatched(
             matches!(cause, Cause::Gone { .. }) || takes_pushes(endpoint.settings.event_types.as_deref())
         };
         let has_other_matches = own.len() < scopes.len();
+        let is_glob = |cause: &&Cause| matches!(cause, Cause::Empty(glob) if Selector::is_glob(glob));
+        if !has_other_matches && own.iter().all(is_glob) && !asks_for_pushes(endpoint) {
+            undecided.insert(endpoint.endpoint_id);
+        }
         found.extend(own.into_iter().filter(is_reported).map(|cause| describe(endpoint, cause, has_other_matches)));
     }
     if found.is_empty() {
         return Ok(found);
     }
     let ids = BTreeSet::from_iter(found.iter().map(|scope| scope.endpoint_id));
-    let was_push = last_event_was_push(session, &Vec::from_iter(ids)).await?;
+    let ids = Vec::from_iter(ids);
+    let was_push = last_event_was_push(session, &ids).await?;
+    for filtered in endpoints::with_filters(session, &ids).await? {
+        undecided.remove(&filtered);
+    }
+    let is_git_only = is_git_only(session, false).await?;
     found.retain_mut(|scope| {
-        scope.expects_pushes &= was_push.get(&scope.endpoint_id) == Some(&true);
-        was_push.get(&scope.endpoint_id) != Some(&false)
+        let was_push = was_push.get(&scope.endpoint_id).copied();
+        scope.expects_pushes &= was_push == Some(true);
+        if was_push.is_none() && undecided.contains(&scope.endpoint_id) {
+            scope.may_be_for_application = true;
+            return is_git_only;
+        }
+        was_push != Some(false)
     });
     Ok(found)
+}
+
+/// Whether the installation has or plans repositories, and no application has published an event recently.
+pub async fn is_git_only(session: &impl Sql, plans_repositories: bool) -> Result<bool, DatabaseError> {
+    let has_repositories: bool =
+        session.query_one("SELECT EXISTS (SELECT FROM repositories)", &[]).await?.try_get(0)?;
+    Ok((has_repositories || plans_repositories) && !endpoints::has_application_events(session, None).await?)
+}
+
+/// Whether the endpoint has a setting that makes sense only for Git.
+pub fn asks_for_pushes(endpoint: &StoredEndpoint) -> bool {
+    let names_push = |name: &String| name != "*" && PUSH_EVENT_TYPES.contains(&name.as_str());
+    endpoint.settings.expect_status.is_some() || endpoint.settings.event_types.iter().flatten().any(names_push)
 }
 
 async fn causes<'a>(
@@ -305,7 +336,7 @@ pub fn takes_pushes(event_types: Option<&[String]>) -> bool {
 }
 
 /// The distinct scopes of these endpoints as a JSON array, and the position of each in it.
-fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selector, i64>, String) {
+pub(super) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selector, i64>, String) {
     let mut ids = HashMap::new();
     let mut scopes = Vec::new();
     for scope in endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes) {
@@ -348,6 +379,7 @@ fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -
         // A glob among working scopes may never have had a repository.
         expects_pushes: !has_other_matches || matches!(cause, Cause::Gone { .. }),
         has_other_matches,
+        may_be_for_application: false,
         scope: scope.clone(),
         problem: format!("{subject} {name} matches nothing: {reason}"),
         advice,

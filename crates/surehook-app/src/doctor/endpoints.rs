@@ -20,6 +20,7 @@ use uuid::Uuid;
 
 use super::Finding;
 use crate::AppError;
+use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
 
 /// Shorter failures are left to the retries.
@@ -48,7 +49,11 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
         Err(DatabaseError::Unsuitable(_)) => {
             findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
         }
-        problems => findings.extend(problems?.into_iter().map(Finding::problem)),
+        problems => {
+            let problems = problems?;
+            findings.extend(mismatches(database, &all, &problems).await?);
+            findings.extend(problems.into_iter().map(Finding::problem));
+        }
     }
     let session = database.session().await?;
     let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
@@ -61,6 +66,29 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     }
     findings.extend(problems.into_iter().map(Finding::problem));
     Ok(findings)
+}
+
+/// Notices about settings that match nothing, for the endpoints whose filter is not among the `reported` problems.
+async fn mismatches(
+    database: &Database,
+    all: &[StoredEndpoint],
+    reported: &[Problem],
+) -> Result<Vec<Finding>, DatabaseError> {
+    let session = database.session().await?;
+    let routings =
+        Routing::load_many(&session, &Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id))).await?;
+    let mut found = missing_branches(&session, &Vec::from_iter(all.iter().zip(&routings))).await?;
+    found.extend(glob_aggregates(&session, all).await?);
+    let names = BTreeMap::from_iter(all.iter().map(|endpoint| (endpoint.endpoint_id, endpoint.name.as_str())));
+    let notice = |mismatch: Mismatch| {
+        let name = *names.get(&mismatch.endpoint_id)?;
+        let details = format!("endpoint {name} {}", mismatch.problem);
+        let problem = Problem::new(Kind::EndpointUnused, mismatch.endpoint_id, name, details);
+        let advice = format!("{}\nChange it with: surehook endpoint set {name}", mismatch.advice);
+        let is_reported = reported.iter().any(|other| other.subject == problem.subject);
+        (!is_reported).then(|| Finding::problem(problem).with_advice(advice))
+    };
+    Ok(found.into_iter().filter_map(notice).collect())
 }
 
 fn former_name(FormerName { endpoint, former, current }: FormerName<'_>) -> Finding {

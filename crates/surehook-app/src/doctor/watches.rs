@@ -8,7 +8,8 @@ use surehook_git::hooks;
 use surehook_git::imported::logs_branches;
 use surehook_store::watches::{Member, Watch};
 
-use super::Finding;
+use super::{Finding, Level};
+use crate::watches::{OnlyWorkTrees, only_work_trees};
 use crate::wording::{count, shell_quote};
 
 const CHECK: &str = "watch";
@@ -21,7 +22,7 @@ enum Defect {
     NoReflogs,
 }
 
-pub(super) fn check(watch: &Watch, members: &[Member]) -> Vec<Finding> {
+pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> Vec<Finding> {
     let command = format!("surehook repo watch {}", shell_quote(&watch.path));
     let size = count(members.len(), "repository", "repositories");
     let skipped = &watch.status.skipped;
@@ -36,6 +37,11 @@ pub(super) fn check(watch: &Watch, members: &[Member]) -> Vec<Finding> {
             "Mount the volume. If the repositories are gone for good, use `repo detach` or `repo unwatch --force`.",
         ),
     }];
+    if members.is_empty()
+        && let Some(OnlyWorkTrees { problem, advice }) = only_work_trees(watch, storage_root)
+    {
+        findings.push(Finding::new(CHECK, Level::Warn, problem, Some(advice)));
+    }
     // A defect usually affects every repository of a forge, so each is reported once.
     let mut affected: BTreeMap<Defect, (&Path, usize)> = BTreeMap::new();
     for member in members {

@@ -3,6 +3,7 @@
 pub mod backfill;
 mod credentials;
 mod errors;
+pub(crate) mod mismatches;
 mod patch;
 mod preview;
 pub mod probe;

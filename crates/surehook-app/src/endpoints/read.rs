@@ -17,6 +17,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::find;
+use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
 use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
 use crate::mask::Mask;
@@ -151,7 +152,9 @@ pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let invalid = warnings::invalid_routing_warning(&endpoint.name, &routing);
     let unrouted = warnings::unrouted_warning(session, &endpoint).await?;
     let event_types = warnings::event_type_warning(session, &endpoint).await?;
-    let patterns = routing.filter.warnings();
+    let mut patterns = routing.filter.warnings();
+    patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
+    patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.unmatched.get(&id).into_iter().flatten().map(unmatched_scope);
     let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);

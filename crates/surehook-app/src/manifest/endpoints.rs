@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
 use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::warnings::event_type_warning;
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::{Warning, WarningCode};
 use surehook_outbox::internal::endpoints::{self as rows, Selector, Settings, StoredEndpoint, endpoint_options};
@@ -15,6 +16,7 @@ use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, members, missing, request, take};
 use super::{Kind, ResourceChange, renames, warning_text};
+use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
 use crate::{App, AppError};
 
@@ -174,6 +176,9 @@ pub(super) async fn check(
     }
     let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
     warnings.extend(routing.filter.warnings());
+    // The branches of a repository that the plan adds are unknown.
+    let knows_branches = plan.new_repositories.is_empty() && repositories.is_disjoint(&plan.missing_repositories);
+    warnings.extend(mismatch_warnings(app, name, &endpoint, knows_branches.then_some(&routing)).await?);
     if lacks_multipart_line_endings(&routing) {
         plan.omissions.push(format!(
             "endpoint {name}: A multipart body needs CRLF, but body_template has only LF. \
@@ -189,6 +194,25 @@ pub(super) async fn check(
     Ok(wanted)
 }
 
+/// The warnings that saving the endpoint would give about its event types, its aggregate and, with `routing`, its branches.
+async fn mismatch_warnings(
+    app: &App,
+    name: &str,
+    trial: &StoredEndpoint,
+    routing: Option<&Routing>,
+) -> Result<Vec<Warning>, AppError> {
+    let endpoint = StoredEndpoint { name: name.to_owned(), ..trial.clone() };
+    let session = app.database.session().await?;
+    let mut found = glob_aggregates(&session, std::slice::from_ref(&endpoint)).await?;
+    if let Some(routing) = routing {
+        found.extend(missing_branches(&session, &[(&endpoint, routing)]).await?);
+    }
+    // The plan may add the connection that a forge's events need.
+    let is_for_forge = matches!(Format::parse(&endpoint.format), Some(Format::Forge(_)));
+    let event_types = if is_for_forge { None } else { event_type_warning(&session, &endpoint).await? };
+    Ok(found.into_iter().map(Warning::from).chain(event_types.map(Warning::from)).collect())
+}
+
 /// The line endings of a multi-line string are always read as LF.
 fn lacks_multipart_line_endings(routing: &Routing) -> bool {
     let template = &routing.template;
@@ -199,8 +223,9 @@ fn lacks_multipart_line_endings(routing: &Routing) -> bool {
 
 /// Warns about each glob that would match no repository after the plan, as saving its endpoint does.
 pub(super) async fn scope_warnings(app: &App, plan: &Plan) -> Result<Vec<String>, AppError> {
+    let is_git_only = scopes::is_git_only(&app.database.session().await?, !plan.new_repositories.is_empty()).await?;
     let mut globs = Vec::new();
-    for Step { entry, wanted, .. } in &plan.steps {
+    for Step { entry, wanted, .. } in plan.steps.iter().filter(|step| is_git_only || asks_for_pushes(&step.wanted)) {
         let types: Option<Vec<String>> =
             wanted.get("event_types").and_then(|types| serde_json::from_value(types.clone()).ok());
         let own =
@@ -214,6 +239,16 @@ pub(super) async fn scope_warnings(app: &App, plan: &Plan) -> Result<Vec<String>
     let unmatched = BTreeSet::from_iter(unmatched);
     globs.retain(|(_, glob)| unmatched.contains(*glob));
     Ok(globs.iter().map(|(name, glob)| format!("endpoint {name}: No repository matches {glob}.")).collect())
+}
+
+/// Whether an endpoint has a setting that makes sense only for Git. Otherwise its globs may be for an application.
+fn asks_for_pushes(wanted: &Values) -> bool {
+    let format = wanted.get("format").and_then(Value::as_str).and_then(Format::parse);
+    let types = wanted.get("event_types").and_then(Value::as_array);
+    let is_set = |key: &str| wanted.get(key).is_some_and(|value| !value.is_null() && *value != json!([]));
+    matches!(format, Some(Format::Forge(_)))
+        || types.is_some_and(|types| types.contains(&json!("push")))
+        || ["branches", "tags", "refs", "paths", "expect_status"].into_iter().any(is_set)
 }
 
 pub(super) async fn save(

@@ -84,3 +84,24 @@ async fn dry_run_warns_about_a_glob_that_would_match_nothing() {
     let unmatched = warnings.filter_map(|warning| warning.strip_prefix("endpoint ci: No repository matches "));
     assert_eq!(Vec::from_iter(unmatched), ["new/*-web.", "nwe/*."], "{preview}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn settings_that_match_nothing_are_reported_with_the_keys_of_a_manifest() {
+    let site = Site::new().await;
+    site.app.create_repository("app").await;
+    let work = site.app.checkout("app").await;
+    work.commit("file", "text").await;
+    site.app.push(&work, "HEAD:refs/heads/main").await;
+    let cases = [
+        ("repositories = ['app']\nbranches = ['master']", r#"such as branches = ["main"]"#),
+        ("aggregate_id = 'order-*'", r#"use repositories = ["order-*"] instead of aggregate_id"#),
+        ("repositories = ['*']\nevent_types = ['order.{paid']", "not a valid glob"),
+    ];
+    for (settings, expected) in cases {
+        for dry_run in [true, false] {
+            let result = site.apply(&format!("{ENDPOINT}{settings}"), json!({ "dry_run": dry_run })).await;
+            let warnings = result["warnings"].as_array().unwrap().iter().filter_map(|warning| warning.as_str());
+            assert_eq!(warnings.filter(|warning| warning.contains(expected)).count(), 1, "{result}");
+        }
+    }
+}

@@ -3,6 +3,7 @@
 mod backfill;
 mod filters;
 mod forges;
+mod mistakes;
 mod native;
 mod scopes;
 mod templates;

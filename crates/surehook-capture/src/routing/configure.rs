@@ -21,6 +21,9 @@ use crate::payload::formats::{Forge, ForgeEvent, Format, sample};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::{alert, relayed};
 
+/// The only glob that selects pushes. Like any glob, it selects no alerts and no relayed events.
+pub(super) const ALL_TYPES: &str = "*";
+
 /// Why the settings were not saved.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigureError {
@@ -40,7 +43,7 @@ pub enum ConfigureError {
 
 /// The event types to store for those that were requested; `None` means all.
 ///
-/// A forge format has a fixed set of events, and relayed ones must be named. Other formats accept any name, because other
+/// A forge format has a fixed set of events, and relayed ones must be named. Other formats accept any name or glob, because other
 /// producers define their own.
 pub fn event_types(format: &str, requested: Option<Vec<String>>) -> Result<Option<Vec<String>>, ConfigureError> {
     let Some(Format::Forge(forge)) = Format::parse(format) else { return Ok(requested) };
@@ -52,6 +55,8 @@ pub fn event_types(format: &str, requested: Option<Vec<String>>) -> Result<Optio
         let normalized = relayed::normalize(forge, name);
         if name == EVENT_TYPE {
             names.extend(event_names(forge, ForgeEvent::is_default));
+        } else if name == ALL_TYPES {
+            names.extend(event_names(forge, |_| true));
         } else if known.contains(&normalized) {
             names.push(normalized);
         } else {
@@ -140,7 +145,7 @@ fn samples(endpoint: &StoredEndpoint, filter: &PushFilter) -> Vec<(&'static str,
 }
 
 pub(super) fn is_push_type(name: &str) -> bool {
-    name == EVENT_TYPE || name == ForgeEvent::Push.as_str()
+    name == EVENT_TYPE || name == ForgeEvent::Push.as_str() || name == ALL_TYPES
 }
 
 pub fn is_for_alerts(endpoint: &StoredEndpoint) -> bool {

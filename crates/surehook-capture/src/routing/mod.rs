@@ -3,6 +3,7 @@
 //! Everything is derived from the stored native payload, so live pushes, backfills and test requests agree.
 
 pub mod configure;
+mod event_types;
 pub mod explain;
 pub mod preview;
 mod rule;

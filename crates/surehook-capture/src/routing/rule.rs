@@ -4,6 +4,7 @@ use surehook_core::model::alert::ALERT_EVENT;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
+use super::configure::ALL_TYPES;
 use super::source::Source;
 use crate::payload::formats::template::Context;
 use crate::payload::formats::{Forge, ForgeEvent, Format, slack};
@@ -113,7 +114,8 @@ impl<'a> Rule<'a> {
     }
 
     fn subscribes_to(&self, kind: ForgeEvent) -> bool {
-        let selects = |name: &String| name == kind.as_str() || (name == EVENT_TYPE && kind.is_default());
+        let selects =
+            |name: &String| name == kind.as_str() || name == ALL_TYPES || (name == EVENT_TYPE && kind.is_default());
         self.subscription.event_types.as_ref().is_none_or(|types| types.iter().any(selects))
     }
 }

@@ -4,7 +4,7 @@ use surehook_core::message;
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::{RefFilter, is_review_ref};
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::endpoints::{StoredEndpoint, has_application_events};
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
@@ -13,8 +13,9 @@ use uuid::Uuid;
 
 use super::Routing;
 use super::configure::{is_push_type, relayed_events};
+use super::event_types::{is_relayed, resembles_git_type, syntax_warning};
 use crate::payload::formats::{Forge, ForgeEvent, Format};
-use crate::payload::relayed::{self, Relayed};
+use crate::payload::relayed::Relayed;
 
 /// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
 pub async fn review_ref_warning(
@@ -39,7 +40,7 @@ pub fn invalid_routing_warning(name: &str, routing: &Routing) -> Option<Message>
     ])
 }
 
-/// Warns if the endpoint's event types leave out pushes that it seems to ask for.
+/// Warns if the endpoint's event types leave out events that it seems to ask for.
 pub async fn event_type_warning(
     client: &impl Sql,
     endpoint: &StoredEndpoint,
@@ -62,11 +63,11 @@ pub async fn event_type_warning(
             format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.").into()
         }));
     }
-    let Some(unknown) = types.iter().find(|name| !is_push_type(name) && *name != ALERT_EVENT) else { return Ok(None) };
-    let is_for_repositories = routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await?;
-    let is_relayed =
-        [Forge::GitHub, Forge::Gitea, Forge::GitLab].into_iter().flat_map(relayed::names).any(|name| name == unknown);
-    let advice = if is_relayed || Relayed::is_event_type(unknown) {
+    if let Some(warning) = types.iter().find_map(|text| syntax_warning(text)) {
+        return Ok(Some(warning));
+    }
+    let Some(unknown) = unknown_type(client, endpoint, types).await? else { return Ok(None) };
+    let advice = if is_relayed(unknown) {
         let formats = Message::either(
             message![Setting::Format, " github, gitea or gitlab"],
             "the github, gitea or gitlab format",
@@ -79,7 +80,28 @@ pub async fn event_type_warning(
         "Endpoint {name} subscribes to {unknown:?}, which matches nothing unless your own application records \
          such events. "
     );
-    Ok(is_for_repositories.then(|| message![problem, advice]))
+    Ok(Some(message![problem, advice]))
+}
+
+/// An event type that seems to be meant for Git, but selects none of its events.
+///
+/// surehook cannot know an application's types. It suspects one only if the endpoint names a repository or the type
+/// resembles Git's, and only until the application publishes it.
+async fn unknown_type<'a>(
+    client: &impl Sql,
+    endpoint: &StoredEndpoint,
+    types: &'a [String],
+) -> Result<Option<&'a String>, DatabaseError> {
+    let ids = Vec::from_iter(scopes::repository_ids(endpoint));
+    let mut suspects = Vec::from_iter(types.iter().filter(|name| !is_push_type(name) && *name != ALERT_EVENT));
+    suspects.retain(|name| !ids.is_empty() || resembles_git_type(name));
+    if suspects.is_empty() || !routes::is_repository_scope(client, endpoint.settings.aggregate_id.as_deref()).await? {
+        return Ok(None);
+    }
+    let was_push = scopes::last_event_was_push(client, &[endpoint.endpoint_id]).await?;
+    let is_for_application = was_push.get(&endpoint.endpoint_id) == Some(&false)
+        || has_application_events(client, Some(&Vec::from_iter(suspects.iter().copied().cloned()))).await?;
+    Ok(suspects.first().copied().filter(|_| !is_for_application))
 }
 
 fn push_event_type() -> Message {

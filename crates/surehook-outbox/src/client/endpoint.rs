@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Error;
 use crate::model::clock::milliseconds;
 use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
+use crate::model::scope::Selector;
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
@@ -33,14 +34,28 @@ impl EndpointBuilder {
         self
     }
 
-    /// Delivers only events of these types. Default: all types.
+    /// Delivers only events of these types, once each. Default: all types.
+    ///
+    /// A type can be a glob with `*`, `?`, `[a-z]` and `{a,b}`, such as `order.*`. No glob selects surehook's own
+    /// events, whose types begin with `surehook.`, and only `*` alone selects Git pushes.
     pub fn event_types(mut self, types: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.settings.event_types = Some(Some(types.into_iter().map(Into::into).collect()));
         self
     }
 
     /// Delivers only the events of one aggregate or group. Default: [`Scope::All`].
+    ///
+    /// An aggregate's id is never a glob. One that looks like a glob is saved, and a warning is logged.
     pub fn scope(mut self, scope: Scope) -> Self {
+        if let Scope::Aggregate(id) = &scope
+            && Selector::resembles_glob(id)
+        {
+            let advice = "use Scope::Group for the names below a prefix, or event_types for a glob of types";
+            tracing::warn!(
+                endpoint = self.name,
+                "the aggregate id {id:?} is compared exactly, not as a glob; {advice}"
+            );
+        }
         self.settings.scope = Some(scope);
         self
     }

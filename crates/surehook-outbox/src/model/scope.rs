@@ -32,6 +32,11 @@ impl Selector {
         text.contains(SPECIAL)
     }
 
+    /// Whether an aggregate's id was probably meant as a glob. An id can be a GUID in braces, or contain backslashes.
+    pub fn resembles_glob(id: &str) -> bool {
+        id.contains(['*', '?', '[']) || (id.contains('{') && id.contains(','))
+    }
+
     /// The argument of `outbox_scope_matches`. The error says why the glob is invalid.
     pub fn to_json(&self) -> Result<Value, String> {
         Ok(match self {

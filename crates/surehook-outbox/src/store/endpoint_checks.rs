@@ -74,6 +74,23 @@ pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Resu
     client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
+/// Whether one of the latest events is an application's, and has one of these types or, for `None`, any type.
+pub async fn has_application_events(client: &impl Sql, event_types: Option<&[String]>) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT EXISTS (
+            SELECT FROM ((SELECT event_type FROM outbox_events WHERE position_in_call >= 0 ORDER BY created_at DESC LIMIT 1000)
+                         UNION (SELECT event_type FROM outbox_staged_events LIMIT 1000)) AS e
+             WHERE event_type <> 'RepositoryPushed' AND outbox_subscribes_to($1::text[], 'native', event_type))";
+    Ok(client.query_one(sql, &[&event_types]).await?.try_get(0)?)
+}
+
+/// Those of these endpoints that have a filter. Filters apply only to pushes.
+pub async fn with_filters(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT endpoint_id FROM endpoints
+                WHERE endpoint_id = ANY ($1) AND jsonb_path_exists(routing, '$.filter.*[*] ? (@.type() == \"string\" || @ == true)')";
+    client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// Those of these endpoints that have a stored delivery of this aggregate.
 pub async fn with_deliveries_of(
     client: &impl Sql,

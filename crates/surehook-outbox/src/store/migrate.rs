@@ -68,6 +68,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261231_expected_pull_requests",
     "20261231_gone_endpoints",
     "20261231_caseless_names",
+    "20261231_event_type_globs",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -65,7 +65,8 @@ async fn endpoints_for_application_events_are_not_unmatched_and_unused_ones_are_
            sql "SELECT outbox_enqueue_many(ARRAY['order.paid'], ARRAY['1'], ARRAY['{}'::bytea], aggregate_names => ARRAY['acme/1'])"
            drained
            sql "INSERT INTO endpoints (name, url, aggregate_group, secret, event_types)
-                SELECT 'e' || n, '$RECEIVER/', 'customer' || n, 's', CASE WHEN n > 300 THEN ARRAY['order.paid'] END FROM generate_series(1, 400) AS n""#,
+                SELECT 'e' || n, '$RECEIVER/', 'customer' || n, 's', CASE WHEN n > 300 THEN ARRAY['order.paid'] WHEN n > 0 THEN ARRAY['push'] END
+                  FROM generate_series(-50, 400) AS n""#,
     );
     let text = doctor(&site.world);
     assert!(!text.contains("acme") && text.contains("and 290 more of the kind endpoint_unused"), "{text}");

@@ -95,7 +95,7 @@ impl Discovery<'_> {
             Ok(listing) => (listing, None),
             Err(error) => (Listing::default(), Some(format!("cannot read {}: {error}", self.watch.path.display()))),
         };
-        let Listing { repositories: mut unknown, directories, skipped, links } = listing;
+        let Listing { repositories: mut unknown, directories, skipped, links, .. } = listing;
         let mut status = Status { unavailable_reason, skipped };
         self.skip_links(links, &mut status).await?;
         let missing: Vec<Member> = members

@@ -18,6 +18,8 @@ pub(super) struct Listing {
     pub(super) repositories: HashMap<PathBuf, i64>,
     /// The other directories, in which a repository may appear.
     pub(super) directories: Vec<PathBuf>,
+    /// The ordinary checkouts, which are ignored.
+    pub(super) work_trees: Vec<PathBuf>,
     /// The reason for each path that could not be searched.
     pub(super) skipped: BTreeMap<String, String>,
     /// Each symbolic link to a directory that the search does not reach, with its target.
@@ -62,6 +64,12 @@ impl Tree {
         let mut paths = Vec::from_iter(self.list()?.repositories.into_keys());
         paths.sort();
         Ok(paths)
+    }
+
+    /// The root if it is a work tree, or else the first one below it. `None` if there is also a bare repository.
+    pub fn work_tree_instead_of_repositories(&self) -> Option<PathBuf> {
+        let listing = self.list().ok().filter(|listing| listing.repositories.is_empty())?;
+        self.root.join(".git").exists().then(|| self.root.clone()).or_else(|| listing.work_trees.into_iter().min())
     }
 
     /// Whether the canonical `path` is below the root and not hidden, so that it is either searched or excluded on purpose.
@@ -128,6 +136,7 @@ impl Tree {
             return Err(io::Error::other("it is nested too deeply"));
         } else if path.join(".git").exists() {
             check_work_tree(&path)?;
+            listing.work_trees.push(path);
         } else {
             self.search(path, depth + 1, listing)?;
         }

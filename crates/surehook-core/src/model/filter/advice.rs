@@ -47,6 +47,17 @@ impl RefFilter {
         if !selects_others && names.iter().all(is_named) { names } else { Vec::new() }
     }
 
+    /// The full names of the branches that are selected without a wildcard. A name that ends in a slash stands for the
+    /// branches below it, which `--ref` also selects.
+    pub fn literal_branches(&self) -> Vec<String> {
+        let is_literal =
+            |pattern: &&Pattern| !pattern.is_exclusion() && !pattern.glob().contains(['*', '?', '[', '{', '\\']);
+        let branches = self.branches.iter().filter(is_literal).map(|pattern| format!("refs/heads/{}", pattern.glob()));
+        let refs =
+            self.refs.iter().filter(is_literal).map(Pattern::glob).filter(|name| name.starts_with("refs/heads/"));
+        branches.chain(refs.flat_map(|name| [name.to_owned(), format!("{name}/")])).collect()
+    }
+
     /// Each pattern with its option, and the reason if it can never have an effect.
     fn assessed(&self) -> impl Iterator<Item = (Setting, &Pattern, Option<Message>)> {
         let lists = [

@@ -402,9 +402,9 @@ kinds! {
         "See why: surehook endpoint show {name}",
         "Resume it: surehook endpoint resume {name}",
     ];
-    /// An endpoint matches no repository, and has received nothing.
+    /// An endpoint matches no repository, branch or aggregate, and is not known to miss pushes.
     EndpointUnused = "endpoint_unused", None, explained_by: [], remedy: [
-        "Check its scope: surehook endpoint show {name}",
+        "Check its scope and filter: surehook endpoint show {name}",
     ];
     /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
     HookMissing = "hook_missing", None, explained_by: [], remedy: [

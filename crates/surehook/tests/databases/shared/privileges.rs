@@ -84,6 +84,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
     let expected = [
         "outbox_delivery_hash",
         "outbox_enqueue", // The application's overload.
+        "outbox_find_by_scope",
         "outbox_ignores_case",
         "outbox_is_gone",
         "outbox_matching_endpoints",

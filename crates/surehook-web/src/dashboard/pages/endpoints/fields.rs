@@ -178,7 +178,7 @@ pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> M
 
 pub(super) fn filters(values: &Params) -> Markup {
     let globs = |name, label, example| Field::new(name, label).example(example).textarea(values.text(name));
-    let types = Field::new("event_types", "Event types").hint("One per line, such as push, create and delete.");
+    let types = Field::new("event_types", "Event types").hint("One type or glob per line, such as push or order.*");
     let aggregate = Field::new("aggregate_id", "Aggregate id")
         .hint("Instead of a repository: the id under which your application publishes events.");
     let fields = html! {
