@@ -129,13 +129,14 @@ LANGUAGE sql STABLE AS $$
 $$;
 
 -- The endpoints with the scope * are counted once per statement. Comparing 50 costs about as much as using the index.
+-- BETWEEN and ORDER BY keep the planner from counting with a sequential scan, which could read every other endpoint first.
 CREATE OR REPLACE FUNCTION outbox_subscribed_endpoints(event_type text, aggregate_id text, aggregate_name text)
 RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean)
 LANGUAGE sql STABLE AS $$
     SELECT e.endpoint_id, e.format, e.ordered, e.routed
-      FROM (SELECT EXISTS (SELECT FROM endpoints AS e
-                            WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" = '*'
-                           OFFSET 50) OFFSET 0) AS unscoped (are_many),
+      FROM (SELECT EXISTS (SELECT FROM (SELECT outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C"
+                                          FROM endpoints AS e) AS k (key)
+                            WHERE key BETWEEN '*' AND '*' ORDER BY key OFFSET 50 LIMIT 1) OFFSET 0) AS unscoped (are_many),
            LATERAL (SELECT * FROM outbox_find_by_scope($2, $3, NOT unscoped.are_many)
                     UNION ALL
                     SELECT * FROM outbox_unscoped_endpoints($1) WHERE unscoped.are_many

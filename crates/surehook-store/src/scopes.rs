@@ -103,8 +103,7 @@ pub async fn unmatched(
     if found.is_empty() {
         return Ok(found);
     }
-    let ids = BTreeSet::from_iter(found.iter().map(|scope| scope.endpoint_id));
-    let ids = Vec::from_iter(ids);
+    let ids = Vec::from_iter(BTreeSet::from_iter(found.iter().map(|scope| scope.endpoint_id)));
     let was_push = last_event_was_push(session, &ids).await?;
     for filtered in endpoints::with_filters(session, &ids).await? {
         undecided.remove(&filtered);

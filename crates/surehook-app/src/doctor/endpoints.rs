@@ -44,16 +44,12 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     findings.extend(departed.iter().filter_map(|departure| renamed(departure, &all)));
     findings.extend(scopes::former_names(&database.session().await?, &all).await?.into_iter().map(former_name));
     findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, health.now)).map(Finding::problem));
-    match filters(database, &all).await {
+    match settings(database, &all).await {
         // The check of secrets reports those that cannot be decrypted.
         Err(DatabaseError::Unsuitable(_)) => {
             findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
         }
-        problems => {
-            let problems = problems?;
-            findings.extend(mismatches(database, &all, &problems).await?);
-            findings.extend(problems.into_iter().map(Finding::problem));
-        }
+        found => findings.extend(found?),
     }
     let session = database.session().await?;
     let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
@@ -68,15 +64,12 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     Ok(findings)
 }
 
-/// Notices about settings that match nothing, for the endpoints whose filter is not among the `reported` problems.
-async fn mismatches(
-    database: &Database,
-    all: &[StoredEndpoint],
-    reported: &[Problem],
-) -> Result<Vec<Finding>, DatabaseError> {
+/// The problems of filters, and notices about the settings of other endpoints that match nothing.
+async fn settings(database: &Database, all: &[StoredEndpoint]) -> Result<Vec<Finding>, DatabaseError> {
+    let ids = Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id));
+    let routings = Routing::load_many(&database.session().await?, &ids).await?;
+    let reported = filters(database, all, &routings).await?;
     let session = database.session().await?;
-    let routings =
-        Routing::load_many(&session, &Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id))).await?;
     let mut found = missing_branches(&session, &Vec::from_iter(all.iter().zip(&routings))).await?;
     found.extend(glob_aggregates(&session, all).await?);
     let names = BTreeMap::from_iter(all.iter().map(|endpoint| (endpoint.endpoint_id, endpoint.name.as_str())));
@@ -88,7 +81,8 @@ async fn mismatches(
         let is_reported = reported.iter().any(|other| other.subject == problem.subject);
         (!is_reported).then(|| Finding::problem(problem).with_advice(advice))
     };
-    Ok(found.into_iter().filter_map(notice).collect())
+    let notices = Vec::from_iter(found.into_iter().filter_map(notice));
+    Ok(reported.into_iter().map(Finding::problem).chain(notices).collect())
 }
 
 fn former_name(FormerName { endpoint, former, current }: FormerName<'_>) -> Finding {
@@ -135,15 +129,17 @@ fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Pro
 }
 
 /// Finds the filters that cannot be read, and those that no longer select the pushes that they used to.
-async fn filters(database: &Database, endpoints: &[StoredEndpoint]) -> Result<Vec<Problem>, DatabaseError> {
-    let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
+async fn filters(
+    database: &Database,
+    endpoints: &[StoredEndpoint],
+    routings: &[Routing],
+) -> Result<Vec<Problem>, DatabaseError> {
     let session = database.session().await?;
-    let routings = Routing::load_many(&session, &ids).await?;
     let mut problems = Vec::new();
     let mut void = Vec::new();
     let mut doubtful = Vec::new();
     let mut named = Vec::new();
-    for (endpoint, routing) in endpoints.iter().zip(&routings) {
+    for (endpoint, routing) in endpoints.iter().zip(routings) {
         if let Some(error) = &routing.error {
             let details = format!("endpoint {} receives no pushes: {error}", endpoint.name);
             problems.push(Problem::new(Kind::EndpointInvalid, endpoint.endpoint_id, endpoint.name.as_str(), details));
@@ -161,7 +157,7 @@ async fn filters(database: &Database, endpoints: &[StoredEndpoint]) -> Result<Ve
     let branchless = scopes::without_branches(&session, &named).await?;
     let was_push = scopes::last_event_was_push(&session, &[&void[..], &doubtful[..], &branchless[..]].concat()).await?;
     drop(session);
-    for (endpoint, routing) in endpoints.iter().zip(&routings) {
+    for (endpoint, routing) in endpoints.iter().zip(routings) {
         let id = endpoint.endpoint_id;
         let name = endpoint.name.as_str();
         let cause = if was_push.get(&id) != Some(&true) {
