@@ -12,6 +12,7 @@ mod reconcile;
 pub mod recovery;
 pub mod relay;
 mod requests;
+pub mod steps;
 mod views;
 
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! `surehook forge`: connections that follow all repositories of an organization.
 
-mod steps;
 mod text;
 
 use std::io::IsTerminal as _;

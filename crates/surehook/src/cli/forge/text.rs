@@ -1,8 +1,8 @@
 //! Renders forge connections as text.
 
+use surehook_app::forges::steps::{self, HookSetup};
 use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
 
-use super::steps::{self, HookSetup};
 use crate::cli::output::{Row, cell, count, properties, span_words, when, when_or};
 
 pub(super) const NONE: &str = "There are no forge connections. To add one, see: surehook forge add --help";

@@ -4,14 +4,21 @@ use surehook_core::model::forge::ForgeKind;
 use url::{Host, Url};
 
 /// A connection's webhook.
-pub(super) struct HookSetup<'a> {
-    pub(super) kind: ForgeKind,
-    pub(super) url: &'a str,
-    pub(super) secret: &'a str,
+pub struct HookSetup<'a> {
+    pub kind: ForgeKind,
+    pub url: &'a str,
+    pub secret: &'a str,
 }
 
 /// Numbered steps for the organization `org`.
-pub(super) fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
+pub fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
+    let steps = list(org, hook);
+    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
+    Vec::from_iter(numbered).join("\n\n")
+}
+
+/// The steps for the organization `org`. A line that is to be copied starts with two spaces.
+pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
     let host = Url::parse(hook.url).ok().and_then(|url| url.host().map(|host| host.to_owned()));
     let mut steps = Vec::new();
     if host.as_ref().is_some_and(is_local) {
@@ -40,8 +47,7 @@ pub(super) fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
          Jenkins does with \"Manage hooks\", turn that off too."
             .to_owned(),
     );
-    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
-    Vec::from_iter(numbered).join("\n\n")
+    steps
 }
 
 fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
