@@ -15,7 +15,7 @@ pub struct AppError {
     pub message: Message,
     /// The next step, as a sentence.
     pub hint: Option<Message>,
-    /// The manifest key that is at fault, if it is more specific than the setting, as `headers.NAME` is.
+    /// The manifest key or form field that is at fault, if it is no setting or more specific, as `headers.NAME` is.
     pub key: Option<String>,
 }
 
@@ -115,6 +115,11 @@ impl AppError {
     pub fn about(self, setting: Setting) -> Self {
         let code = if self.code == ErrorCode::Other { ErrorCode::InvalidSetting } else { self.code };
         Self { code, message: self.message.about(setting), ..self }
+    }
+
+    /// Records the form field that is at fault, unless another one is recorded. A setting takes precedence.
+    pub fn at(self, field: &str) -> Self {
+        Self { key: self.key.or_else(|| Some(field.to_owned())), ..self }
     }
 
     /// The setting that is at fault, if it is known.

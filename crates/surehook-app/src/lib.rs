@@ -28,6 +28,7 @@ pub mod expectations;
 pub mod feed;
 mod filters;
 pub mod forges;
+pub mod health;
 pub mod ids;
 pub mod installation;
 pub mod jobs;

@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::problem::Problem;
+use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 use surehook_outbox::store::monitor::{self, Backlog};
 use surehook_outbox::store::{jobs, workers};
@@ -10,9 +12,9 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::alerts::{self, AlertView};
-use super::endpoints::EndpointHealth;
+use super::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use super::mask::Mask;
-use super::{App, AppError, Page, PageRequest, time};
+use super::{App, AppError, Page, PageRequest};
 
 const ALERTS_SHOWN: u32 = 100;
 
@@ -56,12 +58,18 @@ pub struct ProblemView {
 row_view! {
     /// The health of an endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EndpointSummary from (endpoint: StoredEndpoint, backlog: &Backlog, health: EndpointHealth) {
+    pub struct EndpointSummary from (endpoint: StoredEndpoint, backlog: &Backlog, assessment: Assessment) {
+        /// Whether it receives alerts instead of events.
+        #[serde(default)]
+        pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
         pub endpoint_id: Uuid,
         pub name: String,
-        pub health: EndpointHealth = health,
+        pub health: HealthState = assessment.health,
+        /// The problems from which `health` is derived, worst first.
+        #[serde(default)]
+        pub problems: Vec<HealthProblem> = assessment.problems,
         /// False if it is healthy or new.
-        pub needs_attention: bool = rank(health) < rank(EndpointHealth::Healthy),
+        pub needs_attention: bool = rank(assessment.health) < rank(HealthState::Healthy),
         pub pending: i64 = backlog.pending,
         pub oldest_pending_at: Option<Timestamp> = backlog.oldest_pending_at,
         pub dead_letters: i64 = backlog.dead_letters,
@@ -75,10 +83,15 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
     let all = endpoints::list(&app.database, true).await?;
     let ids: Vec<Uuid> = all.iter().map(|endpoint| endpoint.endpoint_id).collect();
     let backlogs = monitor::backlogs(&app.database, &ids).await?;
-    let as_of = time::now(app).await?;
-    let mut endpoints: Vec<_> =
-        all.into_iter().zip(&backlogs).map(|(endpoint, backlog)| summary(endpoint, backlog, as_of)).collect();
-    endpoints.retain(|endpoint| endpoint.health != EndpointHealth::Removed);
+    let invalid = invalid_endpoints(app, &ids).await?;
+    let problems = EndpointProblems::read(app, &all).await?;
+    let as_of = problems.now;
+    let mut endpoints = Vec::new();
+    for (endpoint, backlog) in all.into_iter().zip(&backlogs) {
+        let assessment = problems.assess(&endpoint, backlog, invalid.contains(&endpoint.endpoint_id));
+        endpoints.push(EndpointSummary::new(endpoint, backlog, assessment));
+    }
+    endpoints.retain(|endpoint| endpoint.health != HealthState::Removed);
     endpoints.sort_by_key(|endpoint| rank(endpoint.health));
     let alerts = alerts::list(app, alerts::AlertQuery::default(), PageRequest::first(ALERTS_SHOWN)).await?;
     Ok(Overview {
@@ -109,18 +122,24 @@ fn without_alerts(mut problems: Vec<Problem>, open: &[AlertView]) -> Vec<Problem
     problems.chunk_by(|one, other| one.kind == other.kind).map(view).collect()
 }
 
-fn summary(endpoint: StoredEndpoint, backlog: &Backlog, now: Timestamp) -> EndpointSummary {
-    let health = EndpointHealth::of(&endpoint, backlog, now);
-    EndpointSummary::new(endpoint, backlog, health)
+/// Those of these endpoints whose stored filter or templates cannot be read.
+async fn invalid_endpoints(app: &App, ids: &[Uuid]) -> Result<Vec<Uuid>, AppError> {
+    let session = app.database.session().await?;
+    let routings = match Routing::load_many(&session, ids).await {
+        // A secret that cannot be decrypted must not hide the overview. The check of secrets reports it.
+        Err(DatabaseError::Unsuitable(_)) => Vec::new(),
+        routings => routings?,
+    };
+    Ok(ids.iter().zip(routings).filter(|(_, routing)| routing.error.is_some()).map(|(id, _)| *id).collect())
 }
 
-fn rank(health: EndpointHealth) -> u8 {
+fn rank(health: HealthState) -> u8 {
     match health {
-        EndpointHealth::Blocked => 0,
-        EndpointHealth::Failing => 1,
-        EndpointHealth::Delayed => 2,
-        EndpointHealth::Degraded => 3,
-        EndpointHealth::Paused => 4,
-        EndpointHealth::Healthy | EndpointHealth::New | EndpointHealth::Removed => 5,
+        HealthState::Blocked => 0,
+        HealthState::Failing => 1,
+        HealthState::Delayed => 2,
+        HealthState::Degraded => 3,
+        HealthState::Paused => 4,
+        HealthState::Healthy | HealthState::New | HealthState::Removed => 5,
     }
 }

@@ -1,8 +1,10 @@
-//! Reads the ref and head commit from event payloads, to label lists.
+//! Reads the ref and head commit, or the alert, from event payloads, to label lists.
 
 use std::collections::HashMap;
 
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::alert::{ALERT_EVENT, ALERT_KEYS};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -24,11 +26,28 @@ pub struct PushSummary {
     pub subject: Option<String>,
     /// The number of the event in its repository.
     pub sequence: Option<i64>,
+    /// For the event of an alert, what it reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alert: Option<String>,
 }
 
 impl PushSummary {
     pub(super) fn of(payload: &[u8]) -> Self {
-        Push::parse(payload).summary()
+        let push = Push::parse(payload);
+        let alert = push.alert_id.and_then(|_| serde_json::from_slice::<AlertEvent>(payload).ok());
+        Self { alert: alert.and_then(AlertEvent::sentence), ..push.summary() }
+    }
+
+    /// What the event reports, if its aggregate `source` is that of an alert. No application can use such a name.
+    pub fn alert_sentence(&self, source: &str) -> Option<String> {
+        let kind = alert_kind(source)?;
+        // A dead letter can outlive its event.
+        Some(self.alert.clone().unwrap_or_else(|| format!("Alert: {kind}")))
+    }
+
+    /// The name of the aggregate, or the sentence of an alert.
+    pub fn source(&self, name: &str) -> String {
+        self.alert_sentence(name).unwrap_or_else(|| name.to_owned())
     }
 
     /// The name of a branch, `tags/NAME` for a tag, or the full name of another ref.
@@ -41,6 +60,11 @@ impl PushSummary {
     pub fn short_commit(&self) -> Option<&str> {
         self.commit.as_deref().map(|commit| commit.get(..7).unwrap_or(commit))
     }
+}
+
+/// The kind of an alert in words, if `source` is the aggregate of its events.
+pub fn alert_kind(source: &str) -> Option<String> {
+    Some(source.strip_prefix(ALERT_KEYS)?.split('/').next()?.replace('_', " "))
 }
 
 /// Validates and normalizes a commit id or its prefix.
@@ -78,6 +102,23 @@ struct Push {
     after: Option<String>,
     head_commit: Option<Commit>,
     sequence: Option<i64>,
+    alert_id: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct AlertEvent {
+    event_type: String,
+    state: String,
+    details: String,
+}
+
+impl AlertEvent {
+    /// The details state the problem first, and add particulars after a semicolon.
+    fn sentence(self) -> Option<String> {
+        let lead = if self.state == "resolved" { "Resolved" } else { "Alert" };
+        let problem = first_line(self.details.split("; ").next()?)?;
+        (self.event_type == ALERT_EVENT).then(|| format!("{lead}: {problem}"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -88,11 +129,15 @@ struct Commit {
 
 impl Commit {
     fn subject(&self) -> Option<String> {
-        let mut line = self.message.as_deref()?.lines().next()?.chars();
-        let mut subject: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
-        subject.extend(line.next().map(|_| '…'));
-        Some(subject)
+        first_line(self.message.as_deref()?)
     }
+}
+
+fn first_line(text: &str) -> Option<String> {
+    let mut line = text.lines().next()?.chars();
+    let mut shown: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
+    shown.extend(line.next().map(|_| '…'));
+    Some(shown)
 }
 
 impl Push {
@@ -111,6 +156,7 @@ impl Push {
             commit: commit.cloned(),
             subject: self.head_commit.as_ref().and_then(Commit::subject),
             sequence: self.sequence.filter(|_| self.r#ref.is_some()),
+            alert: None,
         }
     }
 }
@@ -123,6 +169,24 @@ mod tests {
     fn commit_ids_are_validated_and_lowercased() {
         assert_eq!(parse_commit("BBBBBBB").unwrap(), "bbbbbbb");
         assert!(parse_commit("bbb").is_err() && parse_commit("zzzzzzzz").is_err());
+    }
+
+    #[test]
+    fn only_the_event_of_an_alert_reads_as_one() {
+        let key = "surehook.alerts/circuit_open/0190";
+        let payload = |state: &str| {
+            format!(
+                r#"{{"event_type":"surehook.alert","alert_id":"1","state":"{state}","details":"ci is down; wait"}}"#
+            )
+        };
+        for (source, payload, expected) in [
+            (key, payload("open"), "Alert: ci is down"),
+            (key, payload("resolved"), "Resolved: ci is down"),
+            (key, String::new(), "Alert: circuit open"),
+            ("order-17", payload("open"), "order-17"),
+        ] {
+            assert_eq!(PushSummary::of(payload.as_bytes()).source(source), expected);
+        }
     }
 
     #[test]

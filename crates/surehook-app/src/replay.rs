@@ -179,7 +179,7 @@ fn queued(
         }
         Replayed::EndpointRemoved => (
             format!("The endpoint of delivery {id} was removed."),
-            "Add a new endpoint with --backfill to send it earlier events.".into(),
+            "Add a new endpoint, and send it earlier events with a backfill.".into(),
         ),
         Replayed::BodyMissing => (
             format!("The body of delivery {id} is no longer stored."),

@@ -1,4 +1,4 @@
-//! Finds events from one search term.
+//! Finds events, repositories and endpoints from one search term.
 
 use std::cmp::Reverse;
 
@@ -7,13 +7,33 @@ use surehook_outbox::store::history;
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 
+use super::endpoints::{self, EndpointView};
 use super::events::{self, EventView};
 use super::ids::Prefix;
 use super::pushes::parse_commit;
+use super::repositories::{self, RepositoryQuery, RepositorySummary};
 use super::{App, AppError, Page, PageRequest, filters};
 
 /// Published events have time-based ids, so a shorter prefix could match most of them.
 const ID_DIGITS_MIN: usize = 8;
+
+/// A search finds at most this many repositories, and as many endpoints.
+pub const NAMES_FOUND_MAX: u32 = 10;
+
+/// The repositories and endpoints whose names contain a search term.
+#[derive(Clone, Debug, Default)]
+pub struct NameMatches {
+    pub repositories: Vec<RepositorySummary>,
+    pub endpoints: Vec<EndpointView>,
+    /// Instead of the others for a repository token, which sees only the names of its repositories.
+    pub readable: Vec<String>,
+}
+
+impl NameMatches {
+    pub fn is_empty(&self) -> bool {
+        self.repositories.is_empty() && self.endpoints.is_empty() && self.readable.is_empty()
+    }
+}
 
 /// A search of all stored events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -44,4 +64,18 @@ pub(crate) async fn events(app: &App, query: SearchQuery, page: PageRequest) -> 
     keys.sort_unstable_by_key(|&(created_at, event_id)| (Reverse(created_at), event_id));
     keys.dedup();
     events::read_page(app, keys, &page).await
+}
+
+/// Finds the repositories and endpoints whose names contain the term, in any case.
+pub(crate) async fn names(app: &App, term: &str) -> Result<NameMatches, AppError> {
+    let term = term.trim().to_lowercase();
+    if !app.actor.is_admin {
+        let names = app.readable.iter().flat_map(|readable| &readable.names);
+        let readable = names.filter(|name| name.to_lowercase().contains(&term)).take(NAMES_FOUND_MAX as usize);
+        return Ok(NameMatches { readable: readable.cloned().collect(), ..NameMatches::default() });
+    }
+    let endpoints = endpoints::named_like(app, &term, NAMES_FOUND_MAX as usize).await?;
+    let query = RepositoryQuery { search: Some(term), ..RepositoryQuery::default() };
+    let repositories = repositories::list(app, query, PageRequest::first(NAMES_FOUND_MAX)).await?.items;
+    Ok(NameMatches { repositories, endpoints, readable: Vec::new() })
 }

@@ -100,17 +100,25 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
     let details = json!(request);
     let CreateToken { note, is_admin, push, read, status, expires_at } = request;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
-        return Err(AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes.")).hint("Shorten it."));
+        let error = AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes."));
+        return Err(error.hint("Shorten it.").at("note"));
     }
     if let Some(expiry) = expires_at
         && expiry <= time::now(app).await?
     {
-        return Err(
-            AppError::invalid(format!("The expiry {expiry} is not in the future.")).hint("Choose a later time.")
-        );
+        return Err(AppError::invalid(format!("The expiry {expiry} is not in the future."))
+            .hint("Choose a later time.")
+            .at("expires"));
     }
+    let grants = [("push", push.clone()), ("read", read.clone()), ("status", status.clone())];
+    let locate = |error: TokenError| {
+        let has_pattern = |list: &[String]| matches!(&error, TokenError::Pattern(pattern) if list.contains(pattern));
+        let field = grants.iter().find(|(_, list)| has_pattern(list)).map_or("push", |(field, _)| *field);
+        AppError::from(error).at(field)
+    };
+    let new = NewToken { note, is_admin, push, read };
     let change =
-        tokens::create_with(&app.database, NewToken { note, is_admin, push, read }, TokenExtras { expires_at, status });
+        async { tokens::create_with(&app.database, new, TokenExtras { expires_at, status }).await.map_err(locate) };
     let (stored, extras, token) =
         app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.

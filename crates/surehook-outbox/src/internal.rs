@@ -88,6 +88,7 @@ pub mod backfill {
 
 /// The events of deliveries that fail or wait.
 pub mod stuck {
+    pub use crate::store::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
     pub use crate::store::stuck::{Stuck, StuckEvent, events};
 }
 

@@ -27,6 +27,7 @@ pub mod expected_builds;
 pub mod forge_statuses;
 pub mod forges;
 pub mod former_names;
+pub mod health;
 pub mod identity;
 pub mod ids;
 pub mod installation;

@@ -8,6 +8,7 @@ mod reads;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use surehook_core::model::message::Message;
 use surehook_git::owner::Owner;
 use surehook_outbox::DatabaseError;
 use surehook_store::access::{self, TokenAccess, TokenKey};
@@ -123,8 +124,10 @@ pub(super) fn conceal(error: DatabaseError) -> AppError {
 async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
     let (actor, TokenAccess { is_status_only, readable, .. }) = find_token(system, key).await?;
     if is_status_only {
-        return Err(AppError::forbidden("This token can only report commit statuses.")
-            .hint("Use a token that was created with --read, --push or --admin."));
+        return Err(AppError::forbidden("This token can only report commit statuses.").hint(Message::either(
+            "Use a token that was created with --read, --push or --admin.",
+            "Use a token that can read or push, or an administrator's.",
+        )));
     }
     Ok(Caller { app: App { actor, readable: readable.map(Arc::new), ..system.clone() } })
 }

@@ -13,7 +13,7 @@ use crate::events::{self, EventDetail, EventQuery, EventView};
 use crate::feed::{self, Feed, FeedQuery};
 use crate::mask::HIDDEN;
 use crate::pull::{self, PullQuery, PulledEvents};
-use crate::search::{self, SearchQuery};
+use crate::search::{self, NameMatches, SearchQuery};
 use crate::{AppError, Page, PageRequest, filters, ids, time};
 
 impl Caller {
@@ -36,6 +36,10 @@ impl Caller {
 
     pub async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
         search::events(&self.app, query, page).await
+    }
+
+    pub async fn search_names(&self, term: &str) -> Result<NameMatches, AppError> {
+        search::names(&self.app, term).await
     }
 
     pub async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {

@@ -23,10 +23,11 @@ use utoipa::ToSchema;
 
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
+pub(crate) use self::read::named_like;
 pub use self::read::{EndpointDetail, EndpointView, list, list_of, show};
 pub use self::record::{EndpointRecord, OptionsView};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
-pub use self::status::{ConcurrencyView, EndpointHealth};
+pub use self::status::ConcurrencyView;
 use super::mask::HIDDEN;
 use super::wording::count;
 use super::{App, AppError};

@@ -12,17 +12,18 @@ use surehook_outbox::internal::endpoints::{self, MULTIPLE, Selector, StoredEndpo
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_store::scopes::{self, UnmatchedEndpoint};
+use surehook_store::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::find;
 use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
-use super::status::{BacklogView, ConcurrencyView, EndpointHealth};
+use super::status::{BacklogView, ConcurrencyView};
+use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::mask::Mask;
 use crate::warnings::unmatched_scope;
-use crate::{App, AppError, alerts, time};
+use crate::{App, AppError, alerts};
 
 /// An endpoint's settings and health.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -44,7 +45,10 @@ pub struct EndpointView {
     pub scope_warning: Option<String>,
     /// Why its event types may match nothing.
     pub event_type_warning: Option<String>,
-    pub health: EndpointHealth,
+    pub health: HealthState,
+    /// The problems from which `health` is derived, worst first.
+    #[serde(default)]
+    pub problems: Vec<HealthProblem>,
     /// Pending deliveries.
     pub pending: i64,
     /// Dead letters awaiting replay or dismissal.
@@ -123,6 +127,15 @@ pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Ve
     Ok((views(app, found).await?, ids.len()))
 }
 
+/// The first `limit` endpoints whose names contain `text` in any case.
+pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Vec<EndpointView>, AppError> {
+    let text = text.to_lowercase();
+    let mut found = endpoints::list(&app.database, false).await?;
+    found.retain(|endpoint| endpoint.name.to_lowercase().contains(&text));
+    found.truncate(limit);
+    if found.is_empty() { Ok(Vec::new()) } else { views(app, found).await }
+}
+
 async fn views(app: &App, endpoints: Vec<StoredEndpoint>) -> Result<Vec<EndpointView>, AppError> {
     let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
     let backlogs = backlogs(&app.database, &ids).await?;
@@ -156,7 +169,7 @@ pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
-    let unmatched = reader.unmatched.get(&id).into_iter().flatten().map(unmatched_scope);
+    let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
     let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
         endpoint,
@@ -170,21 +183,16 @@ pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
 struct Reader {
     /// The name of each repository that a scope has the id of, and whether it still exists.
     repositories: HashMap<String, (String, bool)>,
-    unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>>,
-    now: Timestamp,
+    problems: EndpointProblems,
     session: Session,
 }
 
 impl Reader {
     async fn new(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
-        let now = time::now(app).await?;
+        let problems = EndpointProblems::read(app, endpoints).await?;
         // Taken last: holding one connection while waiting for another can exhaust the pool.
         let session = app.database.session().await?;
-        let mut unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>> = HashMap::new();
-        for scope in scopes::unmatched(&session, endpoints).await? {
-            unmatched.entry(scope.endpoint_id).or_default().push(scope);
-        }
-        Ok(Self { repositories: scopes::repository_names(&session, endpoints).await?, unmatched, now, session })
+        Ok(Self { repositories: scopes::repository_names(&session, endpoints).await?, problems, session })
     }
 
     fn scope_names(&self, endpoint: &StoredEndpoint) -> Vec<String> {
@@ -203,13 +211,9 @@ impl Reader {
         backlog: &Backlog,
     ) -> Result<EndpointView, AppError> {
         let repository = endpoint.settings.aggregate_id.as_ref().and_then(|id| self.repositories.get(id));
-        let mut unmatched = self.unmatched.get(&endpoint.endpoint_id).into_iter().flatten();
+        let mut unmatched = self.problems.unmatched(endpoint.endpoint_id).iter();
         let (last_error_at, last_error) = backlog.latest_error().unzip();
-        let health = match EndpointHealth::of(&endpoint, backlog, self.now) {
-            health @ (EndpointHealth::Removed | EndpointHealth::Paused | EndpointHealth::Blocked) => health,
-            _ if routing.error.is_some() => EndpointHealth::Failing,
-            health => health,
-        };
+        let Assessment { health, problems } = self.problems.assess(&endpoint, backlog, routing.error.is_some());
         Ok(EndpointView {
             filter: FilterView::from(&routing.filter),
             filter_options: routing.filter.options(),
@@ -224,11 +228,12 @@ impl Reader {
                 .await?
                 .map(|warning| warning.to_string()),
             health,
+            problems,
             pending: backlog.pending,
             dead_letters: backlog.dead_letters,
             last_error: routing.error.or(last_error.map(Into::into)),
             last_error_at,
-            as_of: self.now,
+            as_of: self.problems.now,
             record: endpoint.into(),
         })
     }

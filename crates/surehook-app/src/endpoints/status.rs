@@ -1,51 +1,12 @@
-//! The health and backlog of an endpoint.
+//! The backlog of an endpoint.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::concurrency::StoredConcurrency;
 use surehook_outbox::store::monitor::Backlog;
 use utoipa::ToSchema;
 
 use crate::alerts::AlertView;
-
-const DELAYED_AFTER: SignedDuration = SignedDuration::from_mins(1);
-
-/// Whether deliveries are reaching an endpoint. The first value that applies is used.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display)]
-#[serde(rename_all = "snake_case")]
-#[strum(serialize_all = "snake_case")]
-pub enum EndpointHealth {
-    Removed,
-    Paused,
-    /// A dead letter blocks a lane until an operator acts.
-    Blocked,
-    /// A delivery is being retried, or nothing has succeeded since the last dead letter.
-    Failing,
-    /// A delivery has been pending for over a minute without an error.
-    Delayed,
-    /// Deliveries succeed, but dead letters remain.
-    Degraded,
-    /// Nothing has been delivered yet.
-    New,
-    Healthy,
-}
-
-impl EndpointHealth {
-    pub(crate) fn of(endpoint: &StoredEndpoint, backlog: &Backlog, now: Timestamp) -> Self {
-        match endpoint.state {
-            EndpointState::Removed => Self::Removed,
-            EndpointState::Paused => Self::Paused,
-            _ if backlog.lanes_blocked > 0 => Self::Blocked,
-            _ if backlog.lanes_failing > 0 || backlog.last_dead_at > endpoint.last_success_at => Self::Failing,
-            _ if backlog.oldest_pending_at.is_some_and(|at| now.duration_since(at) > DELAYED_AFTER) => Self::Delayed,
-            _ if backlog.dead_letters > 0 => Self::Degraded,
-            _ if endpoint.last_success_at.is_none() => Self::New,
-            EndpointState::Active => Self::Healthy,
-        }
-    }
-}
 
 /// An endpoint's undelivered work.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -27,6 +27,7 @@ use uuid::Uuid;
 pub use self::views::{RepositoryDetails, RepositoryStatus, RepositorySummary, TrashedRepository};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
 use crate::error::similar_name;
+use crate::health;
 use crate::warnings::unmatched_scope;
 
 const PROTECTED_PATTERNS_MAX: usize = 100;
@@ -135,9 +136,15 @@ pub async fn list(app: &App, query: RepositoryQuery, page: PageRequest) -> Resul
         forge: query.forge.as_deref(),
     };
     let rows = lookup::repositories_after(&app.database, &filter, &after, page.rows_to_read()).await?;
+    let Page { items, next_cursor } = page.page(rows, |last| last.name.clone());
+    Ok(Page { items: summaries(app, items).await?, next_cursor })
+}
+
+async fn summaries(app: &App, rows: Vec<Repository>) -> Result<Vec<RepositorySummary>, AppError> {
     let ids: Vec<_> = rows.iter().map(|row| row.repository_id).collect();
     let mirrors = remotes::mirrors_among(&app.database.session().await?, &ids).await?;
-    Ok(page.page(rows, |last| last.name.clone()).map(|row| RepositorySummary::new(row, &mirrors)))
+    let assessments = Box::pin(health::of_repositories(app, &rows)).await?;
+    Ok(rows.into_iter().zip(assessments).map(|(row, health)| RepositorySummary::new(row, &mirrors, health)).collect())
 }
 
 pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> {
@@ -149,8 +156,7 @@ pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> 
     let AccessSettings { public_read, protected_branches } =
         repository_access::read(&app.database, repository.repository_id).await?;
     let default_branch = hosted::default_branch(&app.database, &repository).await?;
-    let mirrors = remotes::mirrors_among(&app.database.session().await?, &[repository.repository_id]).await?;
-    let summary = RepositorySummary::new(repository, &mirrors);
+    let summary = summaries(app, vec![repository]).await?.remove(0);
     Ok(RepositoryDetails {
         summary,
         default_branch,

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::ListedOrigin;
 use crate::OpenEnum;
+use crate::health::{Assessment, HealthProblem, HealthState};
 
 /// A [`RepositoryState`] in a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
@@ -43,7 +44,7 @@ impl From<RepositoryState> for RepositoryStatus {
 row_view! {
     /// A repository in a list.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct RepositorySummary from (repository: Repository, mirrors: &HashSet<Uuid>) {
+    pub struct RepositorySummary from (repository: Repository, mirrors: &HashSet<Uuid>, assessment: Assessment) {
         /// Unchanged by a rename, move or re-import.
         pub repository_id: Uuid,
         /// Groups are separated by slashes.
@@ -53,6 +54,12 @@ row_view! {
         pub state: OpenEnum<RepositoryStatus> = RepositoryStatus::from(repository.state).into(),
         /// Why it is unavailable or held.
         pub state_reason: Option<String>,
+        /// Whether its pushes are captured, and their webhooks arrive and are built. Null from an older server.
+        #[serde(default)]
+        pub health: Option<HealthState> = Some(assessment.health),
+        /// The problems from which `health` is derived, worst first.
+        #[serde(default)]
+        pub problems: Vec<HealthProblem> = assessment.problems,
         /// `hosted`, `imported` or `followed`.
         #[schema(value_type = String)]
         pub origin: OpenEnum<ListedOrigin> = OpenEnum::Known(match repository.origin {

@@ -158,7 +158,7 @@ fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {
     vec![
         ("DELIVERY", delivery.delivery_id.to_string()),
         ("STATE", delivery.status.word().into()),
-        ("SOURCE", cell(delivery.source(), 40)),
+        ("SOURCE", cell(&delivery.push.source(delivery.source()), 60)),
         ("REF", ref_cell(&delivery.push)),
         ("COMMIT", commit_cell(&delivery.push)),
         ("ENDPOINT", delivery.endpoint_name.clone()),

@@ -169,7 +169,7 @@ fn list_row(letter: &DeadLetterView, now: Timestamp, mask: Mask) -> Row {
     vec![
         ("DELIVERY", letter.delivery_id.to_string()),
         ("STATE", letter.state.word().into()),
-        ("SOURCE", cell(&letter.aggregate_name, 40)),
+        ("SOURCE", cell(&letter.push.source(&letter.aggregate_name), 60)),
         ("REF", ref_cell(&letter.push)),
         ("COMMIT", commit_cell(&letter.push)),
         ("ENDPOINT", letter.endpoint_name.clone()),

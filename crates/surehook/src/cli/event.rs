@@ -104,7 +104,7 @@ fn list_row(event: &EventView, now: Timestamp) -> Row {
     vec![
         ("EVENT", event.event_id.to_string()),
         ("TYPE", cell(&event.event_type, 30)),
-        ("SOURCE", cell(&event.aggregate_name, 40)),
+        ("SOURCE", cell(&event.push.source(&event.aggregate_name), 60)),
         ("REF", ref_cell(&event.push)),
         ("COMMIT", commit_cell(&event.push)),
         ("CREATED", when(event.created_at, now)),

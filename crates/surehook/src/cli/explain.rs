@@ -29,7 +29,8 @@ pub(super) fn error_cell(error: Option<&str>, mask: Mask, max: usize) -> String 
 
 /// The repository or other aggregate, with the ref and commit of a push.
 pub(super) fn source_text(name: &str, push: &PushSummary) -> String {
-    let parts: Vec<&str> = [Some(name), push.short_ref(), push.short_commit()].into_iter().flatten().collect();
+    let name = push.source(name);
+    let parts: Vec<&str> = [Some(name.as_str()), push.short_ref(), push.short_commit()].into_iter().flatten().collect();
     cell(&parts.join(", "), LINE_CHARS_MAX)
 }
 

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
+use surehook_app::health;
 use surehook_app::mask::Mask;
 
 use super::{SecretSource, options};
@@ -31,14 +32,10 @@ pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(
             "LAST ERROR",
         ]);
         for endpoint in endpoints.iter().map(|endpoint| endpoint.clone().masked(mask)) {
-            let note = match (&endpoint.scope_warning, &endpoint.event_type_warning) {
-                (Some(_), _) => " (matches nothing)",
-                (None, Some(_)) => " (check event types)",
-                (None, None) => "",
-            };
+            let note = if endpoint.event_type_warning.is_some() { " (check event types)" } else { "" };
             table.add_row([
                 endpoint.record.name.clone(),
-                format!("{}{note}", endpoint.health),
+                health::summary(endpoint.health, &endpoint.problems) + note,
                 endpoint.pending.to_string(),
                 endpoint.dead_letters.to_string(),
                 cell(&endpoint.scope(), 120) + if endpoint.filter_options.is_empty() { "" } else { " (filtered)" },
@@ -123,7 +120,7 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
         ("name", record.name.clone()),
         ("id", record.endpoint_id.to_string()),
         ("added", when(record.created_at, now)),
-        ("health", endpoint.health.to_string()),
+        ("health", health::summary(endpoint.health, &endpoint.problems)),
         ("reason", record.state_reason.clone().unwrap_or_default()),
         ("last success", when_or(record.last_success_at, now, "never")),
         (

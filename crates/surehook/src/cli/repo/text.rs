@@ -1,6 +1,7 @@
 //! Renders the results of `surehook repo` as text.
 
 use jiff::Timestamp;
+use surehook_app::health;
 use surehook_app::repositories::lifecycle::{
     ConfirmationPreview, ConfirmedRepository, ConfirmedState, ConfirmedUpdate, DeletedRepository,
 };
@@ -85,11 +86,16 @@ pub(super) fn list_row(repository: &RepositorySummary, now: Timestamp) -> Row {
         ("NAME", repository.name.clone()),
         ("ORIGIN", repository.origin.to_string()),
         ("STATE", repository.state.to_string()),
+        ("HEALTH", health_text(repository)),
         ("LAST PUSH", when_or(repository.last_pushed_at, now, "never")),
         ("LAST COMMIT", repository.last_commit_sha.as_deref().map_or("-".into(), |sha| cell(sha, 13))),
         ("EVENTS", repository.last_sequence.to_string()),
         ("CREATED", when(repository.created_at, now)),
     ]
+}
+
+fn health_text(repository: &RepositorySummary) -> String {
+    repository.health.map_or_else(|| "-".into(), |state| health::summary(state, &repository.problems))
 }
 
 pub(super) fn trash_row(repository: &TrashedRepository, now: Timestamp) -> Row {
@@ -108,6 +114,7 @@ pub(super) fn details(details: &RepositoryDetails, now: Timestamp) -> String {
         ("name", summary.name.clone()),
         ("id", summary.repository_id.to_string()),
         ("state", summary.state.to_string()),
+        ("health", health_text(summary)),
         ("origin", summary.origin.to_string()),
         ("path", cell(&summary.path, 300)),
         ("default branch", cell(details.default_branch.as_deref().unwrap_or("-"), 300)),

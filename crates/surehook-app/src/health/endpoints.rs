@@ -1,0 +1,97 @@
+//! Finds the problems of endpoints.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::causes::subject_id;
+use surehook_core::model::problem::{Kind, Problem};
+use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::monitor::Backlog;
+use surehook_store::health as stored;
+use surehook_store::scopes::{self, UnmatchedEndpoint};
+use uuid::Uuid;
+
+use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
+use crate::{App, AppError, time};
+
+/// What is read once for the health of any number of endpoints.
+pub(crate) struct EndpointProblems {
+    pub(crate) now: Timestamp,
+    alerts: HashMap<Uuid, Vec<Alert>>,
+    missing_builds: HashMap<Uuid, i64>,
+    unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>>,
+}
+
+impl EndpointProblems {
+    pub(crate) async fn read(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
+        let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
+        let now = time::now(app).await?;
+        let mut found = Self { now, alerts: HashMap::new(), missing_builds: HashMap::new(), unmatched: HashMap::new() };
+        for (missing, _) in missing_builds(&app.database, &ids).await? {
+            *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
+        }
+        let session = app.database.session().await?;
+        let subjects = Vec::from_iter(ids.iter().map(Uuid::to_string));
+        for alert in stored::open_alerts(&session, &subjects).await? {
+            found.alerts.entry(subject_id(&alert.subject).unwrap_or_default()).or_default().push(alert);
+        }
+        for scope in scopes::unmatched(&session, endpoints).await? {
+            found.unmatched.entry(scope.endpoint_id).or_default().push(scope);
+        }
+        Ok(found)
+    }
+
+    /// The scopes of an endpoint that match no repository.
+    pub(crate) fn unmatched(&self, endpoint_id: Uuid) -> &[UnmatchedEndpoint] {
+        self.unmatched.get(&endpoint_id).map_or(&[], Vec::as_slice)
+    }
+
+    /// `is_invalid` says that its stored filter or templates cannot be read.
+    pub(crate) fn assess(&self, endpoint: &StoredEndpoint, backlog: &Backlog, is_invalid: bool) -> Assessment {
+        let id = endpoint.endpoint_id;
+        let name = endpoint.name.as_str();
+        let undelivered = Undelivered {
+            endpoint: name,
+            oldest_pending_at: backlog.oldest_pending_at,
+            is_retrying: backlog.lanes_failing > 0,
+            ends_in_dead_letter: backlog.last_dead_at > endpoint.last_success_at,
+            dead_letters: backlog.dead_letters,
+        };
+        let mut problems = undelivered.problems(self.now);
+        problems.extend(self.missing_builds.get(&id).map(|builds| builds_problem(name, *builds)));
+        if is_invalid {
+            let details = format!("the stored filter or templates of endpoint {name} cannot be read");
+            problems.push(Problem::new(Kind::EndpointInvalid, id, name, details));
+        }
+        for scope in self.unmatched(id).iter().filter(|scope| scope.expects_pushes || !scope.has_other_matches) {
+            let kind = if scope.expects_pushes { Kind::EndpointUnmatched } else { Kind::EndpointUnused };
+            problems.push(Problem::new(kind, id, name, &scope.problem));
+        }
+        if endpoint.state == EndpointState::Paused {
+            problems.push(Problem::new(Kind::EndpointPaused, id, name, format!("endpoint {name} is paused")));
+        }
+        let alerts = self.alerts.get(&id).into_iter().flatten();
+        problems.extend(alerts.filter(|alert| is_current(alert, endpoint)).filter_map(alert_problem));
+        let otherwise = match endpoint.state {
+            EndpointState::Removed => HealthState::Removed,
+            EndpointState::Paused => HealthState::Paused,
+            EndpointState::Active if backlog.lanes_blocked > 0 => HealthState::Blocked,
+            EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
+            EndpointState::Active => HealthState::Healthy,
+        };
+        Assessment::of(otherwise, problems)
+    }
+}
+
+/// Whether an open alert adds something to the stored state, which has not overtaken it.
+fn is_current(alert: &Alert, endpoint: &StoredEndpoint) -> bool {
+    use Kind::{BuildMissing, DeadLetters, EndpointFailing, EndpointInvalid, OldestPending};
+    match Kind::parse(&alert.kind) {
+        Some(BuildMissing | DeadLetters | EndpointFailing | EndpointInvalid | OldestPending) => false,
+        Some(Kind::CircuitOpen) => endpoint.last_success_at < Some(alert.opened_at),
+        Some(Kind::EndpointGone | Kind::AlertEndpointFailing) => endpoint.state == EndpointState::Paused,
+        _ => true,
+    }
+}

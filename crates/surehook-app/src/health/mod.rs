@@ -1,0 +1,198 @@
+//! The health of endpoints and repositories. `Assessment::of` derives it from their problems, for every list and page.
+//!
+//! The problems are the open alerts, and those that the stored state shows directly. As in `doctor`, the stored state is
+//! newer than its alerts, so health changes at once, and also while no server is running.
+
+mod endpoints;
+mod repositories;
+#[cfg(test)]
+mod tests;
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::{Kind, Problem, Severity};
+use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_store::health::{self as stored, MissingBuilds};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+pub(crate) use self::endpoints::EndpointProblems;
+pub(crate) use self::repositories::of_repositories;
+use crate::AppError;
+use crate::wording::count;
+
+/// A shorter wait or failure is left to the retries.
+const DELAYED_AFTER: SignedDuration = SignedDuration::from_mins(1);
+
+// Released clients fail on a value that they do not know, so this enum gains none.
+/// Whether the webhooks of an endpoint or a repository arrive and are built. The first value that applies is used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+#[schema(as = EndpointHealth)]
+pub enum HealthState {
+    Removed,
+    Paused,
+    /// A dead letter blocks a lane, or the repository is held, until an operator acts.
+    Blocked,
+    /// A delivery is being retried, nothing has succeeded since the last dead letter, or pushes cannot be captured.
+    Failing,
+    /// A delivery has been pending for over a minute without an error, or polls are late.
+    Delayed,
+    /// Deliveries succeed, but another problem remains, such as dead letters or missing builds.
+    Degraded,
+    /// Nothing has been delivered to the endpoint, or pushed to the repository.
+    New,
+    Healthy,
+}
+
+/// A current problem of an endpoint or a repository.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct HealthProblem {
+    /// The kind of problem, as in alerts.
+    pub kind: String,
+    /// `critical`, `error`, `warning` or `notice`. A failure is a `warning` for as long as a retry may fix it.
+    pub severity: String,
+    /// A description of the problem.
+    pub details: String,
+}
+
+impl HealthProblem {
+    /// Whether it needs an operator now.
+    pub fn is_urgent(&self) -> bool {
+        [Severity::Critical, Severity::Error].iter().any(|urgent| self.severity == urgent.as_str())
+    }
+
+    /// Whether it delays or loses no webhook.
+    pub fn is_notice(&self) -> bool {
+        Kind::parse(&self.kind).is_some_and(|kind| kind.severity().is_none())
+    }
+}
+
+/// The problems in a few words, such as "build missing, dead letters". Omits those that the health itself names.
+pub fn causes(problems: &[HealthProblem]) -> String {
+    let mut causes = Vec::new();
+    for problem in problems {
+        let cause = match Kind::parse(&problem.kind) {
+            Some(Kind::EndpointFailing | Kind::OldestPending | Kind::EndpointPaused) => continue,
+            Some(Kind::EndpointUnmatched | Kind::EndpointUnused) => "matches nothing".to_owned(),
+            _ => problem.kind.replace('_', " "),
+        };
+        if !causes.contains(&cause) {
+            causes.push(cause);
+        }
+    }
+    causes.join(", ")
+}
+
+/// The health with its causes, such as "degraded (build missing)".
+pub fn summary(health: HealthState, problems: &[HealthProblem]) -> String {
+    let causes = causes(problems);
+    if causes.is_empty() { health.to_string() } else { format!("{health} ({causes})") }
+}
+
+/// The health of one endpoint or repository, and the problems behind it.
+#[derive(Clone, Debug)]
+pub(crate) struct Assessment {
+    pub(crate) health: HealthState,
+    /// Worst first.
+    pub(crate) problems: Vec<HealthProblem>,
+}
+
+impl Assessment {
+    /// `otherwise` is the health without any problem.
+    fn of(otherwise: HealthState, mut problems: Vec<Problem>) -> Self {
+        if otherwise == HealthState::Removed {
+            problems.clear();
+        }
+        problems.sort_by_key(|problem| (problem.is_tentative, effect(problem.kind)));
+        let health = problems.iter().map(|problem| effect(problem.kind)).fold(otherwise, HealthState::min);
+        let view = |problem: Problem| {
+            let severity = if problem.is_tentative { Severity::Warning.as_str() } else { problem.kind.severity_name() };
+            HealthProblem { kind: problem.kind.name().into(), severity: severity.into(), details: problem.details }
+        };
+        Self { health, problems: problems.into_iter().map(view).collect() }
+    }
+}
+
+/// The best health that a subject with this problem can have. No kind that opens an alert leaves it healthy.
+fn effect(kind: Kind) -> HealthState {
+    match kind {
+        _ if kind.severity().is_none() => HealthState::Healthy,
+        _ if kind.covers_other_subjects() => HealthState::Failing,
+        Kind::RepositoryHeld | Kind::CaptureSuspended => HealthState::Blocked,
+        Kind::EndpointFailing
+        | Kind::EndpointGone
+        | Kind::EndpointInvalid
+        | Kind::AlertEndpointFailing
+        | Kind::CircuitOpen
+        | Kind::RepositoryUnavailable
+        | Kind::CaptureFailing
+        | Kind::PushesFailing
+        | Kind::RemoteUnreachable
+        | Kind::RemoteRejected
+        | Kind::RemoteRefsMissing
+        | Kind::ForgeRejected => HealthState::Failing,
+        Kind::OldestPending | Kind::PollsOverdue | Kind::HooksRejected => HealthState::Delayed,
+        _ => HealthState::Degraded,
+    }
+}
+
+/// The deliveries to one endpoint: all of them, or those of one repository.
+#[derive(Clone, Copy, Default)]
+struct Undelivered<'a> {
+    endpoint: &'a str,
+    oldest_pending_at: Option<Timestamp>,
+    is_retrying: bool,
+    /// Nothing has succeeded since the last dead letter.
+    ends_in_dead_letter: bool,
+    dead_letters: i64,
+}
+
+impl Undelivered<'_> {
+    fn problems(self, now: Timestamp) -> Vec<Problem> {
+        let endpoint = self.endpoint;
+        let problem = |kind, details: String| Problem::new(kind, endpoint, endpoint, details);
+        let is_late = self.oldest_pending_at.is_some_and(|at| now.duration_since(at) > DELAYED_AFTER);
+        let mut problems = Vec::new();
+        if self.is_retrying || self.ends_in_dead_letter {
+            let failing = problem(Kind::EndpointFailing, format!("webhooks to endpoint {endpoint} are failing"));
+            problems.push(Problem { is_tentative: !is_late && !self.ends_in_dead_letter, ..failing });
+        } else if is_late {
+            let details = format!("a webhook to endpoint {endpoint} has been pending for over a minute");
+            problems.push(problem(Kind::OldestPending, details));
+        }
+        if self.dead_letters > 0 {
+            let letters = count(self.dead_letters, "dead letter waits", "dead letters wait");
+            problems.push(problem(Kind::DeadLetters, format!("{letters} for a replay to endpoint {endpoint}")));
+        }
+        problems
+    }
+}
+
+/// The missing builds of these endpoints or repositories, each with the name of its endpoint. As in `doctor`, only
+/// endpoints that still have a deadline count.
+async fn missing_builds(database: &Database, ids: &[Uuid]) -> Result<Vec<(MissingBuilds, String)>, AppError> {
+    let missing = stored::missing_builds(&database.session().await?, ids).await?;
+    if missing.is_empty() {
+        return Ok(Vec::new());
+    }
+    let deadlines = build_deadlines(database).await?;
+    let named = |builds: MissingBuilds| {
+        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == builds.endpoint_id)?;
+        Some((builds, deadline.name.clone()))
+    };
+    Ok(missing.into_iter().filter_map(named).collect())
+}
+
+fn builds_problem(endpoint: &str, builds: i64) -> Problem {
+    let details = format!("{} missing at endpoint {endpoint}", count(builds, "build is", "builds are"));
+    Problem::new(Kind::BuildMissing, endpoint, endpoint, details)
+}
+
+/// `None` for a kind that a newer version added.
+fn alert_problem(alert: &Alert) -> Option<Problem> {
+    Some(Problem::new(Kind::parse(&alert.kind)?, &alert.subject, &alert.name, &alert.details))
+}

@@ -1,0 +1,69 @@
+//! Reads what the health of endpoints and repositories depends on. Each function is one statement for any number of them.
+
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::alerts::{Alert, read_alert};
+
+/// The number of missing builds of one repository at one endpoint.
+#[derive(Clone, Debug)]
+pub struct MissingBuilds {
+    pub endpoint_id: Uuid,
+    pub repository_id: Uuid,
+    pub builds: i64,
+}
+
+/// Where the pushes of a repository come from.
+#[derive(Clone, Debug)]
+pub struct RepositorySource {
+    pub repository_id: Uuid,
+    /// Its storage, and its watch or forge connection if it has one.
+    pub depends_on: Vec<Uuid>,
+    /// It is followed, but not polled.
+    pub is_paused: bool,
+    /// The token of its forge connection no longer sees it.
+    pub is_hidden: bool,
+    /// The class of the failure of its last poll.
+    pub poll_problem: Option<String>,
+    /// The seconds since its next poll became due. Negative before that, and 0 if it is not followed.
+    pub poll_lag_s: i64,
+}
+
+/// The open alerts whose subjects are one of these, or begin with one that is an id. Oldest first.
+pub async fn open_alerts(client: &impl Sql, subjects: &[String]) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE resolved_at IS NULL AND left(subject, 36) IN (SELECT unnest($1::text[]))
+         ORDER BY opened_at, kind, subject";
+    client.query(sql, &[&subjects]).await?.iter().map(read_alert).collect()
+}
+
+/// The missing builds of the endpoints or repositories with these ids.
+pub async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<MissingBuilds>, DatabaseError> {
+    let sql = "
+        SELECT endpoint_id, repository_id, count(*) AS builds
+          FROM expected_builds
+         WHERE state = 'missing' AND (endpoint_id = ANY ($1) OR repository_id = ANY ($1))
+         GROUP BY 1, 2
+         ORDER BY 1, 2";
+    let read = |row: &Row| Ok(read_row!(row => MissingBuilds { endpoint_id, repository_id, builds }));
+    client.query(sql, &[&ids]).await?.iter().map(read).collect()
+}
+
+pub async fn repository_sources(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<RepositorySource>, DatabaseError> {
+    let sql = "
+        SELECT repository_id, array_remove(ARRAY[r.storage_id, r.watch_id, m.connection_id], NULL) AS depends_on,
+               m.paused IS TRUE AS is_paused, (m.stopped = 'hidden') IS TRUE AS is_hidden, m.problem AS poll_problem,
+               coalesce(extract(epoch FROM now() - m.next_poll_at), 0)::bigint AS poll_lag_s
+          FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
+         WHERE repository_id = ANY ($1)";
+    let read = |row: &Row| {
+        Ok(read_row!(row => RepositorySource {
+            repository_id, depends_on, is_paused, is_hidden, poll_problem, poll_lag_s,
+        }))
+    };
+    client.query(sql, &[&ids]).await?.iter().map(read).collect()
+}
