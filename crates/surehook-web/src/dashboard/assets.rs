@@ -20,6 +20,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("forms.css", CSS, include_str!("assets/forms.css")),
     ("charts.css", CSS, include_str!("assets/charts.css")),
     ("charts.js", SCRIPT, include_str!("assets/charts.js")),
+    ("errors.js", SCRIPT, include_str!("assets/errors.js")),
     ("forms.js", SCRIPT, include_str!("assets/forms.js")),
     ("live.js", SCRIPT, include_str!("assets/live.js")),
     ("main.js", SCRIPT, include_str!("assets/main.js")),

@@ -130,7 +130,7 @@ fn document(request: &Incoming, screen: &Screen, now: Option<Timestamp>, content
             body data-now=[now.map(ui::machine_time)] { (content) }
         }
     };
-    document.into_string()
+    ui::reveal_bidi(document.into_string())
 }
 
 fn brand() -> Markup {
@@ -170,7 +170,7 @@ fn topbar(visit: &Visit, is_live: bool) -> Markup {
             form.search role="search" action="search" {
                 (Icon::Search)
                 input type="search" name="q" value=(visit.params().text("q")) required
-                    aria-label="Search" placeholder="Find a commit, branch or id";
+                    aria-label="Search" placeholder="Find a name, commit, branch or id";
                 kbd.needs-script aria-hidden="true" { "/" }
             }
             @if is_live { button.quiet.good.needs-script id="live" title="Pause or resume updates" { "Live" } }

@@ -5,9 +5,12 @@ use std::str::FromStr;
 
 use serde::de::DeserializeOwned;
 use surehook_app::AppError;
+use surehook_app::pushes::parse_commit;
 use surehook_app::time::TimeSpec;
 use surehook_core::model::message::Setting;
 use url::form_urlencoded;
+
+use super::ui::or_at;
 
 /// A missing value and an empty one are the same, because browsers submit fields that were left blank.
 #[derive(Clone, Default)]
@@ -63,8 +66,13 @@ impl Params {
         self.optional(name).map(|text| TimeSpec::parse(&text).map_err(|_| self.invalid(name).hint(hint))).transpose()
     }
 
+    /// An optional commit id or its prefix.
+    pub(super) fn commit(&self, name: &str) -> Result<Option<String>, AppError> {
+        self.optional(name).map(|text| parse_commit(&text).map_err(or_at(name))).transpose()
+    }
+
     fn invalid(&self, name: &str) -> AppError {
         let label = name.parse().ok().and_then(Setting::label).unwrap_or(name);
-        AppError::invalid(format!("{:?} is not a valid value for {label}.", self.text(name)))
+        AppError::invalid(format!("{:?} is not a valid value for {label}.", self.text(name))).at(name)
     }
 }

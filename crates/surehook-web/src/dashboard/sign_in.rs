@@ -66,9 +66,9 @@ fn form(request: &Incoming, fields: Markup) -> Html<String> {
 }
 
 fn token_fields(error: Option<&AppError>) -> Markup {
+    let token = Field::new("token", "Access token").hint("An admin token, or the token that you push with.");
     html! {
-        @if let Some(error) = error { (ui::problem(error)) }
-        (Field::new("token", "Access token").hint("An admin token, or the token that you push with.").required().password())
+        (token.required().error(error).password())
         button.primary { "Sign in" }
         p.muted { "For a one-time link instead, run this on the server:" }
         (ui::code("surehook dashboard"))

@@ -57,7 +57,7 @@ impl Visit {
         Reply::done(self.back(), message, Vec::new())
     }
 
-    /// A form that posts to `path`. An error appears above its last element.
+    /// A form that posts to `path`. An error appears at its field, or else above the last element.
     pub(super) fn form(&self, path: &str, content: Markup) -> Markup {
         let back = self.params().optional("back").unwrap_or_else(|| self.request.own_url());
         html! {
@@ -118,10 +118,25 @@ impl Visit {
         match found {
             Ok(page) => Ok(screen.show_live(html! { (form) (render(&page.items)) (self.pager(&page)) })),
             Err(error) => match error.kind {
-                ErrorKind::NotFound => Ok(screen.show_live(html! { (form) (ui::problem(&error)) })),
+                ErrorKind::NotFound => Ok(screen.show_live(html! { (form) (ui::problem(&self.at_filter(error))) })),
                 ErrorKind::Invalid => Ok(Reply::Invalid(screen.body(html! { (form) (ui::problem(&error)) }))),
                 _ => Err(error),
             },
+        }
+    }
+
+    /// Assigns the error about an unknown name to the filter that has this name.
+    fn at_filter(&self, error: AppError) -> AppError {
+        let message = error.to_string();
+        let is_named =
+            |filter: &&str| self.params().optional(filter).is_some_and(|name| message.contains(&format!(" {name}")));
+        match ["repository", "endpoint"]
+            .into_iter()
+            .filter(is_named)
+            .max_by_key(|filter| self.params().text(filter).len())
+        {
+            Some(filter) => error.at(filter),
+            None => error,
         }
     }
 

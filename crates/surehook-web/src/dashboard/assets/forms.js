@@ -1,4 +1,5 @@
 // Submits forms in the background, so that an error keeps the input and a reload never repeats an action.
+import { clearFields, placeAtField } from "./errors.js";
 import { request } from "./page.js";
 
 document.addEventListener("submit", async (event) => {
@@ -37,8 +38,11 @@ function showResult(page) {
 
 function showProblem(form, problem) {
   document.querySelectorAll("[data-keep]").forEach((earlier) => earlier.remove());
+  clearFields(document);
   problem.dataset.keep = "true";
-  if (form.querySelector(".field")) form.lastElementChild.before(problem);
+  const control = placeAtField(form, problem);
+  if (control) control.focus({ preventScroll: true });
+  else if (form.querySelector(".field")) form.lastElementChild.before(problem);
   else document.querySelector(".heading").after(problem);
   problem.scrollIntoView({ block: "center" });
 }

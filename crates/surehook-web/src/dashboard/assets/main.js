@@ -1,10 +1,15 @@
 // Adds conveniences to pages that also work without scripts.
 import "./charts.js";
+import { placeAtField } from "./errors.js";
 import "./forms.js";
 import "./live.js";
 import { prepare } from "./page.js";
 
 prepare(document);
+
+const filters = document.querySelector("form.filters");
+const problem = document.getElementById("problem");
+if (filters && problem) placeAtField(filters, problem);
 
 const menu = document.querySelector(".sidebar nav");
 const current = menu?.querySelector("[aria-current]");

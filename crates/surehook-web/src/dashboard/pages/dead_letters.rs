@@ -174,5 +174,5 @@ fn table(letters: &[DeadLetterView]) -> Markup {
             }
         }
     };
-    ui::table("Dead letters", &["Event", "Endpoint", "Last error", "Failed"], rows)
+    ui::table("Dead letters", &["Event", "Endpoint", "Last error", "Last attempt"], rows)
 }

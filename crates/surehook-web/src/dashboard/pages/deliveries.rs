@@ -6,17 +6,17 @@ use surehook_app::endpoints::probe::TestRequest;
 use surehook_app::mask::Mask;
 use surehook_app::replay::{self, ReplayOptions};
 use surehook_app::{self as app, AppError, ErrorKind, Page};
+use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Field};
 use super::{PageResult, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
 
-const STATUSES: &[(&str, &str)] = &[
-    ("", "Any"),
-    ("pending", "Pending"),
-    ("published", "Delivered"),
-    ("failed", "Failed"),
-    ("skipped", "Skipped"),
-    ("cancelled", "Cancelled"),
+const STATUSES: [DeliveryStatus; 5] = [
+    DeliveryStatus::Pending,
+    DeliveryStatus::Published,
+    DeliveryStatus::Failed,
+    DeliveryStatus::Skipped,
+    DeliveryStatus::Cancelled,
 ];
 
 pub(super) fn routes() -> Routes {
@@ -49,10 +49,13 @@ pub(super) fn table(deliveries: &[DeliveryView]) -> Markup {
 
 async fn list(visit: Visit) -> PageResult {
     let params = visit.params();
-    let status = params.text("status").replace("delivered", "published");
+    let chosen = params.typed::<DeliveryStatus>("status").ok().flatten().map_or("", DeliveryStatus::as_str);
+    let labels = STATUSES.map(|status| (status.as_str(), ui::label(status.word())));
+    let mut options = vec![("", "Any")];
+    options.extend(labels.iter().map(|(value, label)| (*value, label.as_str())));
     let screen = Screen::new("Deliveries").subtitle("One webhook for each event and endpoint.");
     let fields = html! {
-        (Field::new("status", "Status").select(&status, STATUSES))
+        (Field::new("status", "Status").select(chosen, &options))
         (Field::new("repository", "Repository").input(params.text("repository")))
         @if visit.is_admin() { (Field::new("endpoint", "Endpoint").input(params.text("endpoint"))) }
         (Field::new("commit", "Commit").input(params.text("commit")))
@@ -72,7 +75,8 @@ async fn list(visit: Visit) -> PageResult {
 
 async fn matching(visit: &Visit) -> Result<Page<DeliveryView>, AppError> {
     let params = visit.params();
-    let [endpoint, repository, commit] = ["endpoint", "repository", "commit"].map(|name| params.optional(name));
+    let [endpoint, repository] = ["endpoint", "repository"].map(|name| params.optional(name));
+    let commit = params.commit("commit")?;
     let status = params.typed("status")?;
     let since = params.time("since")?;
     let until = params.time("until")?;

@@ -1,13 +1,12 @@
-//! Lists, searches and shows events. Repository tokens can use these pages.
+//! Lists and shows events. Repository tokens can use these pages.
 
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::events::{EventDetail, EventQuery, EventView};
-use surehook_app::ids::Kind;
-use surehook_app::search::SearchQuery;
 use surehook_app::{AppError, Page};
 use surehook_core::model::event::PushEvent;
+use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, links, page, status};
@@ -15,11 +14,7 @@ use super::{PageResult, Reply, Routes, Screen, Visit, links, page, status};
 const COMMITS_SHOWN: usize = 20;
 
 pub(super) fn routes() -> Routes {
-    Routes::new()
-        .route("/-/events", page(list))
-        .route("/-/events/{id}", page(show))
-        .route("/-/push", page(open_push))
-        .route("/-/search", page(search))
+    Routes::new().route("/-/events", page(list)).route("/-/events/{id}", page(show)).route("/-/push", page(open_push))
 }
 
 pub(super) fn table(events: &[EventView]) -> Markup {
@@ -63,40 +58,19 @@ async fn open_push(visit: Visit) -> PageResult {
 }
 
 async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
-    let [repository, ref_name, commit] = ["repository", "ref", "commit"].map(|name| visit.params().optional(name));
+    let [repository, ref_name] = ["repository", "ref"].map(|name| visit.params().optional(name));
+    let commit = visit.params().commit("commit")?;
     let since = visit.params().time("since")?;
     let until = visit.params().time("until")?;
     let query = EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() };
     visit.caller().events(query, visit.page()).await
 }
 
-async fn search(visit: Visit) -> PageResult {
-    let caller = visit.caller();
-    let text = visit.params().text("q");
-    let events = caller.search(SearchQuery { q: text.into() }, visit.page()).await?;
-    if let ([event], false) = (events.items.as_slice(), visit.params().has("cursor")) {
-        // A delivery's id leads to its timeline. Any other text fails to resolve.
-        let delivery = caller.resolve_id(Kind::Delivery, text).await.ok().filter(|id| *id != event.event_id);
-        return Ok(Reply::redirect(delivery.map_or_else(|| links::event(event.event_id), links::delivery)));
-    }
-    Ok(Screen::new(format!("Results for “{text}”")).show(html! {
-        @if events.items.is_empty() {
-            (ui::empty("Nothing found", html! {
-                p { "Enter a whole branch or tag name, 7 or more digits of a commit, or 8 or more of an event or delivery id." }
-                a.button href="events" { "Browse events" }
-            }))
-        } @else {
-            (table(&events.items))
-        }
-        (visit.pager(&events))
-    }))
-}
-
 async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let EventDetail { event, payload, memory: _memory, .. } = visit.caller().event(visit.id()?).await?;
     let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
-    let screen = Screen::new(status::title(&event.push, &event.event_type))
+    let screen = Screen::new(status::title(&event.aggregate_name, &event.push, &event.event_type))
         .parent("events", "Events")
         .subtitle(status::origin(&event.aggregate_name, &event.push));
     Ok(screen.show_live(html! {
@@ -122,7 +96,8 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     html! {
         @for (status, count) in counts {
             @let (tone, word) = status::of_status(status);
-            @if count > 0 { (ui::badge(tone, format!("{count} {word}"))) }
+            @let plural = if status == DeliveryStatus::Failed && count > 1 { "s" } else { "" };
+            @if count > 0 { (ui::badge(tone, format!("{count} {word}{plural}"))) }
         }
         @if counts.iter().all(|(_, count)| *count == 0) { (ui::badge(Tone::Neutral, "No deliveries")) }
     }
@@ -143,7 +118,7 @@ fn progress_table(lines: &[EndpointProgress]) -> Markup {
                             @if let Some(id) = line.delivery_id { a href=(links::delivery(id)) { (line.endpoint) } }
                             @else { (line.endpoint) }
                         }
-                        (ui::badge(tone, ui::label(&line.state.to_string())))
+                        (ui::badge(tone, ui::label(line.word())))
                     }
                     small { bdi { (line.detail) } }
                 };

@@ -18,14 +18,18 @@ pub(super) fn routes() -> Routes {
         .route("/-/forges/{name}/token", action(replace_token))
 }
 
+/// The link to the endpoint form, filled in for all repositories of a connection.
+pub(super) fn add_endpoint_path(forge: &ForgeView) -> String {
+    let scope = format!("{}/*", forge.org);
+    links::with_query("add-endpoint", [("repository", scope.as_str()), ("format", forge.kind.as_str())])
+}
+
 async fn list(visit: Visit) -> PageResult {
     let forges = forges::list(visit.admin()?).await?;
     let screen = Screen::new("Forges").subtitle("Each connection follows every repository of an organization.");
+    let screen = screen.actions(html! { a.button.primary href="add-forge" { "Add forge" } });
     if forges.is_empty() {
-        let steps = html! {
-            p { "Connect an organization on GitHub, GitLab or Gitea:" }
-            (ui::code("surehook forge add NAME --kind github --org ORG --token-file FILE"))
-        };
+        let steps = html! { p { "Connect an organization on GitHub, GitLab or Gitea." } };
         return Ok(screen.show_live(ui::empty("No forges yet", steps)));
     }
     let rows = html! {
@@ -89,7 +93,7 @@ async fn replace_token(visit: Visit) -> PageResult {
     let name = visit.params().text("name");
     let token = visit.params().text("token").to_owned();
     let request = UpdateForge { token: Some(token), ..UpdateForge::default() };
-    let saved = forges::update(visit.admin()?, name, request).await?;
+    let saved = forges::update(visit.admin()?, name, request).await.map_err(ui::or_at("token"))?;
     Ok(Reply::done(links::forge(name), format!("Replaced the token of {name}."), saved.warnings))
 }
 

@@ -1,5 +1,6 @@
 //! The pages and their actions, one module per noun.
 
+mod add_forge;
 mod alerts;
 mod audit;
 mod builds;
@@ -8,11 +9,14 @@ mod deliveries;
 mod diagnosis;
 mod endpoints;
 mod events;
+mod first_run;
 mod forges;
+mod health;
 mod jobs;
 mod overview;
 mod remotes;
 mod repositories;
+mod search;
 mod statistics;
 mod status;
 mod timeline;
@@ -36,6 +40,8 @@ pub(super) fn routes() -> Routes {
         .route("/-/", page(overview::show))
         .route("/-/alerts", page(alerts::list))
         .route("/-/audit", page(audit::list))
+        .route("/-/search", page(search::show))
+        .route("/-/add-forge", page(add_forge::form).merge(action(add_forge::create)))
         .route("/-/watches/{id}/unwatch", action(watches::unwatch))
         .merge(builds::routes())
         .merge(dead_letters::routes())
@@ -51,5 +57,6 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn not_found(_: Visit) -> PageResult {
-    Err(AppError::not_found("There is no such page.").hint("Check the address, or search for a commit, branch or id."))
+    Err(AppError::not_found("There is no such page.")
+        .hint("Check the address, or search for a name, commit, branch or id."))
 }

@@ -1,17 +1,17 @@
 //! The home page: problems first, then charts, endpoints by health, and the latest events.
 
 use maud::{Markup, html};
+use surehook_app::PageRequest;
 use surehook_app::alerts::AlertView;
 use surehook_app::events::EventQuery;
+use surehook_app::health::{HealthProblem, causes};
 use surehook_app::overview::{self, EndpointSummary, Overview, ProblemView};
-use surehook_app::repositories::RepositoryQuery;
 use surehook_app::wording::count;
-use surehook_app::{PageRequest, repositories};
 use surehook_core::model::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Tone};
-use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, links, status};
+use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, first_run, health, links};
 
 const NOTICE: &str = "notice";
 const PROBLEMS_SHOWN: usize = 6;
@@ -24,12 +24,12 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let latest = visit.caller().events(EventQuery::default(), PageRequest::first(EVENTS_SHOWN)).await?.items;
     let screen = Screen::new("Overview");
     let problems = problems(&overview);
-    if overview.endpoints.is_empty() || (latest.is_empty() && overview.endpoints.iter().all(is_unused)) {
-        let has_repository =
-            !repositories::list(app, RepositoryQuery::default(), PageRequest::first(1)).await?.items.is_empty();
+    if overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || is_unused(endpoint)) {
+        let checklist = Box::pin(first_run::checklist(&visit, &overview)).await?;
         return Ok(screen.show_live(html! {
             @if !problems.is_empty() { (attention(&problems)) }
-            (first_steps([has_repository, !overview.endpoints.is_empty(), !latest.is_empty()]))
+            (checklist)
+            @if !latest.is_empty() { (ui::card("Latest events", events::table(&latest))) }
             (notices(&overview))
         }));
     }
@@ -53,7 +53,12 @@ fn is_unused(endpoint: &EndpointSummary) -> bool {
 
 /// One item per affected endpoint, which also stands for the alerts about its backlog, and one per other problem.
 fn problems(overview: &Overview) -> Vec<Markup> {
-    let affected: Vec<_> = overview.endpoints.iter().filter(|endpoint| endpoint.needs_attention).collect();
+    let has_own_item = |endpoint: &EndpointSummary, problem: &HealthProblem| {
+        let mut listed = overview.alerts.items.iter().filter(|alert| !is_about_backlog(alert));
+        listed.any(|alert| alert.kind == problem.kind && alert.name == endpoint.name)
+    };
+    let mut affected = Vec::from_iter(overview.endpoints.iter().filter(|endpoint| endpoint.needs_attention));
+    affected.retain(|endpoint| !endpoint.problems.iter().all(|problem| has_own_item(endpoint, problem)));
     let alerts_of = |endpoint: &EndpointSummary| {
         let subject = endpoint.endpoint_id.to_string();
         Vec::from_iter(overview.alerts.items.iter().filter(|alert| alert.subject == subject && is_about_backlog(alert)))
@@ -97,14 +102,17 @@ fn problem_item(problem: &ProblemView) -> Markup {
 }
 
 fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Markup {
-    let EndpointSummary { name, health, pending, dead_letters, .. } = endpoint;
+    let EndpointSummary { name, health: state, problems, pending, dead_letters, .. } = endpoint;
+    let mut others = problems.clone();
+    others.retain(|problem| problem.kind != Kind::DeadLetters.name());
     let details = [
+        Some(causes(&others)).filter(|text| !text.is_empty()),
         (*pending > 0).then(|| count(*pending, "pending delivery", "pending deliveries")),
         (*dead_letters > 0).then(|| count(*dead_letters, "dead letter", "dead letters")),
         endpoint.last_error.clone(),
     ];
     let description = html! {
-        strong { (name) " is " (health) }
+        strong { (name) " is " (state) }
         small { (details.into_iter().flatten().collect::<Vec<_>>().join(" · ")) }
     };
     let actions = html! {
@@ -112,7 +120,7 @@ fn endpoint_problem(endpoint: &EndpointSummary, alerts: &[&AlertView]) -> Markup
         @if *dead_letters > 0 { (endpoints::dead_letters_link(name)) }
         a.button href=(links::endpoint(endpoint.endpoint_id)) { "Inspect" }
     };
-    ui::issue(name, status::health_tone(*health), description, actions)
+    ui::issue(name, health::tone(*state, problems), description, actions)
 }
 
 fn attention(problems: &[Markup]) -> Markup {
@@ -140,7 +148,7 @@ fn endpoint_table(endpoints: &[EndpointSummary]) -> Markup {
         @for endpoint in endpoints.iter().take(ENDPOINTS_SHOWN) {
             tr data-key=(endpoint.endpoint_id) {
                 td { a.row-link href=(links::endpoint(endpoint.endpoint_id)) { (endpoint.name) } }
-                td { (status::health_badge(endpoint.health)) }
+                (health::cell(endpoint.health, &endpoint.problems))
                 td { (ui::number(endpoint.pending)) }
                 td { (ui::number(endpoint.dead_letters)) }
                 td { (ui::time_or(endpoint.last_success_at, "Never")) }
@@ -148,35 +156,4 @@ fn endpoint_table(endpoints: &[EndpointSummary]) -> Markup {
         }
     };
     ui::table("Endpoints", &["Endpoint", "Health", "Pending", "Dead letters", "Last success"], rows)
-}
-
-fn first_steps(done: [bool; 3]) -> Markup {
-    let steps = [
-        ("Add a repository", "Host a new one, or connect one that you already have.", "repositories", "Add repository"),
-        (
-            "Connect your CI",
-            "An endpoint is a URL that receives a webhook for every push.",
-            "add-endpoint",
-            "Add endpoint",
-        ),
-        (
-            "Push a commit",
-            "Git asks for a token as the password. The push then appears here.",
-            "tokens/new",
-            "Create token",
-        ),
-    ];
-    let list = html! {
-        ol.issues {
-            @for ((title, text, path, label), is_done) in steps.into_iter().zip(done) {
-                @let description = html! { strong { (title) } small { (text) } };
-                @if is_done {
-                    (ui::issue(title, Tone::Good, description, ui::badge(Tone::Good, "Done")))
-                } @else {
-                    (ui::issue(title, Tone::Busy, description, html! { a.button href=(path) { (label) } }))
-                }
-            }
-        }
-    };
-    html! { div.narrow { (ui::card("Send your first webhook", list)) } }
 }

@@ -45,7 +45,7 @@ pub(super) async fn failures(visit: &Visit) -> Result<Markup, AppError> {
 pub(super) async fn upstream(visit: &Visit, name: &str) -> Result<Markup, AppError> {
     let remote = remotes::show(visit.admin()?, name).await?;
     let facts = ui::facts([
-        ("Status", status_badge(&remote)),
+        ("Polls", status_badge(&remote)),
         ("Forge", html! { @if let Some(forge) = &remote.forge { a href=(links::forge(forge)) { (forge) } } }),
         ("Interval", ui::duration(i64::from(remote.interval_s) * 1000).render()),
         ("Last success", ui::time(remote.last_success_at)),
@@ -96,7 +96,7 @@ async fn follow(visit: Visit) -> PageResult {
         send_existing: form.has("send_existing"),
         access: access(form),
     };
-    Ok(saved(remotes::follow(app, request).await?))
+    Ok(saved(remotes::follow(app, request).await.map_err(ui::or_at("url"))?))
 }
 
 async fn edit(visit: Visit) -> PageResult {
@@ -123,7 +123,7 @@ async fn update(visit: Visit) -> PageResult {
     let interval_s = Some(form.parse("interval")?);
     let paused = Some(form.has("paused"));
     let request = UpdateRemote { url, interval_s, paused, rotate_hook_secret: form.has("rotate"), access };
-    Ok(saved(remotes::update(app, &current.name, request).await?))
+    Ok(saved(remotes::update(app, &current.name, request).await.map_err(ui::or_at("url"))?))
 }
 
 async fn fetch(visit: Visit) -> PageResult {

@@ -2,14 +2,15 @@
 
 use maud::{Markup, Render as _, html};
 use surehook_app::events::EventQuery;
+use surehook_app::health::HealthState;
 use surehook_app::repositories::{
-    self, CreateRepository, ListedOrigin, RepositoryDetails, RepositoryQuery, RepositoryStatus, RepositorySummary,
+    self, CreateRepository, ListedOrigin, RepositoryDetails, RepositoryQuery, RepositorySummary,
 };
 use surehook_app::wording::shell_quote;
 use surehook_app::{self as app, AppError};
 
-use super::ui::{self, Field, Tone};
-use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, events, links, page, remotes};
+use super::ui::{self, Field};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, events, health, links, page, remotes};
 
 const ENDPOINTS_SHOWN_MAX: usize = 20;
 const STATES: &[(&str, &str)] = &[("", "Any"), ("active", "Active"), ("held", "Held"), ("unavailable", "Unavailable")];
@@ -60,8 +61,8 @@ async fn list(visit: Visit) -> PageResult {
             div.stack {
                 (ui::card("Host a new repository", visit.form("repositories", fields)))
                 (ui::card("Follow a remote", html! {
-                    p.muted { "For a repository on GitHub, GitLab or any other Git server." }
-                    div.row { a.button href="remotes/new" { "Follow a remote" } }
+                    p.muted { "For one repository on any Git server, or for a whole organization on a forge." }
+                    div.row { a.button href="remotes/new" { "Follow a remote" } a.button href="add-forge" { "Add forge" } }
                 }))
                 (ui::card("Connect an existing one", html! {
                     p.muted { "Run this on the server. The repository stays where it is." }
@@ -75,7 +76,7 @@ async fn list(visit: Visit) -> PageResult {
 
 async fn create(visit: Visit) -> PageResult {
     let request = CreateRepository { name: visit.params().text("name").into(), object_format: None };
-    let created = repositories::create(visit.admin()?, request).await?;
+    let created = repositories::create(visit.admin()?, request).await.map_err(ui::or_at("name"))?;
     let name = created.value.summary.name;
     Ok(Reply::done(links::repository(&name), format!("Created repository {name}."), created.warnings))
 }
@@ -86,11 +87,11 @@ async fn show(visit: Visit) -> PageResult {
     let name = repository.summary.name.as_str();
     let query = EventQuery { repository: Some(name.into()), ..EventQuery::default() };
     let events = visit.caller().events(query, visit.page()).await?;
-    let screen =
-        Screen::new(name).parent("repositories", "Repositories").subtitle(state_badge(summary)).actions(html! {
-            a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
-            a.button.primary href=(links::with_query("add-endpoint", [("repository", name)])) { "Add endpoint" }
-        });
+    let badge = health::badge(health_of(summary), &summary.problems);
+    let screen = Screen::new(name).parent("repositories", "Repositories").subtitle(badge).actions(html! {
+        a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
+        a.button.primary href=(links::with_query("add-endpoint", [("repository", name)])) { "Add endpoint" }
+    });
     let upstream = if summary.origin == ListedOrigin::Followed {
         remotes::upstream(&visit, name).await?
     } else {
@@ -99,7 +100,8 @@ async fn show(visit: Visit) -> PageResult {
     let history = if events.items.is_empty() { push_instructions(&repository) } else { events::table(&events.items) };
     let endpoints = subscribers(&visit, summary).await?;
     Ok(screen.show_live(html! {
-        (ui::warnings(summary.state_reason.as_slice()))
+        (health::panel(&summary.problems, ("repository", name)))
+        @if summary.problems.is_empty() { (ui::warnings(summary.state_reason.as_slice())) }
         div.split {
             div.stack { (ui::card("Events", history)) (visit.pager(&events)) }
             div.stack { (upstream) (ui::card("Details", details(&repository))) }
@@ -120,34 +122,33 @@ async fn subscribers(visit: &Visit, repository: &RepositorySummary) -> Result<Ma
     })
 }
 
-fn table(repositories: &[RepositorySummary]) -> Markup {
+pub(super) fn table(repositories: &[RepositorySummary]) -> Markup {
     let rows = html! {
         @for repository in repositories {
             tr data-key=(repository.repository_id) {
                 td { a.row-link href=(links::repository(&repository.name)) { (repository.name) } }
-                td { (state_badge(repository)) }
+                (health::cell(health_of(repository), &repository.problems))
                 td { (ui::label(&repository.origin.to_string())) }
                 td { (ui::time_or(repository.last_pushed_at, "Never")) }
             }
         }
     };
-    ui::table("Repositories", &["Repository", "State", "Origin", "Last push"], rows)
+    ui::table("Repositories", &["Repository", "Health", "Origin", "Last push"], rows)
 }
 
-fn state_badge(repository: &RepositorySummary) -> Markup {
-    let tone = match repository.state.known() {
-        Some(RepositoryStatus::Active) => Tone::Good,
-        Some(RepositoryStatus::Held | RepositoryStatus::Unavailable) => Tone::Bad,
-        _ => Tone::Neutral,
-    };
-    ui::badge(tone, ui::label(&repository.state.to_string()))
+fn health_of(repository: &RepositorySummary) -> HealthState {
+    repository.health.unwrap_or(HealthState::New)
+}
+
+pub(super) fn push_command(repository: &RepositoryDetails) -> String {
+    format!("git push {} HEAD", shell_quote(&repository.clone_url))
 }
 
 fn push_instructions(repository: &RepositoryDetails) -> Markup {
     let steps = html! {
         @if repository.summary.origin == ListedOrigin::Hosted {
             p { "Add an endpoint and create a token. Then push, with the token as the password:" }
-            (ui::code(&format!("git push {} HEAD", shell_quote(&repository.clone_url))))
+            (ui::code(&push_command(repository)))
         } @else {
             p { "Add an endpoint, then push to the repository as you usually do." }
         }
@@ -162,6 +163,7 @@ fn details(repository: &RepositoryDetails) -> Markup {
         @if protected_branches.is_empty() && summary.origin == ListedOrigin::Hosted { span.muted { "None" } }
     };
     let facts = ui::facts([
+        ("State", ui::label(&summary.state.to_string()).render()),
         ("Origin", ui::label(&summary.origin.to_string()).render()),
         ("Default branch", default_branch.as_deref().unwrap_or_default().render()),
         ("Public read", if *public_read { "Yes, without a token" } else { "No" }.render()),

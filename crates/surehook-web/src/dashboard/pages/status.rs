@@ -3,19 +3,19 @@
 use maud::{Markup, html};
 use surehook_app::deliveries::progress::ProgressState;
 use surehook_app::deliveries::{DeliveryStatus, DeliveryView};
-use surehook_app::endpoints::EndpointHealth;
-use surehook_app::pushes::PushSummary;
+use surehook_app::pushes::{PushSummary, alert_kind};
+use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Tone};
 
 pub(super) fn of_status(status: DeliveryStatus) -> (Tone, &'static str) {
-    match status {
-        DeliveryStatus::Pending => (Tone::Busy, "pending"),
-        DeliveryStatus::Published => (Tone::Good, "delivered"),
-        DeliveryStatus::Failed => (Tone::Bad, "failed"),
-        DeliveryStatus::Skipped => (Tone::Neutral, "skipped"),
-        DeliveryStatus::Cancelled => (Tone::Neutral, "cancelled"),
-    }
+    let tone = match status {
+        DeliveryStatus::Pending => Tone::Busy,
+        DeliveryStatus::Published => Tone::Good,
+        DeliveryStatus::Failed => Tone::Bad,
+        DeliveryStatus::Skipped | DeliveryStatus::Cancelled => Tone::Neutral,
+    };
+    (tone, status.word())
 }
 
 pub(super) fn of_delivery(delivery: &DeliveryView) -> (Tone, &'static str) {
@@ -43,22 +43,11 @@ pub(super) fn progress_tone(state: ProgressState) -> Tone {
     }
 }
 
-pub(super) fn health_tone(health: EndpointHealth) -> Tone {
-    match health {
-        EndpointHealth::Healthy => Tone::Good,
-        EndpointHealth::Blocked | EndpointHealth::Failing => Tone::Bad,
-        EndpointHealth::Delayed | EndpointHealth::Degraded => Tone::Warning,
-        EndpointHealth::New => Tone::Busy,
-        EndpointHealth::Paused | EndpointHealth::Removed => Tone::Neutral,
+/// The subject of a push's commit, the sentence of an alert, or `event_type` for another event.
+pub(super) fn title(source: &str, push: &PushSummary, event_type: &str) -> String {
+    if let Some(sentence) = push.alert_sentence(source) {
+        return sentence;
     }
-}
-
-pub(super) fn health_badge(health: EndpointHealth) -> Markup {
-    ui::badge(health_tone(health), ui::label(&health.to_string()))
-}
-
-/// The subject of a push's commit, or `event_type` for another event.
-pub(super) fn title(push: &PushSummary, event_type: &str) -> String {
     match (&push.subject, push.short_ref()) {
         (Some(subject), _) if !subject.trim().is_empty() => subject.clone(),
         (_, Some(name)) if push.commit.is_some() => format!("Push to {name}"),
@@ -67,11 +56,11 @@ pub(super) fn title(push: &PushSummary, event_type: &str) -> String {
     }
 }
 
-/// The repository, ref and commit.
+/// The repository, ref and commit, or the kind of an alert.
 pub(super) fn origin(repository: &str, push: &PushSummary) -> Markup {
     html! {
         span {
-            bdi { (repository) }
+            @if let Some(kind) = alert_kind(repository) { (ui::label(&kind)) } @else { bdi { (repository) } }
             @if let Some(name) = push.short_ref() { " · " bdi { (name) } }
             @if let Some(commit) = push.short_commit() { " · " code { (commit) } }
         }
@@ -80,5 +69,5 @@ pub(super) fn origin(repository: &str, push: &PushSummary) -> Markup {
 
 /// The first cell of a row about an event. The whole row links to `path`.
 pub(super) fn event_cell(path: &str, repository: &str, push: &PushSummary, event_type: &str) -> Markup {
-    html! { td { a.row-link href=(path) { (title(push, event_type)) } small { (origin(repository, push)) } } }
+    html! { td { a.row-link href=(path) { (title(repository, push, event_type)) } small { (origin(repository, push)) } } }
 }

@@ -5,6 +5,7 @@ use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
 use surehook_app::mask::Mask;
 use surehook_app::wording::status_line;
+use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Icon, Tone};
 use super::{links, status};
@@ -35,7 +36,7 @@ fn start(delivery: &DeliveryView) -> Markup {
         // A replay has its own, later time.
         @if !delivery.replay { small { "Queued " (ui::local_time(delivery.created_at, "exact")) } }
     };
-    let title = status::title(&delivery.push, &delivery.webhook_name);
+    let title = status::title(delivery.source(), &delivery.push, &delivery.webhook_name);
     entry("event", Tone::Busy, Icon::Commit, heading, html! { a href=(links::event(delivery.event_id)) { (title) } })
 }
 
@@ -66,7 +67,7 @@ fn attempt(attempt: &AttemptView, is_replay: bool, is_latest: bool) -> Markup {
 }
 
 fn next_step(waiting: &EndpointProgress) -> Markup {
-    let heading = html! { h3 { (ui::label(&waiting.state.to_string())) } };
+    let heading = html! { h3 { (ui::label(waiting.word())) } };
     entry("next", Tone::Neutral, Icon::Clock, heading, html! { p.muted { (waiting.detail) } })
 }
 

@@ -46,13 +46,14 @@ async fn new(visit: Visit) -> PageResult {
 
 async fn create(visit: Visit) -> PageResult {
     let form = visit.params();
+    let expires_at = form.optional("expires").map(|text| tokens::parse_expiry(&text, visit.session.now));
     let request = CreateToken {
         note: form.optional("note"),
         is_admin: form.has("admin"),
         push: form.lines("push"),
         read: form.lines("read"),
         status: form.lines("status"),
-        expires_at: form.optional("expires").map(|text| tokens::parse_expiry(&text, visit.session.now)).transpose()?,
+        expires_at: expires_at.transpose().map_err(ui::or_at("expires"))?,
     };
     let created = tokens::create(visit.admin()?, request).await?;
     Ok(Screen::new("Token created").show(html! {

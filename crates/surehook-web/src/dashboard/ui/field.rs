@@ -1,6 +1,7 @@
 //! Form controls with their labels and hints.
 
 use maud::{Markup, html};
+use surehook_app::AppError;
 
 /// Describes a control. Its name is also its id, and must be unique on the page.
 #[derive(Clone, Copy, Default)]
@@ -11,6 +12,7 @@ pub(crate) struct Field<'a> {
     example: Option<&'a str>,
     suggestions: &'a [String],
     is_required: bool,
+    error: Option<&'a AppError>,
 }
 
 impl<'a> Field<'a> {
@@ -32,6 +34,11 @@ impl<'a> Field<'a> {
 
     pub(crate) fn required(self) -> Self {
         Self { is_required: true, ..self }
+    }
+
+    /// For a text field in a form that no script submits.
+    pub(crate) fn error(self, error: Option<&'a AppError>) -> Self {
+        Self { error, ..self }
     }
 
     pub(crate) fn input(self, value: &str) -> Markup {
@@ -75,16 +82,26 @@ impl<'a> Field<'a> {
 
     fn typed_input(self, kind: &str, value: &str) -> Markup {
         let list = (!self.suggestions.is_empty()).then(|| format!("{}-suggestions", self.name));
+        let descriptions = Vec::from_iter(self.error.map(|_| "problem".to_owned()).into_iter().chain(self.hint_id()));
+        let described_by = (!descriptions.is_empty()).then(|| descriptions.join(" "));
+        let invalid = self.error.map(|_| "true");
         self.labeled(html! {
             input type=(kind) id=(self.name) name=(self.name) value=(value) placeholder=[self.example]
-                required[self.is_required] aria-describedby=[self.hint_id()]
+                required[self.is_required] aria-describedby=[described_by] aria-invalid=[invalid]
                 autocomplete="off" autocapitalize="off" spellcheck="false" list=[list.as_ref()];
             @if let Some(id) = &list { datalist id=(id) { @for text in self.suggestions { option value=(text) {} } } }
         })
     }
 
     fn labeled(self, control: Markup) -> Markup {
-        html! { div.field { label for=(self.name) { (self.label) } (control) (self.hint_text()) } }
+        html! {
+            div.field {
+                label for=(self.name) { (self.label) }
+                (control)
+                (self.hint_text())
+                @if let Some(error) = self.error { (super::problem(error)) }
+            }
+        }
     }
 
     fn hint_text(self) -> Markup {

@@ -1,5 +1,6 @@
 //! The components from which pages are built. Pure.
 
+mod bidi;
 pub(super) mod chart;
 mod field;
 mod icon;
@@ -7,8 +8,9 @@ mod text;
 
 use maud::{Markup, Render, html};
 use surehook_app::AppError;
-use surehook_core::model::message::{Interface, Warning};
+use surehook_core::model::message::{Interface, Setting, Warning};
 
+pub(super) use self::bidi::reveal as reveal_bidi;
 pub(super) use self::field::Field;
 pub(super) use self::icon::Icon;
 pub(super) use self::text::{
@@ -78,13 +80,30 @@ pub(super) fn spelled(warnings: &[Warning]) -> Vec<String> {
     warnings.iter().map(|warning| warning.message.spell(Interface::Dashboard)).collect()
 }
 
+/// The name of the form field that an error is about.
+pub(super) fn field_of(error: &AppError) -> Option<&str> {
+    match error.setting() {
+        Some(Setting::Repositories) => Some("repository"),
+        Some(Setting::IntervalS) => Some("interval"),
+        Some(Setting::Ordered) => Some("unordered"),
+        Some(setting) => Some(setting.key()),
+        None => error.key.as_deref(),
+    }
+}
+
+/// Assigns an error to a form field, unless it is already about one.
+pub(super) fn or_at(field: &str) -> impl Fn(AppError) -> AppError {
+    move |error| error.at(field)
+}
+
+/// `errors.js` moves it to its field.
 pub(super) fn problem(error: &AppError) -> Markup {
     let hint = error.hint.as_ref().map(|hint| hint.spell(Interface::Dashboard)).unwrap_or_default();
     let content = html! {
         strong { (masked(&error.message.spell(Interface::Dashboard))) }
         @if !hint.is_empty() { (prose(&hint)) }
     };
-    html! { div id="problem" role="alert" { (notice(Tone::Bad, content)) } }
+    html! { div id="problem" role="alert" data-field=[field_of(error)] { (notice(Tone::Bad, content)) } }
 }
 
 /// Replaces a list that has no items.

@@ -95,7 +95,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         skip_ci: checkbox("skip_ci"),
         skip_deletions: checkbox("skip_deletions"),
         event_types: lines("event_types"),
-        headers: lines("headers").map(|lines| headers(&lines)).transpose()?,
+        headers: lines("headers").map(|lines| headers(&lines)).transpose().map_err(ui::or_at("headers"))?,
         body_template: text("body_template"),
         content_type: text("content_type"),
         signature_prefix: text("signature_prefix"),
@@ -117,7 +117,10 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: number_or_zero("expect_result_within_s")?,
         expect_pull_requests: text("expect_pull_requests"),
-        accept_statuses: lines("accept_statuses").map(|lines| statuses(&lines)).transpose()?,
+        accept_statuses: lines("accept_statuses")
+            .map(|lines| statuses(&lines))
+            .transpose()
+            .map_err(ui::or_at("accept_statuses"))?,
         on_dead: text("on_dead"),
         conflict: text("conflict"),
         ordered: checkbox("unordered").map(|is_unordered| !is_unordered),
@@ -161,6 +164,14 @@ pub(super) fn repository(values: &Params, scopes: &[String]) -> Markup {
     let field = Field::new("repository", "Repository")
         .hint("Names or globs, separated by commas, such as tools/ci, web/*, team/svc-*. Enter * for all.");
     field.suggest(scopes).input(values.text("repository"))
+}
+
+/// Selects the events that an application publishes.
+pub(super) fn application() -> Markup {
+    let scope =
+        Field::new("repository", "Scope").hint("A glob of aggregate names, such as customer-42/*. Enter * for all.");
+    let types = Field::new("event_types", "Event types").hint("One per line. Leave empty for all.");
+    html! { (scope.required().input("*")) (types.example("OrderPaid").textarea("")) }
 }
 
 pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Markup {

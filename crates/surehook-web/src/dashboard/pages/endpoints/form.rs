@@ -1,11 +1,11 @@
 //! The form that adds or edits an endpoint.
 
-use maud::html;
+use maud::{Markup, html};
 use surehook_app::mask::Mask;
 use surehook_app::repositories::RepositoryQuery;
 use surehook_app::{AppError, PageRequest, endpoints, repositories};
 
-use super::fields::{self, builds, filters, receiver, repository, request, retries};
+use super::fields::{self, application, builds, filters, receiver, repository, request, retries};
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};
 use crate::dashboard::ui::{self, Field};
 
@@ -24,31 +24,49 @@ const ALERT_FORMATS: &[(&str, &str)] =
 pub(super) async fn add(visit: Visit) -> PageResult {
     let scopes = scopes(&visit).await?;
     let is_for_alerts = visit.params().has("alerts");
+    let is_for_events = visit.params().has("events") && !is_for_alerts;
+    let is_for_pushes = !is_for_alerts && !is_for_events;
     let (formats, secret_hint) = if is_for_alerts {
         (ALERT_FORMATS, "Leave empty to generate one. For PagerDuty, enter the routing key and no URL.")
     } else {
         (PUSH_FORMATS, "Leave empty to generate one.")
     };
+    let format = Field::new("format", "Payload format");
+    let format = if is_for_pushes { format.hint("Most CI servers accept GitHub's.") } else { format };
     let blank = Params::default();
     let fields = html! {
         (ui::card("Receiver", html! {
             div.fields {
                 (Field::new("name", "Name").example("jenkins").required().input(""))
-                (Field::new("format", "Payload format").hint("Most CI servers accept GitHub's.").select("", formats))
+                @if !is_for_events { (format.select(visit.params().text("format"), formats)) }
             }
-            @if !is_for_alerts { (repository(visit.params(), &scopes)) }
+            @if is_for_pushes { (repository(visit.params(), &scopes)) }
+            @if is_for_events { (application()) }
             (receiver(&blank, secret_hint, !is_for_alerts))
         }))
-        @if !is_for_alerts { (filters(&blank)) (builds(&blank)) }
+        @if is_for_pushes { (filters(&blank)) (builds(&blank)) }
         (request(&blank, true))
         (retries(&blank))
         div.row { button.primary { "Add endpoint" } a.button.quiet href="endpoints" { "Cancel" } }
     };
     let path = if is_for_alerts { "add-endpoint?alerts=on" } else { "add-endpoint" };
     Ok(Screen::new("Add an endpoint").parent("endpoints", "Endpoints").show(html! {
-        div.row { (visit.tabs("alerts", &[("", "For pushes"), ("on", "For alerts")])) }
+        div.row { (purposes([is_for_pushes, is_for_events, is_for_alerts])) }
         div.narrow { (visit.form(path, fields)) }
     }))
+}
+
+/// Links to the variants of the form. `chosen` has one value for each.
+fn purposes(chosen: [bool; 3]) -> Markup {
+    let variants = [("", "For pushes"), ("?events=on", "For an application"), ("?alerts=on", "For alerts")];
+    html! {
+        nav.tabs aria-label="Purpose" {
+            @for ((query, label), is_chosen) in variants.into_iter().zip(chosen) {
+                @let current = is_chosen.then_some("true");
+                a href={ "add-endpoint" (query) } aria-current=[current] { (label) }
+            }
+        }
+    }
 }
 
 pub(super) async fn edit(visit: Visit) -> PageResult {

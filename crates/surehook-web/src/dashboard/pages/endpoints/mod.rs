@@ -7,14 +7,16 @@ mod form;
 use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
-use surehook_app::endpoints::{self, EndpointDetail, EndpointHealth, EndpointView};
+use surehook_app::endpoints::{self, EndpointDetail, EndpointView};
+use surehook_app::health::{HealthProblem, HealthState, summary};
 use surehook_app::mask::Mask;
 use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
+use surehook_core::model::problem::Kind;
 
 use super::statistics::{self, Backlog};
-use super::ui::{self, Field};
-use super::{PageResult, Routes, Screen, Visit, action, deliveries, diagnosis, links, page, status};
+use super::ui::{self, Field, Tone};
+use super::{PageResult, Routes, Screen, Visit, action, deliveries, diagnosis, health, links, page};
 
 const DELIVERIES_SHOWN: u32 = 10;
 
@@ -50,7 +52,8 @@ async fn list(visit: Visit) -> PageResult {
     }
     let wanted = visit.params().text("match");
     endpoints.retain(|endpoint| {
-        let text = format!("{} {} {}", endpoint.record.name, endpoint.scope(), endpoint.health);
+        let state = summary(endpoint.health, &endpoint.problems);
+        let text = format!("{} {} {state}", endpoint.record.name, endpoint.scope());
         text.to_lowercase().contains(&wanted.to_lowercase())
     });
     Ok(screen.show_live(html! {
@@ -73,11 +76,11 @@ async fn show(visit: Visit) -> PageResult {
     let charts = statistics::section(&visit, Some(id.clone()), backlog).await?;
     let query = DeliveryQuery { endpoint: Some(id.clone()), ..DeliveryQuery::default() };
     let latest = visit.caller().deliveries(query.clone(), PageRequest::first(DELIVERIES_SHOWN)).await?.items;
-    let delay = delay(&visit, endpoint.health, query).await?;
-    let is_removed = endpoint.health == EndpointHealth::Removed;
+    let delay = delay(&visit, &endpoint, query).await?;
+    let is_removed = endpoint.health == HealthState::Removed;
     let screen = Screen::new(&endpoint.record.name)
         .parent("endpoints", "Endpoints")
-        .subtitle(html! { (status::health_badge(endpoint.health)) code { (fields::url(&endpoint)) } })
+        .subtitle(html! { (health::badge(endpoint.health, &endpoint.problems)) code { (fields::url(&endpoint)) } })
         .actions(html! { @if !is_removed { (controls(&visit, &endpoint)) } });
     let all =
         links::with_query("deliveries", [("endpoint", if is_removed { &id } else { &endpoint.record.name }.as_str())]);
@@ -101,8 +104,8 @@ async fn show(visit: Visit) -> PageResult {
 }
 
 /// Diagnoses the delivery at the front of a stalled queue.
-async fn delay(visit: &Visit, health: EndpointHealth, query: DeliveryQuery) -> Result<Markup, AppError> {
-    if !matches!(health, EndpointHealth::Blocked | EndpointHealth::Failing | EndpointHealth::Delayed) {
+async fn delay(visit: &Visit, endpoint: &EndpointView, query: DeliveryQuery) -> Result<Markup, AppError> {
+    if !matches!(endpoint.health, HealthState::Blocked | HealthState::Failing | HealthState::Delayed) {
         return Ok(html! {});
     }
     let query = DeliveryQuery { status: Some(DeliveryStatus::Pending), ..query };
@@ -114,20 +117,26 @@ async fn delay(visit: &Visit, health: EndpointHealth, query: DeliveryQuery) -> R
         explanation = explain(visit.admin()?, head).await?;
     }
     explanation.diagnosis.actions.insert(0, Action::Explain { delivery_id: explanation.delivery.delivery_id });
-    Ok(diagnosis::panel(visit, status::health_tone(health), &explanation.diagnosis))
+    Ok(diagnosis::panel(visit, health::tone(endpoint.health, &endpoint.problems), &explanation.diagnosis))
 }
 
 fn problems(endpoint: &EndpointView) -> Markup {
-    let tone = status::health_tone(endpoint.health);
+    let tone = health::tone(endpoint.health, &endpoint.problems);
+    // The diagnosis and the notices below say more about these.
+    let is_explained = |problem: &HealthProblem| {
+        matches!(Kind::parse(&problem.kind), Some(Kind::EndpointFailing | Kind::OldestPending | Kind::DeadLetters))
+    };
+    let others = endpoint.problems.iter().filter(|problem| !is_explained(problem));
     html! {
-        @if endpoint.health == EndpointHealth::Paused {
+        (health::panel(others, ("endpoint", endpoint.record.name.as_str())))
+        @if endpoint.health == HealthState::Paused {
             (ui::notice(tone, html! {
                 strong { "Deliveries are queued until you resume this endpoint." }
                 @if let Some(reason) = &endpoint.record.state_reason { p { "Reason: " (ui::masked(reason)) } }
             }))
         }
         @if endpoint.dead_letters > 0 {
-            (ui::notice(tone, html! {
+            (ui::notice(Tone::Bad, html! {
                 strong { (count(endpoint.dead_letters, "webhook is", "webhooks are")) " no longer retried." }
                 @if let Some(error) = &endpoint.last_error { p { "Last error: " (error) } }
                 div.row { (dead_letters_link(&endpoint.record.name)) }
@@ -145,7 +154,7 @@ pub(super) fn table(endpoints: &[EndpointView]) -> Markup {
                     a.row-link href=(links::endpoint(record.endpoint_id)) { (record.name) }
                     small { (Mask::Hide.url(&record.url)) }
                 }
-                td { (status::health_badge(endpoint.health)) }
+                (health::cell(endpoint.health, &endpoint.problems))
                 td { (scope_summary(&endpoint.scopes())) }
                 td { (record.format) }
                 td { (ui::number(endpoint.pending)) }
@@ -171,7 +180,7 @@ fn scope_summary(scopes: &[String]) -> Markup {
 
 fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     let path = links::endpoint(endpoint.record.endpoint_id);
-    let is_paused = endpoint.health == EndpointHealth::Paused;
+    let is_paused = endpoint.health == HealthState::Paused;
     let verb = if is_paused { "resume" } else { "pause" };
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }

@@ -1,0 +1,89 @@
+//! The form that adds a forge connection, and the steps that complete it.
+
+use maud::{Markup, html};
+use surehook_app::forges::steps::{self, HookSetup};
+use surehook_app::forges::{self, AddForge, SavedForge};
+use surehook_app::wording::count;
+use surehook_app::{ErrorKind, WithWarnings};
+
+use super::ui::{self, Field};
+use super::{PageResult, Screen, Visit, links};
+
+const KINDS: &[(&str, &str)] = &[("github", "GitHub"), ("gitlab", "GitLab"), ("gitea", "Gitea or Forgejo")];
+
+pub(super) async fn form(visit: Visit) -> PageResult {
+    visit.admin()?;
+    let url = Field::new("url", "URL").hint("Leave empty for github.com or gitlab.com.");
+    let org = Field::new("org", "Organization").hint("Or a group, or a user.");
+    let token =
+        Field::new("token", "Access token").hint("It must list and clone the repositories. It is never shown again.");
+    let private = Field::new("allow_private", "Allow private addresses")
+        .hint("For a forge on this machine or on your own network.");
+    let fields = html! {
+        div.fields {
+            (Field::new("kind", "Kind").select("github", KINDS))
+            (url.example("https://git.example.com").input(""))
+            (org.example("acme").required().input(""))
+            (Field::new("name", "Name").hint("Of the connection. Leave empty for the organization's.").input(""))
+        }
+        (token.required().password())
+        (private.checkbox(false))
+        (ui::collapsed("More settings", html! {
+            (Field::new("excludes", "Excluded repositories").hint("One glob per line.").example("archive-*").textarea(""))
+            (Field::new("ca_certificates", "CA certificates").hint("PEM, for a private authority.").textarea(""))
+        }))
+        div.row { button.primary { "Add forge" } a.button.quiet href="forges" { "Cancel" } }
+    };
+    let screen = Screen::new("Add a forge").parent("forges", "Forges");
+    let screen = screen.subtitle("Follow every repository of an organization, including those that are added later.");
+    Ok(screen.show(html! { div.card.narrow { (visit.form("add-forge", fields)) } }))
+}
+
+/// The hook's secret is shown in the response itself, because the notices of a redirect are stored.
+pub(super) async fn create(visit: Visit) -> PageResult {
+    let app = visit.admin()?;
+    let form = visit.params();
+    let org = form.text("org");
+    let request = AddForge {
+        name: form.optional("name").unwrap_or_else(|| org.replace('/', "-")),
+        kind: form.parse("kind")?,
+        url: form.optional("url"),
+        org: org.into(),
+        token: form.text("token").into(),
+        interval_s: None,
+        excludes: form.lines("excludes"),
+        allow_private: Some(form.has("allow_private")),
+        ca_certificates: form.optional("ca_certificates"),
+        paused: false,
+    };
+    let WithWarnings { value: SavedForge { forge, hook_secret }, warnings } =
+        Box::pin(forges::add(app, request)).await.map_err(|error| {
+            let field = if error.kind == ErrorKind::Unavailable { "url" } else { "org" };
+            error.at(field)
+        })?;
+    let hook = HookSetup { kind: forge.kind, url: &forge.hook_url, secret: hook_secret.as_deref().unwrap_or_default() };
+    let next_steps = html! {
+        ol.steps { @for text in steps::list(&forge.org, &hook) { li { div.stack { (step(&text)) } } } }
+        div.row {
+            a.button.primary href=(super::forges::add_endpoint_path(&forge)) { "Add endpoint" }
+            a.button href=(links::forge(&forge.name)) { "Done" }
+        }
+    };
+    let followed = count(forge.repositories, "repository", "repositories");
+    let screen =
+        Screen::new("Forge added").subtitle(format!("Following {followed} of {} at {}.", forge.org, forge.url));
+    Ok(screen.show(html! {
+        div.stack.narrow { (ui::warnings(&ui::spelled(&warnings))) (ui::card("Next steps", next_steps)) }
+    }))
+}
+
+/// Sets the indented lines as code.
+fn step(text: &str) -> Markup {
+    let is_code = |line: &str| line.starts_with("  ");
+    let lines = Vec::from_iter(text.lines());
+    let block = |lines: &[&str]| {
+        let trimmed = Vec::from_iter(lines.iter().map(|line| line.trim_start()));
+        if is_code(lines[0]) { ui::code(&trimmed.join("\n")) } else { ui::prose(&trimmed.join(" ")) }
+    };
+    html! { @for same in lines.chunk_by(|one, next| is_code(one) == is_code(next)) { (block(same)) } }
+}
