@@ -2,12 +2,11 @@
 
 import itertools
 import os
-from pathlib import Path
 
 import pytest
 from harness.surehook import start
 from playwright.sync_api import expect, sync_playwright
-from support import PUBLIC_URL, Project, receiver, sign_in
+from support import PUBLIC_URL, Project, embedded_database, receiver, sign_in
 
 NUMBERS = itertools.count(1)
 TIMEOUT_MS = 60_000
@@ -44,9 +43,7 @@ def origin(surehook):
 
 @pytest.fixture(scope="session")
 def database_url(surehook):
-    """The embedded server's lock file names its socket directory."""
-    lock_file = Path(surehook.command[-1], "postgres/postmaster.pid")
-    return f"host={lock_file.read_text().splitlines()[4]} user=surehook dbname=surehook"
+    return embedded_database(surehook)
 
 
 @pytest.fixture(scope="session")

@@ -15,6 +15,7 @@ from playwright.sync_api import expect
 
 # Only printed, never contacted.
 PUBLIC_URL = "https://git.example.invalid"
+PAGES = Path(__file__).parents[2] / "crates/surehook-web/src/dashboard/pages"
 MARKUP = '"></pre></title><img class=injected src=x><script class=injected>window.injected=1</script>'
 
 
@@ -52,6 +53,12 @@ class Project(Repository):
         return subprocess.check_output(
             command, cwd=self.clone.directory, env=env, stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT_S
         )
+
+
+def embedded_database(surehook):
+    """The connection string of the embedded server, whose lock file names its socket directory."""
+    lock_file = Path(surehook.command[-1], "postgres/postmaster.pid")
+    return f"host={lock_file.read_text().splitlines()[4]} user=surehook dbname=surehook"
 
 
 def sign_in(page, token, path="/"):

@@ -1,13 +1,11 @@
 """Sessions, sign-in links, CSRF, the content security policy, and the view of a repository token."""
 
 import re
-from pathlib import Path
 
 from harness.processes import free_port, run, server
 from playwright.sync_api import expect
-from support import PUBLIC_URL, Project, check_page, fill, follow, press, see, sign_in
+from support import PAGES, PUBLIC_URL, Project, check_page, fill, follow, press, see, sign_in
 
-PAGES = Path(__file__).parents[2] / "crates/surehook-web/src/dashboard/pages"
 SOME_ID = "00000000-0000-0000-0000-000000000000"
 OPEN_TO_REPOSITORY_TOKENS = ("", "events", "deliveries", "search", "push", SOME_ID)
 

@@ -2,18 +2,23 @@
 
 use axum::body::Body;
 use axum::http::Request;
-use serde_json::json;
+use serde_json::{Value, json};
 use surehook_test_app::{TestApp, TestResponse};
 
-/// An administrator who is signed in to the dashboard.
+/// Somebody who is signed in to the dashboard.
 pub(crate) struct Browser<'a> {
     test: &'a TestApp,
     cookie: String,
 }
 
 impl<'a> Browser<'a> {
+    /// Signs in as an administrator.
     pub(crate) async fn sign_in(test: &'a TestApp) -> Self {
-        let token = test.token(json!({ "is_admin": true })).await;
+        Self::with_token(test, json!({ "is_admin": true })).await
+    }
+
+    pub(crate) async fn with_token(test: &'a TestApp, grants: Value) -> Self {
+        let token = test.token(grants).await;
         let anonymous = Self { test, cookie: String::new() };
         let response = anonymous.submit("/-/sign-in", &format!("token={token}")).await;
         let cookie = response.headers["set-cookie"].to_str().unwrap();
