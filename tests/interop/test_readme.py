@@ -9,6 +9,7 @@ import pytest
 from harness import gitea
 from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, free_port, server
+from harness.team import Account
 
 README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
 QUICK_STARTS = ["On a forge", "On this machine", "Hosted by surehook", "From your own transactions"]
@@ -76,6 +77,15 @@ def complaints(output):
     return re.findall(r"^.*(?:Z +(?:WARN|ERROR) |[Ww]arning:|[Ee]rror:).*", output, re.MULTILINE)
 
 
+def read_only_token(forge):
+    """The token of an owner of acme, with only the scopes that the README names."""
+    [row] = re.findall(r"^\| Gitea, Forgejo \|.*", README, re.MULTILINE)
+    member = Account(forge, "ada")
+    [owners] = forge.request("GET", "orgs/acme/teams")
+    forge.request("PUT", f"teams/{owners['id']}/members/{member.name}")
+    return member.create_token("surehook", re.findall(r"`(read:\w+)`", row))
+
+
 @pytest.fixture
 def trial(tmp_path):
     # Not in pytest's private directory: root runs PostgreSQL under another account.
@@ -99,9 +109,10 @@ def test_a_push_to_a_forge_is_built(trial, tmp_path):
         existing = Clone(tmp_path / "existing", remote)
         existing.commit("Initial commit", "README.md")
         existing.git("push", remote, "main")
+        token = read_only_token(forge)
         trial.replacements["https://git.example.com/acme/app.git"] = remote
         trial.replacements["https://git.example.com"] = f"http://127.0.0.1:{forge.port}"
-        output = trial.follow("On a forge", before=f"echo {forge.token} > token.txt\n", after=WAIT_FOR_BUILD)
+        output = trial.follow("On a forge", before=f"echo {token} > token.txt\n", after=WAIT_FOR_BUILD)
     # This Gitea has no TLS.
     assert [line for line in complaints(output) if "unencrypted" not in line] == []
 
