@@ -38,6 +38,8 @@ from push import ENVIRONMENT, HISTORY_COMMITS, Servers, free_port, row, run, ser
 CLIENTS = 8
 PUSHES_ALONE = 15
 PUSHES_PER_CLIENT = 10
+# The kernel counts CPU time in ticks of 10 ms, so that measurement is as long as this many rounds.
+CPU_ROUNDS = 3
 # Lets a server finish its work, so that it does not slow down the next push.
 PAUSE_S = 0.02
 PLAIN = "git http-backend"
@@ -225,13 +227,13 @@ def push_alone(contenders: list[Contender], pushes: int) -> None:
 
 
 def push_together(contender: Contender, pushes: int) -> float:
-    """Returns the pushes per second."""
+    """Returns the pushes per second, until the last push has returned and the last webhook has arrived."""
     start = time.perf_counter()
     with ThreadPoolExecutor(CLIENTS) as pool:
         batches = list(pool.map(lambda client: [client.push() for _ in range(pushes)], contender.clients))
-    rate = pushes * len(batches) / (time.perf_counter() - start)
-    for commit in (commit for batch in batches for commit in batch):
-        contender.arrival(commit)
+    pushed = time.perf_counter()
+    end = max(pushed, *(contender.arrival(commit) or pushed for batch in batches for commit in batch))
+    rate = pushes * len(batches) / (end - start)
     time.sleep(PAUSE_S * contender.divisor)
     return rate
 
@@ -239,7 +241,7 @@ def push_together(contender: Contender, pushes: int) -> float:
 def measure(root: Path, contenders: list[Contender], rounds: int, alone: int, together: int) -> None:
     for number in range(CLIENTS):
         directory = root / f"clients/app-{number}.git"
-        commits = create_history(directory, (rounds + 1) * (alone + together))
+        commits = create_history(directory, (rounds + 1) * (alone + together) + CPU_ROUNDS * together)
         for contender in contenders:
             contender.clients.append(Client(directory, *contender.create(directory.stem), iter(commits)))
     # The first push sends the history, and the others warm the caches.
@@ -255,6 +257,17 @@ def measure(root: Path, contenders: list[Contender], rounds: int, alone: int, to
             print(contender.name, metric, *(f"{value:.1f}" for value in values), file=sys.stderr)
 
 
+def report_cpu(servers: Servers, contender: Contender, pushes: int) -> None:
+    """Prints the CPU time of the server's processes for each of the concurrent pushes to surehook."""
+    before = servers.cpu_seconds()
+    push_together(contender, pushes)
+    spent = [
+        1000 * (end - start) / (pushes * CLIENTS) for start, end in zip(before, servers.cpu_seconds(), strict=True)
+    ]
+    title = "CPU time for each of those pushes in surehook / PostgreSQL / git"
+    row(title, " / ".join(f"{milliseconds:.1f}" for milliseconds in spent) + " ms", "", "", "")
+
+
 def report(contenders: list[Contender]) -> None:
     def print_row(title: str, metric: str, unit: str, target: Callable[[float], str]) -> None:
         medians = {each.name: statistics.median(each.samples[metric]) for each in contenders if metric in each.samples}
@@ -264,8 +277,9 @@ def report(contenders: list[Contender]) -> None:
         row(title, f"{ours:.0f}{unit}", others if PLAIN in medians else f"{PLAIN} {others}", ratio, target(ratio))
 
     verdict = {True: "met", False: "missed"}
-    print_row("A one-commit push", "push", " ms", lambda ratio: f"at most 1.1: {verdict[ratio <= 1.1]}")
-    print_row(f"Pushes from {CLIENTS} clients", "rate", "/s", lambda ratio: f"at least 0.9: {verdict[ratio >= 0.9]}")
+    print_row("A one-commit push", "push", " ms", lambda ratio: f"at most 1.05: {verdict[ratio <= 1.05]}")
+    title = f"Pushes from {CLIENTS} clients, until the last webhook"
+    print_row(title, "rate", "/s", lambda ratio: f"at least 0.95: {verdict[ratio >= 0.95]}")
     print_row("From the start of a push to its webhook", "webhook", " ms", lambda _: "")
 
 
@@ -296,9 +310,13 @@ def main() -> None:
             contenders.append(stack.enter_context(gitea(arguments.gitea.absolute(), root / "gitea", receiver)))
         else:
             print("Gitea is left out; `tests/interop/run gitea` installs it", file=sys.stderr)
-        sizes = (1, 1, 1) if arguments.smoke else (arguments.rounds, PUSHES_ALONE, PUSHES_PER_CLIENT)
-        measure(root, contenders, *sizes)
+        together = 1 if arguments.smoke else PUSHES_PER_CLIENT
+        if arguments.smoke:
+            measure(root, contenders, rounds=1, alone=1, together=together)
+        else:
+            measure(root, contenders, arguments.rounds, PUSHES_ALONE, together)
         report(contenders)
+        report_cpu(servers, contenders[0], CPU_ROUNDS * together)
 
 
 if __name__ == "__main__":
