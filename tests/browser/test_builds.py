@@ -28,7 +28,7 @@ def test_a_pusher_follows_the_link_to_the_result_of_the_build(page, new_page, pr
     expect(lines).to_have_count(4)
     for name, text in [("busy", "Blocked.*HTTP 503"), ("held", "Paused"), ("docs", "Filtered.*--branch")]:
         expect(lines.filter(has_text=f"{project.name}-{name}")).to_contain_text(re.compile(text))
-    expect(build).to_contain_text("Waiting")
+    expect(build).to_contain_text("Expected")
     report("pending", "javascript:alert(1)")
     expect(build).to_contain_text(f"Runningci/test: {MARKUP}")
     assert "javascript:" not in pusher.content()

@@ -177,7 +177,7 @@ fn arrivals_match_events(records: &Records, verdict: &mut Verdict) {
             Some(Status::Dead) => verdict.find(Kind::Dead, 1, name),
             Some(Status::Published) if dropped.contains(event.event_id.as_str()) => {}
             Some(Status::Published) => {
-                verdict.find(Kind::Lost, 1, || format!("{} is published but never arrived", name()));
+                verdict.find(Kind::Lost, 1, || format!("{} is recorded as delivered but never arrived", name()));
             }
             None => verdict.find(Kind::Lost, 1, || format!("{} has no delivery", name())),
         }

@@ -39,7 +39,7 @@ fn rows(outcome: &Outcome) -> Vec<(&'static str, String)> {
         ("built twice", verdict.built_twice.to_string()),
         ("built before the commit existed", verdict.built_early.to_string()),
         ("still pending", verdict.pending.to_string()),
-        ("dead, replayed", format!("{}, {}", verdict.dead, verdict.replayed)),
+        ("dead letters, replayed", format!("{}, {}", verdict.dead, verdict.replayed)),
         (
             "requests, failed",
             format!("{}, {} ({:.0} %)", outcome.attempts.requests, outcome.attempts.failed, outcome.failed_percent),

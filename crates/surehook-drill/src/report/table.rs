@@ -53,7 +53,7 @@ pub fn all(outcomes: &[Outcome]) -> String {
         "built",
         "built twice",
         "pending",
-        "dead",
+        "dead letters",
         "failed %",
         "drained",
         "",
