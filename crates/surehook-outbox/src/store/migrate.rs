@@ -69,6 +69,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261231_gone_endpoints",
     "20261231_caseless_names",
     "20261231_event_type_globs",
+    "20261231_move_staged",
 ];
 
 /// From this migration on, `functions.sql` applies.

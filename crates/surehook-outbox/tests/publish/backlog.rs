@@ -3,7 +3,7 @@
 use surehook_outbox::{Wake, Worker};
 use surehook_testkit::eventually;
 
-use super::{outbox_with_receiver, publish};
+use super::{client_after, outbox_with_receiver, publish};
 use crate::common::{DEADLINE, Outbox, settings};
 
 const STUCK_EVENTS: i64 = 3000;
@@ -71,6 +71,58 @@ async fn a_batch_is_limited_by_its_deliveries_and_bytes() {
     let large = "SELECT outbox_publish('Unheard', 'a', to_jsonb(repeat('x', 1000000))) FROM generate_series(1, 9)";
     outbox.sql.batch_execute(large).await.unwrap();
     assert_eq!(fan_out(&outbox, 2000).await, 8);
+}
+
+#[tokio::test]
+async fn a_batch_keeps_each_payload_and_its_deliveries_point_to_it() {
+    let outbox = Outbox::new().await;
+    outbox.endpoint("ci", "http://receiver.invalid/", "").await;
+    // The payloads are stored plainly, compressed, and outside their rows. Rewriting some rows puts the table out of order.
+    let setup = "SELECT outbox_publish('T', 'key-' || n % 4, CASE n % 3
+                            WHEN 0 THEN to_jsonb(n)
+                            WHEN 1 THEN to_jsonb(repeat(n::text, 10000))
+                            ELSE (SELECT jsonb_agg(md5(n || ' ' || i)) FROM generate_series(1, 1000) AS i) END)
+                   FROM generate_series(1, 30) AS n;
+                 UPDATE outbox_staged_events SET aggregate_name = 'name-' || staged_id WHERE staged_id % 2 = 1;
+                 DELETE FROM outbox_staged_events WHERE staged_id % 10 = 5;
+                 CREATE TABLE expected AS
+                 SELECT *, row_number() OVER (PARTITION BY ordering_key ORDER BY staged_id) AS seq FROM outbox_staged_events";
+    outbox.sql.batch_execute(setup).await.unwrap();
+    assert_eq!(fan_out(&outbox, 2000).await, 27);
+    let intact = "SELECT count(*) FROM expected
+                    JOIN outbox_events AS e USING (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+                    JOIN outbox_deliveries AS d USING (event_id, seq)
+                   WHERE d.event_place = e.ctid AND d.event_created_at = e.created_at";
+    assert_eq!(outbox.count(intact).await, 27);
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_staged_events").await, 0);
+}
+
+#[tokio::test]
+async fn a_batch_omits_the_events_that_a_concurrent_batch_has_taken() {
+    for taken in [2, 5] {
+        let outbox = Outbox::new().await;
+        outbox.endpoint("ci", "http://receiver.invalid/", "").await;
+        let numbered = "SELECT outbox_publish('Numbered', 'a', to_jsonb(n)) FROM generate_series(1, 5) AS n";
+        outbox.sql.batch_execute(numbered).await.unwrap();
+        let batch = |events_max: i64| {
+            format!(
+                "SELECT events::bigint FROM outbox_fan_out_staged(0, 100, '{{a}}', NULL, {events_max}, 600000, NULL, 0, NULL, NULL, NULL)"
+            )
+        };
+        let first = client_after(&outbox, &format!("BEGIN; {}", batch(taken))).await;
+        let second = outbox.test_database.client().await;
+        let commit_first = async {
+            let is_waiting = "SELECT count(*) > 0 FROM pg_stat_activity
+                               WHERE datname = current_database() AND wait_event = 'transactionid'";
+            outbox.until(is_waiting).await;
+            first.batch_execute("COMMIT").await.unwrap();
+        };
+        let whole_batch = batch(10);
+        let (row, ()) = tokio::join!(second.query_one(whole_batch.as_str(), &[]), commit_first);
+        assert_eq!(row.unwrap().get::<_, i64>(0), 5 - taken);
+        assert_eq!(outbox.pending().await, 5);
+        assert_eq!(outbox.count(OUT_OF_ORDER).await, 0);
+    }
 }
 
 async fn assert_stuck_backlog_is_skipped(wake: Wake) {

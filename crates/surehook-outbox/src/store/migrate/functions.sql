@@ -13,7 +13,7 @@ DECLARE
         'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])'];
     internal text[] := ARRAY[
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
-        'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events',
+        'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
         'outbox_database_identity', 'outbox_delivery_id', 'outbox_enqueue_and_claim', 'outbox_ensure_partitions',
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',
         'outbox_describe_dead_letter', 'outbox_failure_cause', 'outbox_push_ref', 'outbox_set_lane_turn',
