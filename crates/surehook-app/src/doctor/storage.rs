@@ -64,7 +64,7 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
         let members = watches::members(database, storage.storage_id, Some(watch.watch_id)).await?;
         watched.extend(members.iter().map(|member| member.repository_id));
         let path = watch.path.clone();
-        let storage_root = storage.root.clone();
+        let storage_root = root.to_owned();
         findings.extend(on_disk(&path, move || super::watches::check(&watch, &members, &storage_root)).await?);
     }
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
