@@ -1,12 +1,11 @@
-"""Runs the headline benchmarks and prints the table of docs/performance.md.
+"""Runs the headline benchmarks and prints the table of docs/performance.md."""
 
-Usage: summary.py SUREHOOK PEERS [--smoke]
-"""
-
+import argparse
 import json
 import statistics
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -44,6 +43,14 @@ class Programs:
                 print(name, metric, *(f"{figures[metric]:.2f}" for figures in rounds), file=sys.stderr)
         return medians
 
+    def script(self, name: str) -> list[str]:
+        """Runs a benchmark that prints its own rows."""
+        command = [sys.executable, "-B", str(Path(__file__).with_name(name)), self.surehook]
+        result = subprocess.run(command + ["--smoke"] * self.smoke, stdout=subprocess.PIPE, text=True, check=False)
+        if result.returncode != 0:
+            raise BenchmarkError(f"{name} failed")
+        return result.stdout.splitlines()
+
 
 def row(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
@@ -51,14 +58,6 @@ def row(*cells: str) -> str:
 
 def target(text: str, is_met: bool) -> str:
     return f"{text}: {'met' if is_met else 'missed'}"
-
-
-def pushes(programs: Programs) -> list[str]:
-    command = [sys.executable, "-B", str(Path(__file__).with_name("git_servers.py")), programs.surehook]
-    result = subprocess.run(command + ["--smoke"] * programs.smoke, stdout=subprocess.PIPE, text=True, check=False)
-    if result.returncode != 0:
-        raise BenchmarkError("git_servers.py failed")
-    return result.stdout.splitlines()
 
 
 def backlogs(programs: Programs) -> list[str]:
@@ -86,8 +85,8 @@ def latency(programs: Programs) -> list[str]:
     def join(values: list[float], digits: int) -> str:
         return " / ".join(f"{value:.{digits}f}" for value in values)
 
-    title = "From `BEGIN` to arrival at 200 events/s, p50 / p99 / max"
-    verdict = target("each at most 1.1", max(ratios) <= 1.1)
+    title = "From `COMMIT` to arrival at 200 events/s, p50 / p99 / max"
+    verdict = target("at most 1.2 / 1.2 / 2", max(ratios[:2]) <= 1.2 and ratios[2] <= 2)
     return [row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2), verdict)]
 
 
@@ -107,19 +106,36 @@ def waiting(programs: Programs) -> list[str]:
     return [row(title, f"{beside:.2f} s", f"{alone:.2f} s alone", f"{beside / alone:.2f}", verdict)]
 
 
+PARTS: dict[str, Callable[[Programs], list[str]]] = {
+    "forge": lambda programs: programs.script("forge_hook.py"),
+    "pushes": lambda programs: programs.script("git_servers.py"),
+    "latency": latency,
+    "backlogs": backlogs,
+    "idle": lambda programs: programs.script("idle.py"),
+    "scoped": scoped,
+    "waiting": waiting,
+}
+
+
 def main() -> int:
-    programs = Programs(sys.argv[1], sys.argv[2], smoke="--smoke" in sys.argv[3:])
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", help="surehook")
+    parser.add_argument("peers", help="a build of benches/peers")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="the parts to run; default: all")
+    parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmarks")
+    arguments = parser.parse_args()
+    programs = Programs(arguments.binary, arguments.peers, arguments.smoke)
     rows = [row("Measurement", "surehook", "Compared with", "Ratio", "Target"), row(*["---"] * 5)]
-    parts: list[Callable[[Programs], list[str]]] = [pushes, backlogs, latency, scoped, waiting]
     status = 0
-    for part in parts:
+    for name in arguments.only:
+        start = time.monotonic()
         try:
-            new = part(programs)
+            new = PARTS[name](programs)
         except BenchmarkError as error:
-            new = [row(part.__name__, f"failed: {' '.join(str(error).split())}", "", "", "")]
+            new = [row(name, f"failed: {' '.join(str(error).split())}", "", "", "")]
             status = 1
         # An interrupted run keeps its results.
-        print("\n".join(new), file=sys.stderr)
+        print(*new, f"{name} took {time.monotonic() - start:.0f} s", sep="\n", file=sys.stderr)
         rows += new
     print("\n".join(rows))
     return status

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// start is the id of a committed job, and the time before its transaction asked for a connection.
+// start is the id of a committed job, and the time before its COMMIT was sent.
 type start [2]int64
 
 // produce is an open loop: a slow transaction does not delay the next one.
@@ -52,5 +52,6 @@ func (c *contender) commitOne(ctx context.Context, all load, n int) (start, erro
 	if _, err := c.inserters[n%len(c.inserters)].InsertTx(ctx, transaction, job, nil); err != nil {
 		return start{}, err
 	}
-	return start{int64(job.ID), job.At}, transaction.Commit(ctx)
+	commitNs := time.Now().UnixNano()
+	return start{int64(job.ID), commitNs}, transaction.Commit(ctx)
 }

@@ -5,12 +5,15 @@ use std::path::PathBuf;
 use clap::{Parser, ValueEnum};
 
 use crate::contender::{self, Setup};
+use crate::publisher::Schedule;
 
 /// The subcommands of child processes.
 #[derive(Debug, Parser)]
 pub(crate) enum Hidden {
     /// The receiver.
     Sink { endpoints: u16 },
+    /// The producer of the long run.
+    Publisher(Schedule),
     /// A worker or producer.
     Contender {
         name: String,
@@ -90,7 +93,7 @@ pub(crate) enum Scenario {
     Slow,
     /// Deliver a backlog of 10,000 with one delivery per lane
     Many,
-    /// Latency from before BEGIN to arrival, at 200 events per second
+    /// Latency from before COMMIT to arrival, at 200 events per second
     Steady,
     /// Latency at a healthy endpoint while another hangs
     NeighbourHangs,

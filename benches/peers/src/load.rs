@@ -17,7 +17,7 @@ pub(crate) struct Load {
 }
 
 /// One delivery.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Item {
     pub(crate) id: u32,
     pub(crate) lane: u32,
@@ -72,8 +72,8 @@ impl Item {
     }
 }
 
-/// Extracts the endpoint, id, lane and position from a payload.
-pub(crate) fn parse(body: &[u8]) -> Option<(u16, u32, u32, u32)> {
+/// Extracts the delivery and its creation time from a payload.
+pub(crate) fn parse(body: &[u8]) -> Option<(Item, u64)> {
     let mut numbers = [0u64; 5];
     let mut bytes = body.iter().copied().peekable();
     for number in &mut numbers {
@@ -84,8 +84,14 @@ pub(crate) fn parse(body: &[u8]) -> Option<(u16, u32, u32, u32)> {
             *number = number.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
         }
     }
-    let [_, endpoint, id, lane, seq] = numbers;
-    Some((endpoint.try_into().ok()?, id.try_into().ok()?, lane.try_into().ok()?, seq.try_into().ok()?))
+    let [made_ns, endpoint, id, lane, seq] = numbers;
+    let item = Item {
+        id: id.try_into().ok()?,
+        lane: lane.try_into().ok()?,
+        endpoint: endpoint.try_into().ok()?,
+        seq: seq.try_into().ok()?,
+    };
+    Some((item, made_ns))
 }
 
 #[cfg(test)]
@@ -101,13 +107,16 @@ mod tests {
         let item = load().item(57);
         let payload = item.payload(1_790_000_000_123_456_789, 1500);
         assert_eq!(payload.len(), 1500);
-        assert_eq!(parse(payload.as_bytes()), Some((7, 57, 17, 2)));
+        assert_eq!(
+            parse(payload.as_bytes()),
+            Some((Item { endpoint: 7, id: 57, lane: 17, seq: 2 }, 1_790_000_000_123_456_789))
+        );
     }
 
     #[test]
     fn it_also_reads_jsonb() {
         let body = br#"{"at": 1, "ep": 2, "id": 3, "ln": 4, "sq": 5, "text": "9"}"#;
-        assert_eq!(parse(body), Some((2, 3, 4, 5)));
+        assert_eq!(parse(body), Some((Item { endpoint: 2, id: 3, lane: 4, seq: 5 }, 1)));
         assert_eq!(parse(b"hello"), None);
     }
 

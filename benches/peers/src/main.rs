@@ -9,6 +9,7 @@ mod contender;
 mod cpu;
 mod load;
 mod post;
+mod publisher;
 mod report;
 mod scenario;
 mod server;
@@ -20,10 +21,11 @@ use clap::Parser as _;
 use crate::cli::{Hidden, Options};
 
 fn main() -> Result<()> {
-    // Child processes run this program with one of two hidden subcommands.
+    // Child processes run this program with a hidden subcommand. `long_run.py` starts two of them itself.
     match std::env::args().nth(1).as_deref() {
-        Some("sink" | "contender") => match Hidden::parse() {
+        Some("sink" | "publisher" | "contender") => match Hidden::parse() {
             Hidden::Sink { endpoints } => sink::main(endpoints),
+            Hidden::Publisher(schedule) => publisher::main(schedule),
             Hidden::Contender { name, setup } => contender::main(&name, setup),
         },
         _ => {

@@ -105,11 +105,13 @@ impl Contender for Graphile {
         Ok(())
     }
 
-    async fn enqueue(&self, _item: Item, payload: String) -> Result<()> {
+    async fn enqueue(&self, _item: Item, payload: String) -> Result<u64> {
         let job = job(&payload)?;
         let mut transaction = self.producer.begin().await?;
         self.utils.clone().with_executor(&mut *transaction).add_raw_job(&job.identifier, job.payload, job.spec).await?;
-        Ok(transaction.commit().await?)
+        let commit_ns = now_ns();
+        transaction.commit().await?;
+        Ok(commit_ns)
     }
 
     async fn pending(&self) -> Result<bool> {

@@ -4,6 +4,7 @@ use anyhow::{Result, bail};
 use deadpool_postgres::Pool;
 
 use super::{Contender, Setup};
+use crate::clock::now_ns;
 use crate::load::{Item, Load};
 
 const NO_WORKER: &str = "this contender has no worker; use it with the scenario `produce`";
@@ -31,13 +32,15 @@ impl Contender for Insert {
         bail!(NO_WORKER)
     }
 
-    async fn enqueue(&self, item: Item, payload: String) -> Result<()> {
+    async fn enqueue(&self, item: Item, payload: String) -> Result<u64> {
         let sql = "INSERT INTO events (event_type, aggregate_id, payload) VALUES ($1, $2, $3::text::jsonb)";
         let mut client = self.0.get().await?;
         let transaction = client.transaction().await?;
         let statement = transaction.prepare_cached(sql).await?;
         transaction.execute(&statement, &[&item.endpoint.to_string(), &item.lane.to_string(), &payload]).await?;
-        Ok(transaction.commit().await?)
+        let commit_ns = now_ns();
+        transaction.commit().await?;
+        Ok(commit_ns)
     }
 
     async fn pending(&self) -> Result<bool> {

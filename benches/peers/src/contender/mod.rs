@@ -112,8 +112,8 @@ trait Contender: Sized + Send + Sync + 'static {
     fn prepare(&self) -> impl Future<Output = Result<()>> + Send;
     fn fill(&self, load: Load) -> impl Future<Output = Result<()>> + Send;
     fn start(&mut self) -> impl Future<Output = Result<()>> + Send;
-    /// Adds one event between an explicit BEGIN and COMMIT.
-    fn enqueue(&self, item: Item, payload: String) -> impl Future<Output = Result<()>> + Send;
+    /// Adds one event between an explicit BEGIN and COMMIT. Returns the time before it sent the COMMIT.
+    fn enqueue(&self, item: Item, payload: String) -> impl Future<Output = Result<u64>> + Send;
     /// Whether any delivery is not yet recorded as complete.
     fn pending(&self) -> impl Future<Output = Result<bool>> + Send;
 }

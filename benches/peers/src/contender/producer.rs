@@ -10,7 +10,7 @@ use super::{Contender, PRODUCER_CONNECTIONS};
 use crate::clock::now_ns;
 use crate::load::Load;
 
-/// The id of each committed event, and the time before its transaction asked for a connection.
+/// The id of each committed event, and the time before its COMMIT was sent.
 pub(crate) type Starts = Vec<(u32, u64)>;
 
 /// An open loop: a slow transaction does not delay the next one.
@@ -44,7 +44,7 @@ pub(super) async fn saturate<C: Contender>(contender: &Arc<C>, load: Load, secon
 }
 
 async fn commit_one<C: Contender>(contender: Arc<C>, load: Load, n: u32) -> Result<(u32, u64)> {
-    let (item, start_ns) = (load.item(n), now_ns());
-    contender.enqueue(item, item.payload(start_ns, load.payload_bytes)).await?;
-    Ok((item.id, start_ns))
+    let item = load.item(n);
+    let commit_ns = contender.enqueue(item, item.payload(now_ns(), load.payload_bytes)).await?;
+    Ok((item.id, commit_ns))
 }

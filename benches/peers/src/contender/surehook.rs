@@ -66,7 +66,7 @@ impl Contender for Surehook {
         bail!("the worker is a process of the surehook binary")
     }
 
-    async fn enqueue(&self, item: Item, payload: String) -> Result<()> {
+    async fn enqueue(&self, item: Item, payload: String) -> Result<u64> {
         let sql = match self.api {
             Api::Publish => "SELECT outbox_publish($1, $2, $3::text::jsonb)",
             Api::Enqueue => "SELECT outbox_enqueue($1, $2, convert_to($3, 'UTF8'))",
@@ -76,7 +76,9 @@ impl Contender for Surehook {
         let transaction = client.transaction().await?;
         let statement = transaction.prepare_cached(sql).await?;
         transaction.execute(&statement, &[&event_type, &aggregate_id, &payload]).await?;
-        Ok(transaction.commit().await?)
+        let commit_ns = now_ns();
+        transaction.commit().await?;
+        Ok(commit_ns)
     }
 
     async fn pending(&self) -> Result<bool> {

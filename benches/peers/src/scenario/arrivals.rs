@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn repeats_and_inversions_are_counted_once_each() {
-        let arrival = |at_ns, id, lane, seq, accepted| Arrival { at_ns, id, lane, seq, endpoint: 0, accepted };
+        let arrival =
+            |at_ns, id, lane, seq, accepted| Arrival { at_ns, made_ns: 0, id, lane, seq, endpoint: 0, accepted };
         let summary = Summary::of(&[
             arrival(1, 0, 7, 0, false),
             arrival(2, 1, 7, 1, true),

@@ -1,4 +1,4 @@
-//! A running worker with its producer, and the latency from before BEGIN to the receiver.
+//! A running worker with its producer, and the latency from before COMMIT to the receiver.
 
 use std::time::Duration;
 

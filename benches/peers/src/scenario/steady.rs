@@ -1,9 +1,10 @@
-//! Latency and CPU time per event at a low, fixed rate.
+//! Latency and CPU time per event at a low, fixed rate. Every event counts, including the first after the
+//! worker's start.
 
 use anyhow::Result;
 
 use super::pipeline::{Latencies, Pipeline};
-use super::{Bench, ENDPOINTS, Outcome, TAIL, TIMEOUT_MS, WARM_UP_S};
+use super::{Bench, ENDPOINTS, Outcome, TAIL, TIMEOUT_MS};
 use crate::cli::Options;
 use crate::clock::now_ns;
 use crate::load::Load;
@@ -21,7 +22,7 @@ pub(crate) const METRICS: &[Metric] = &[
 
 pub(crate) async fn run(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcome> {
     let per_second = options.per_second.unwrap_or(200);
-    let deliveries = per_second * (WARM_UP_S + options.seconds.unwrap_or(20));
+    let deliveries = per_second * options.seconds.unwrap_or(20);
     let load = Load::new(deliveries, options.lanes.unwrap_or(200), ENDPOINTS, options.payload_bytes);
     let database = bench.empty(name).await?;
     let mut pipeline = Pipeline::start(bench, name, &database, TIMEOUT_MS).await?;
@@ -32,7 +33,7 @@ pub(crate) async fn run(bench: &mut Bench, options: &Options, name: &str) -> Res
     pipeline.kill().await?;
 
     let summary = bench.summary().await?;
-    let mut latencies = Latencies::of(&starts, &summary, now_ns(), |id| id >= per_second * WARM_UP_S);
+    let mut latencies = Latencies::of(&starts, &summary, now_ns(), |_| true);
     let mut outcome = Outcome::of_deliveries(&summary, deliveries, before, after);
     outcome.figures.extend(
         [("p50_ms", 0.5), ("p99_ms", 0.99), ("max_ms", 1.0)]

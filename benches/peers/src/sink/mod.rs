@@ -4,6 +4,7 @@
 //! It reads one command per line, writes one response per line, and exits at the end of its input.
 
 mod request;
+mod tally;
 
 use std::cell::RefCell;
 use std::fs::File;
@@ -20,8 +21,9 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, LocalSet, spawn_local};
 
+use self::tally::{Period, Tally};
 use crate::clock::now_ns;
-use crate::load;
+use crate::load::{self, Item};
 
 /// How an endpoint behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +53,8 @@ pub(crate) enum Command {
     Dump(String),
     /// Returns the counters.
     Stats,
+    /// Also returns the figures of the period since the previous `EndPeriod`.
+    EndPeriod,
 }
 
 /// One line of the sink's output, after each command.
@@ -64,12 +68,16 @@ pub(crate) struct Response {
     pub(crate) in_flight: Vec<u32>,
     pub(crate) in_flight_max: Vec<u32>,
     pub(crate) connections: Vec<u32>,
+    /// Set after [`Command::EndPeriod`].
+    pub(crate) period: Option<Period>,
 }
 
 /// One request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival {
     pub(crate) at_ns: u64,
+    /// The time in its payload.
+    pub(crate) made_ns: u64,
     pub(crate) id: u32,
     pub(crate) lane: u32,
     pub(crate) seq: u32,
@@ -85,7 +93,8 @@ impl Arrival {
         file.write_all(&self.lane.to_le_bytes())?;
         file.write_all(&self.seq.to_le_bytes())?;
         file.write_all(&self.endpoint.to_le_bytes())?;
-        file.write_all(&[u8::from(self.accepted)])
+        file.write_all(&[u8::from(self.accepted)])?;
+        file.write_all(&self.made_ns.to_le_bytes())
     }
 
     /// Reads a file that [`Command::Dump`] has written.
@@ -93,7 +102,7 @@ impl Arrival {
         let number = |bytes: &[u8]| bytes.iter().rev().fold(0u64, |sum, byte| sum << 8 | u64::from(*byte));
         let small = |bytes: &[u8]| u32::try_from(number(bytes)).unwrap_or(u32::MAX);
         bytes
-            .chunks_exact(23)
+            .chunks_exact(31)
             .map(|record| Self {
                 at_ns: number(&record[..8]),
                 id: small(&record[8..12]),
@@ -101,6 +110,7 @@ impl Arrival {
                 seq: small(&record[16..20]),
                 endpoint: u16::try_from(number(&record[20..22])).unwrap_or(u16::MAX),
                 accepted: record[22] == 1,
+                made_ns: number(&record[23..]),
             })
             .collect()
     }
@@ -115,6 +125,7 @@ struct State {
     /// By id.
     seen: Vec<bool>,
     accepted: u32,
+    tally: Tally,
     endpoints: Vec<Endpoint>,
 }
 
@@ -159,14 +170,14 @@ async fn run(endpoints: u16) -> Result<()> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     while let Some(line) = lines.next_line().await? {
         let command = serde_json::from_str(&line).with_context(|| format!("invalid command: {line}"))?;
-        execute(&shared, command).await?;
-        let response = shared.borrow().response();
+        let response = execute(&shared, command).await?;
         println!("{}", serde_json::to_string(&response)?);
     }
     Ok(())
 }
 
-async fn execute(shared: &Shared, command: Command) -> Result<()> {
+async fn execute(shared: &Shared, command: Command) -> Result<Response> {
+    let mut period = None;
     match command {
         Command::Mode(endpoint, mode) => set_mode(shared, endpoint, mode).await?,
         Command::Reset => {
@@ -175,6 +186,7 @@ async fn execute(shared: &Shared, command: Command) -> Result<()> {
             state.resets += 1;
             state.seen.clear();
             state.accepted = 0;
+            state.tally = Tally::default();
             for endpoint in &mut state.endpoints {
                 endpoint.in_flight_max = endpoint.in_flight;
             }
@@ -187,12 +199,13 @@ async fn execute(shared: &Shared, command: Command) -> Result<()> {
             file.flush()?;
         }
         Command::Stats => {}
+        Command::EndPeriod => period = Some(shared.borrow_mut().tally.end_period()),
     }
-    Ok(())
+    Ok(shared.borrow().response(period))
 }
 
 impl State {
-    fn response(&self) -> Response {
+    fn response(&self, period: Option<Period>) -> Response {
         let of = |value: fn(&Endpoint) -> u32| self.endpoints.iter().map(value).collect();
         Response {
             arrivals: self.arrivals.len(),
@@ -200,6 +213,7 @@ impl State {
             in_flight: of(|endpoint| endpoint.in_flight),
             in_flight_max: of(|endpoint| endpoint.in_flight_max),
             connections: of(|endpoint| endpoint.connections),
+            period,
         }
     }
 
@@ -209,11 +223,11 @@ impl State {
 
     /// Records a request, and returns the reset count and its index. `None` if it is not meant for this endpoint.
     fn arrived(&mut self, endpoint: u16, body: &[u8]) -> Option<(u32, usize)> {
-        let (meant_for, id, lane, seq) = load::parse(body)?;
+        let (Item { id, lane, endpoint: meant_for, seq }, made_ns) = load::parse(body)?;
         if meant_for != endpoint {
             return None;
         }
-        self.arrivals.push(Arrival { at_ns: now_ns(), id, lane, seq, endpoint, accepted: false });
+        self.arrivals.push(Arrival { at_ns: now_ns(), made_ns, id, lane, seq, endpoint, accepted: false });
         Some((self.resets, self.arrivals.len() - 1))
     }
 
@@ -225,8 +239,11 @@ impl State {
         if self.seen.len() <= id {
             self.seen.resize(id + 1, false);
         }
-        if !std::mem::replace(&mut self.seen[id], true) {
+        if std::mem::replace(&mut self.seen[id], true) {
+            self.tally.add_duplicate();
+        } else {
             self.accepted += 1;
+            self.tally.add(arrival);
         }
     }
 }
