@@ -9,11 +9,13 @@ set linetype 1 linecolor rgb "#0072b2" linewidth 2
 set linetype 2 linecolor rgb "#d55e00" linewidth 2
 set linetype 3 linecolor rgb "#009e73" linewidth 2
 set linetype 4 linecolor rgb "#cc79a7" linewidth 2
+set linetype 5 linecolor rgb "#e5e5e5" linewidth 1
 set style data lines
 set border 3
 set tics nomirror
-set grid ytics linecolor rgb "#dddddd" dashtype solid
-set key below horizontal samplen 2
+set grid ytics linetype 5
+set ytics scale 0
+set key below horizontal samplen 1 Left reverse font ",11" width -1
 set lmargin 8
 set xlabel "Minute" offset 0,0.5
 set xrange [0:*] noextend
@@ -36,7 +38,7 @@ set title "History with its indexes, MB"
 plot for [table in "events deliveries attempts"] ARG1 using "minute":(column(table."_mb")) title table
 
 set title "Queue tables with their indexes, MB"
-plot ARG1 using "minute":"staged_mb" title "staged events", "" using "minute":"lanes_mb" title "lanes", \
+plot ARG1 using "minute":"staged_mb" title "staged", "" using "minute":"lanes_mb" title "lanes", \
      "" using "minute":"dead_letters_mb" title "dead letters"
 
 unset multiplot
