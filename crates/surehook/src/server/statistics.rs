@@ -26,7 +26,13 @@ impl PeriodicTask for StatisticsRollup {
     type Error = DatabaseError;
 
     fn spec(&self) -> TaskSpec {
-        TaskSpec { retry_after: RETRY_AFTER, ..TaskSpec::new("statistics", EVERY, "cannot roll up statistics") }
+        TaskSpec {
+            // The alert check has the same default interval. Together they would occupy two cores and delay deliveries,
+            // and each would take another connection, on which it has no plans.
+            first_delay: Some(EVERY / 2),
+            retry_after: RETRY_AFTER,
+            ..TaskSpec::new("statistics", EVERY, "cannot roll up statistics")
+        }
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
