@@ -45,7 +45,9 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
                       + (SELECT count(*) FROM outbox_staged_events) AS pending,
                     (SELECT least(min(d.created_at), (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1))
                        FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE ready_at IS NOT NULL LIMIT 10000) AS l
-                       JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1) AS oldest_pending_at,
+                      -- LIMIT keeps the planner from reading whole partitions for a hash join.
+                      CROSS JOIN LATERAL (SELECT created_at FROM outbox_deliveries
+                                           WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS d) AS oldest_pending_at,
                     (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
                     (SELECT count(*)::integer FROM generate_series(1, 8) AS w
                       WHERE to_regclass('outbox_deliveries' || to_char(date_trunc('week', now() AT TIME ZONE 'UTC') + w * interval '1 week',
