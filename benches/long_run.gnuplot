@@ -26,7 +26,7 @@ set title "Events per second (one of ten endpoints fails)"
 plot ARG1 using "minute":"published_per_s" title "published", "" using "minute":"delivered_per_s" title "delivered"
 
 set title "From publishing to arrival, ms"
-plot ARG1 using "minute":"p99_ms" title "p99", "" using "minute":"p50_ms" title "p50"
+plot ARG1 using "minute":"p99_ms" title "99th percentile", "" using "minute":"p50_ms" title "median"
 
 set title "Memory, MB"
 plot ARG1 using "minute":"surehook_mb" title "surehook", "" using "minute":"postgresql_mb" title "PostgreSQL"
