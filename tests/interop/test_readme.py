@@ -131,5 +131,4 @@ surehook event list
 """
     output = trial.follow("From your own transactions", after=wait_for_delivery)
     assert "order-16" not in output
-    [warning] = complaints(output)
-    assert "order.paid" in warning
+    assert complaints(output) == []
