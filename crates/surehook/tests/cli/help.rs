@@ -6,6 +6,8 @@ use surehook::cli::Cli;
 use super::world::program;
 
 const SHORT_HELP_LINES_MAX: usize = 40;
+/// Where a long option begins in its line. A short form comes before it.
+const FLAG_COLUMN: usize = 6;
 
 fn help(path: &[&str], flag: &str) -> String {
     let output = program().env("COLUMNS", "100").args(path).arg(flag).output().unwrap();
@@ -27,8 +29,10 @@ fn check(command: &Command, path: &[&str]) {
     let long = help(path, "--help");
     let options = command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(clap::Arg::get_long);
     for name in options.chain(["json", "database-url"]) {
-        let is_listed = |line: &str| line.split_whitespace().next() == Some(format!("--{name}").as_str());
-        assert!(long.lines().any(is_listed), "{path:?} --help lacks --{name}:\n{long}");
+        let flag = format!("--{name}");
+        let is_listed =
+            |line: &str| line.get(FLAG_COLUMN..).and_then(|rest| rest.split(' ').next()) == Some(flag.as_str());
+        assert!(long.lines().any(is_listed), "{path:?} --help lacks {flag}:\n{long}");
     }
     for child in command.get_subcommands() {
         let name = child.get_name();

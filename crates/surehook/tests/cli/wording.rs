@@ -28,9 +28,10 @@ async fn a_new_endpoint_shows_only_the_settings_that_were_chosen() {
     assert_eq!(settings("plain", &["--max-attempts", "5"]), ["receives app", &format!("url {URL}")]);
     let chosen = settings("chosen", &["--format", "github", "--max-attempts", "9", "--expect-status", "ci/*"]);
     assert_eq!(chosen[2..], ["format github", "max attempts 9", "expect status ci/*"]);
+    assert_eq!(settings("pushes", &["--event-type", "push"])[2..], ["event types push"]);
     assert!(lines(&world.text(&["endpoint", "show", "plain"])).contains(&"max attempts 5".to_owned()));
     world.text(&["endpoint", "delete", "plain"]);
-    assert_eq!(world.json(&["endpoint", "list"]).as_array().unwrap().len(), 1);
+    assert_eq!(world.json(&["endpoint", "list"]).as_array().unwrap().len(), 2);
 }
 
 #[tokio::test]

@@ -5,6 +5,8 @@ use serde::Serialize;
 use surehook_app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
 use surehook_app::health;
 use surehook_app::mask::Mask;
+use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::configure::default_event_types;
 
 use super::{SecretSource, options};
 use crate::cli::CliError;
@@ -15,8 +17,7 @@ use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_o
 type Rows = Vec<(&'static str, String)>;
 
 /// The rows of [`request_rows`] that no option has changed.
-const REQUEST_DEFAULTS: [(&str, &str); 3] =
-    [("format", "native"), ("refs", "branches and tags"), ("event types", "all")];
+const REQUEST_DEFAULTS: [(&str, &str); 2] = [("format", "native"), ("refs", "branches and tags")];
 
 pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(), CliError> {
     out.list(endpoints, "There are no endpoints. To add one, see: surehook endpoint add --help", || {
@@ -78,6 +79,9 @@ fn describe_new(endpoint: &EndpointView) -> String {
     let name = &endpoint.record.name;
     let mut rows = [request_rows(endpoint), options::changed_rows(&endpoint.record.options)].concat();
     rows.retain(|(label, value)| !value.is_empty() && !REQUEST_DEFAULTS.contains(&(*label, value.as_str())));
+    if endpoint.record.event_types == Format::parse(&endpoint.record.format).and_then(default_event_types) {
+        rows.retain(|(label, _)| *label != "event types");
+    }
     let settings = properties(&rows);
     format!("Added endpoint {name}.\n\n{settings}\n\nFor all its settings, run: surehook endpoint show {name}")
 }

@@ -108,5 +108,9 @@ fn without_hidden_commands(mut error: clap::Error, root: &Command) -> clap::Erro
             }
         }
     }
+    // An empty list of further tips would be printed as an empty line.
+    if matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips)) if tips.is_empty()) {
+        error.remove(ContextKind::Suggested);
+    }
     error
 }
