@@ -40,6 +40,8 @@ impl Hooked {
         let mut body = json!({ "ref": format!("refs/heads/{branch}"), "before": before, "after": after });
         let event = if self.dialect == Dialect::Gitlab {
             body["project"] = repository;
+            // Only the API has this field.
+            body["project"].as_object_mut().unwrap().remove("created_at").unwrap();
             body["user_username"] = "ada".into();
             "Push Hook"
         } else {
