@@ -10,7 +10,9 @@ use uuid::Uuid;
 use super::scopes::{MATCHES, distinct_scopes};
 
 /// For each scope and branch in `$2`: whether a repository may have the branch, and otherwise one that exists.
-const BRANCHES: &str = r"
+fn statement() -> String {
+    format!(
+        r"WITH {MATCHES}
     SELECT w.scope_id, w.branch, bool_or(p.may_exist), mode() WITHIN GROUP (ORDER BY CASE WHEN NOT p.may_exist THEN coalesce(
                (SELECT min(encode(f.ref, 'escape')) FROM repository_refs AS f
                  WHERE f.repository_id = m.repository_id AND f.ref IN ('refs/heads/main'::bytea, 'refs/heads/master'::bytea)
@@ -27,7 +29,9 @@ const BRANCHES: &str = r"
                                  AND f.ref BETWEEN n AND CASE WHEN right(w.branch, 1) = '/' THEN n || '\xff'::bytea ELSE n END)
                       OR EXISTS (SELECT FROM remotes AS r WHERE r.repository_id = m.repository_id AND NOT r.is_cloned)
                OFFSET 0) AS p (may_exist)
-     GROUP BY w.scope_id, w.branch";
+     GROUP BY w.scope_id, w.branch"
+    )
+}
 
 /// Of these endpoints with the full names of their branches, finds those whose repositories have other branches only.
 /// Returns the full name of one such branch for each. A name that ends in a slash stands for the branches below it.
@@ -48,7 +52,7 @@ pub async fn with_other_branches(
         return Ok(HashMap::new());
     }
     let pairs = Value::from_iter(wanted.iter().map(|(_, id, branch)| json!({ "scope_id": id, "branch": branch })));
-    let rows = session.query(&format!("WITH {MATCHES} {BRANCHES}"), &[&scopes, &pairs.to_string()]).await?;
+    let rows = session.query(&statement(), &[&scopes, &pairs.to_string()]).await?;
     let mut by_pair = HashMap::new();
     for row in &rows {
         by_pair.insert((row.try_get::<_, i64>(0)?, row.try_get::<_, &str>(1)?), row);

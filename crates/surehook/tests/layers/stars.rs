@@ -14,9 +14,9 @@ const EXCEPTIONS: &[(&str, usize)] = &[
     ("surehook_outbox::store::claim_statements", 5),
     // The copy of a partition must keep the columns that a newer release has added.
     ("surehook_outbox::store::retention::compaction", 1),
-    // Not SQL: the keyword that a migration's text is searched for, and the pattern for all repositories.
+    // Not SQL: the keyword that a migration's text is searched for, and the patterns for all repositories and event types.
     ("surehook_outbox::store::migrate::locks", 2),
-    ("surehook_store::scopes", 1),
+    ("surehook_store::scopes", 3),
     ("surehook_store::tokens", 1),
 ];
 
