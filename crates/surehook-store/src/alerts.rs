@@ -1,10 +1,12 @@
 //! The `alerts` table.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 pub use surehook_core::model::alert::{Alert, AlertKind, KINDS, kind_names};
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;
 
 /// The effect of opening or resolving an alert.
@@ -161,6 +163,19 @@ pub async fn page(
     let sql = if include_resolved { all } else { open };
     let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
     client.query(sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
+}
+
+/// Like [`monitor::problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes
+/// far longer than running them, although the parameters do not affect the plan.
+pub async fn outbox_problems(
+    transaction: &Transaction<'_>,
+    pending_max: Duration,
+    lost_max: Duration,
+) -> Result<Vec<monitor::Problem>, DatabaseError> {
+    transaction.batch_execute("SET LOCAL plan_cache_mode = force_generic_plan").await?;
+    let problems = monitor::problems(transaction, pending_max, lost_max).await?;
+    transaction.batch_execute("SET LOCAL plan_cache_mode TO DEFAULT").await?;
+    Ok(problems)
 }
 
 /// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version

@@ -74,7 +74,7 @@ pub async fn watch(
     }
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
-    let found = monitor::problems(&transaction, pending_max, lost_max).await?.into_iter();
+    let found = alerts::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
     let mut problems = Vec::from_iter(found.filter_map(|found| {
         let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
         Some(Problem { is_tentative: found.is_recovering, ..problem })
