@@ -113,10 +113,10 @@ struct AlertEvent {
 }
 
 impl AlertEvent {
-    /// The details state the problem first, and add particulars after a semicolon.
+    /// The details state the problem first, and add particulars after a semicolon or in further sentences.
     fn sentence(self) -> Option<String> {
         let lead = if self.state == "resolved" { "Resolved" } else { "Alert" };
-        let problem = first_line(self.details.split("; ").next()?)?;
+        let problem = first_line(self.details.split("; ").next()?.split(". ").next()?)?;
         (self.event_type == ALERT_EVENT).then(|| format!("{lead}: {problem}"))
     }
 }
@@ -181,6 +181,7 @@ mod tests {
         };
         for (source, payload, expected) in [
             (key, payload("open"), "Alert: ci is down"),
+            (key, payload("open").replace(';', "."), "Alert: ci is down"),
             (key, payload("resolved"), "Resolved: ci is down"),
             (key, String::new(), "Alert: circuit open"),
             ("order-17", payload("open"), "order-17"),
