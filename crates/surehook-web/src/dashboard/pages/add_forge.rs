@@ -45,7 +45,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     let form = visit.params();
     let org = form.text("org");
     let request = AddForge {
-        name: form.optional("name").unwrap_or_else(|| org.replace('/', "-")),
+        name: form.optional("name").unwrap_or_else(|| default_name(org)),
         kind: form.parse("kind")?,
         url: form.optional("url"),
         org: org.into(),
@@ -75,6 +75,13 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     Ok(screen.show(html! {
         div.stack.narrow { (ui::warnings(&ui::spelled(&warnings))) (ui::card("Next steps", next_steps)) }
     }))
+}
+
+/// Has only valid characters, so that a mistake in the organization is reported there, and not at the empty name.
+fn default_name(org: &str) -> String {
+    let words = org.split(|character: char| !character.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let name = Vec::from_iter(words).join("-");
+    if name.is_empty() { "forge".to_owned() } else { name }
 }
 
 /// Sets the indented lines as code.
