@@ -77,7 +77,7 @@ async fn settings(database: &Database, all: &[StoredEndpoint]) -> Result<Vec<Fin
         let name = *names.get(&mismatch.endpoint_id)?;
         let details = format!("endpoint {name} {}", mismatch.problem);
         let problem = Problem::new(Kind::EndpointUnused, mismatch.endpoint_id, name, details);
-        let advice = format!("{}\nChange it with: surehook endpoint set {name}", mismatch.advice);
+        let advice = format!("{}\nTo change it, add that option to: surehook endpoint set {name}", mismatch.advice);
         let is_reported = reported.iter().any(|other| other.subject == problem.subject);
         (!is_reported).then(|| Finding::problem(problem).with_advice(advice))
     };

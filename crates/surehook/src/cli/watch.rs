@@ -77,11 +77,12 @@ fn watched_text(watch: &WatchView) -> String {
     let repositories = count(watch.repositories, "repository", "repositories");
     let skipped = if watch.skipped.is_empty() { String::new() } else { format!(" ({} skipped)", watch.skipped.len()) };
     let refs = if watch.all_refs { "ref" } else { "branch or tag" };
-    format!(
-        "Watching {repositories} in {}{skipped}.\n\
-         Every later update of a {refs} sends a webhook. The server adds new repositories automatically.",
-        watch.path
-    )
+    let outcome = if watch.repositories == 0 {
+        "The server adds each bare repository that appears there.".to_owned()
+    } else {
+        format!("Every later update of a {refs} sends a webhook. The server adds new repositories automatically.")
+    };
+    format!("Watching {repositories} in {}{skipped}.\n{outcome}", watch.path)
 }
 
 fn list_row(watch: &WatchView) -> Row {

@@ -117,7 +117,7 @@ kinds! {
     EndpointFailing = "endpoint_failing", Some(Error),
     explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [
-        "Show the response: surehook endpoint show {name}",
+        "Show the last error: surehook endpoint show {name}",
         "Correct the receiver, URL or secret, then check it: surehook endpoint test {name}",
     ];
     /// An endpoint has been unreachable for a minute.

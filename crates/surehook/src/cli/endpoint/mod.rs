@@ -25,7 +25,7 @@ use super::{CliError, Globals, SecretArgs};
 /// Endpoints.
 #[derive(Debug, Subcommand)]
 pub enum EndpointCommand {
-    /// Add an endpoint that receives a webhook for every push
+    /// Add a URL that receives webhooks for pushes, published events or alerts
     #[command(after_help = "Examples:\n  \
         surehook endpoint add ci --repo team/app --url https://ci.example.com/hook\n  \
         surehook endpoint add local --repo 'team/*' --url http://127.0.0.1:9000/ --allow-private\n  \

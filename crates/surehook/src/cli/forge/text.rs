@@ -12,7 +12,8 @@ pub(super) fn added(saved: &SavedForge) -> String {
     let ForgeView { kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
     let hook = HookSetup { kind: *kind, url: hook_url, secret: saved.hook_secret.as_deref().unwrap_or_default() };
     format!(
-        "Following {} of {org} at {url}. The server polls each every {}, and finds new ones.\n\n{}",
+        "Following {} of {org} at {url}. The server polls each repository every {}, and finds new ones.\n\
+         That needs no further setup. These steps reduce the delay to seconds, and connect your CI:\n\n{}",
         count(*repositories, "repository", "repositories"),
         span_words(budget.sweep_s.into()),
         steps::after_adding(org, &hook)

@@ -63,7 +63,7 @@ pub(super) const GROUPS: &[Group] = &[
 pub(super) const COMMON_OPTIONS: &[(&str, &[&str])] = &[
     (
         "surehook endpoint add",
-        &["repo", "aggregate", "alerts", "url", "secret-file", "format", "allow-private", "branch", "expect-status"],
+        &["repo", "event-type", "alerts", "url", "secret-file", "format", "allow-private", "branch", "expect-status"],
     ),
     ("surehook endpoint set", &["repo", "url", "secret-file", "allow-private", "timeout", "branch", "expect-status"]),
     ("surehook receive", &["listen", "secret-file", "exec", "jobs", "timeout", "branch"]),

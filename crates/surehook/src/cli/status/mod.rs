@@ -127,7 +127,7 @@ async fn wait(
     let mut shown = HashMap::new();
     let mut is_unavailable = false;
     if progress.result == ProgressResult::NotPushed {
-        eprintln!("Waiting for commit {:.7} to be pushed.", progress.commit);
+        eprintln!("Waiting for commit {:.7} to be pushed and captured.", progress.commit);
     }
     loop {
         let limit = match progress.result {
