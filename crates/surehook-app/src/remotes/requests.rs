@@ -124,6 +124,11 @@ impl UpdateRemote {
 impl RemoteAccess {
     fn apply(&self, base: RemoteSettings, stored: Option<SecretString>) -> Result<Resolved, AppError> {
         let transport = base.url.transport();
+        // With an SSH key, the number is a directory.
+        if base.url.may_lack_scheme() && self.ssh_key.is_none() && stored.is_none() {
+            let reason = "it has a port but no scheme; begin it with https://, http:// or ssh://";
+            return Err(AppError::invalid(format!("Invalid remote URL: {reason}.")).about(Setting::Url));
+        }
         self.check(transport)?;
         let given = if transport == Transport::Ssh { &self.ssh_key } else { &self.token };
         let credential = merged(given.as_deref(), stored);

@@ -4,8 +4,6 @@ use std::net::SocketAddr;
 
 use gix::url::Scheme;
 
-use crate::model::remote::check_port_has_scheme;
-
 const URL_BYTES_MAX: usize = 2048;
 
 /// The base URL of a server that listens on `address` and has no `public_url` setting.
@@ -32,7 +30,6 @@ pub fn web_url(text: &str) -> Result<String, String> {
 
 /// Parses a location that git can clone from.
 pub fn clone_url(text: &str) -> Result<String, String> {
-    check_port_has_scheme(text)?;
     let schemes = [Scheme::Http, Scheme::Https, Scheme::Ssh, Scheme::Git, Scheme::File];
     parse(text, &schemes, "expected a Git URL such as https://git.example.com/team/app.git")
 }

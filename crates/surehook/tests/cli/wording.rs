@@ -81,7 +81,6 @@ async fn a_url_without_a_scheme_is_rejected_with_the_scheme_to_add() {
             "endpoint set ci --url=URL",
             "repo follow URL",
             "repo set app --web-url=URL",
-            "repo set app --clone-url=URL",
             "dashboard --url=URL",
             "serve --public-url=URL",
             "receive --exec true --status-url=URL",
@@ -96,6 +95,8 @@ async fn a_url_without_a_scheme_is_rejected_with_the_scheme_to_add() {
         let output = program().env("SUREHOOK_HEARTBEAT_URL", &url).args(["config", "check"]).output().unwrap();
         assert!(String::from_utf8(output.stderr).unwrap().contains("https://"), "the heartbeat at {url}");
     }
+    // This is an SSH URL whose first directory is a number.
+    world.text(&["repo", "set", "app", "--clone-url=gitbox:2024/app.git"]);
 }
 
 #[tokio::test]

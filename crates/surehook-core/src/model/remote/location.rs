@@ -67,7 +67,6 @@ impl RemoteUrl {
     pub fn parse_displayed(text: &str) -> Result<(Self, Option<String>), &'static str> {
         let text = text.trim();
         let text = text.strip_prefix("git clone ").map_or(text, |url| url.trim().trim_matches(['"', '\'']));
-        check_port_has_scheme(text)?;
         let bracketed = text.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
         if let Some((server, path)) = bracketed.filter(|(server, _)| server.contains('@')) {
             return Ok((Self::parse(&format!("ssh://{server}/{}", path.trim_start_matches('/')))?, None));
@@ -84,6 +83,13 @@ impl RemoteUrl {
 
     pub fn as_str(&self) -> &str {
         &self.text
+    }
+
+    /// Whether it has the form `HOST:PORT/PATH`, which Git reads as the path `PORT/PATH` on an SSH server.
+    pub fn may_lack_scheme(&self) -> bool {
+        let authority = self.text.split('/').next().unwrap_or_default();
+        let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+        has_port && !authority.contains('@')
     }
 
     pub fn transport(&self) -> Transport {
@@ -143,16 +149,6 @@ fn is_plain(name: &str) -> bool {
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c))
 }
 
-/// Rejects `HOST:PORT/PATH`, which Git would read as the path `PORT/PATH` on an SSH server.
-pub(crate) fn check_port_has_scheme(text: &str) -> Result<(), &'static str> {
-    let authority = text.trim().split('/').next().unwrap_or_default();
-    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    if has_port && !authority.contains('@') {
-        return Err("it has a port but no scheme; begin it with https://, http:// or ssh://");
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -193,8 +189,16 @@ mod tests {
 
     #[test]
     fn a_missing_scheme_is_named() {
-        for text in ["example.com/team/app", "example.com:3000/team/app", "[::1]:3000/app", "/srv/app.git"] {
+        for text in ["example.com/team/app", "/srv/app.git"] {
             assert!(RemoteUrl::parse_displayed(text).unwrap_err().contains("no scheme"), "{text}");
+        }
+        for (text, expected) in [
+            ("example.com:3000/team/app", true),
+            ("git@example.com:2024/app.git", false),
+            ("example.com:team/app", false),
+            ("ssh://example.com:2222/app", false),
+        ] {
+            assert_eq!(RemoteUrl::parse(text).unwrap().may_lack_scheme(), expected, "{text}");
         }
     }
 

@@ -2,7 +2,6 @@
 
 mod location;
 
-pub(crate) use self::location::check_port_has_scheme;
 pub use self::location::{RemoteUrl, Transport};
 use super::message::{Message, ReasonCode};
 
