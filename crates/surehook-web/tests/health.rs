@@ -103,6 +103,23 @@ async fn a_repository_fails_with_its_webhooks_and_recovers_with_them() {
 }
 
 #[tokio::test]
+async fn a_repository_recovers_with_its_unordered_endpoint() {
+    let test = test_app().await;
+    let receiver = Receiver::start(|_| MockResponse::status(400)).await;
+    let _worker = test.start_worker();
+    test.create_repository("app").await;
+    test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*", "max_attempts": 1, "ordered": false }))
+        .await;
+    let work = test.checkout("app").await;
+    push(&test, &work, "one").await;
+    wait_for(&test, &["failing (dead letters)", "failing (dead letters)"]).await;
+
+    receiver.respond_to_all(MockResponse::status(200));
+    push(&test, &work, "two").await;
+    wait_for(&test, &["degraded (dead letters)", "degraded (dead letters)"]).await;
+}
+
+#[tokio::test]
 async fn an_open_alert_affects_its_subject_and_the_repositories_that_depend_on_it() {
     let test = test_app().await;
     test.create_repository("app").await;

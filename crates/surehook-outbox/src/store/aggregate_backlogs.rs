@@ -19,7 +19,8 @@ pub struct AggregateBacklog {
     pub is_blocked: bool,
     /// Dead letters awaiting replay or dismissal.
     pub dead_letters: i64,
-    /// Whether the newest of them is also the last delivery that its lane has finished.
+    /// Whether the newest of them is also the last delivery that its lane has finished. If the endpoint is unordered,
+    /// or the lane is gone: whether nothing has succeeded at the endpoint since.
     pub ends_in_dead_letter: bool,
 }
 
@@ -40,7 +41,7 @@ const BACKLOGS: &str = "
          WHERE e.state <> 'removed' AND head.aggregate_id = ANY ($1)
          GROUP BY 1, 2
     ), letters AS (
-        SELECT aggregate_id, endpoint_id, count(*) AS dead_letters,
+        SELECT aggregate_id, endpoint_id, count(*) AS dead_letters, max(failed_at) AS failed_at,
                (array_agg(lane_id ORDER BY failed_at DESC, seq DESC))[1] AS lane_id,
                (array_agg(seq ORDER BY failed_at DESC, seq DESC))[1] AS seq
           FROM outbox_dlq
@@ -48,8 +49,9 @@ const BACKLOGS: &str = "
          GROUP BY 1, 2
     ), dead AS (
         SELECT q.aggregate_id, e.name AS endpoint, q.dead_letters,
-               coalesce((SELECT done_seq <= q.seq FROM outbox_lanes WHERE lane_id = q.lane_id ORDER BY turn DESC LIMIT 1), true)
-                   AS ends_in_dead_letter
+               coalesce((SELECT done_seq <= q.seq FROM outbox_lanes WHERE e.ordered AND lane_id = q.lane_id ORDER BY turn DESC LIMIT 1),
+                        (SELECT last_success_at < q.failed_at FROM endpoint_successes WHERE endpoint_id = q.endpoint_id),
+                        true) AS ends_in_dead_letter
           FROM letters AS q JOIN endpoints AS e USING (endpoint_id)
          WHERE e.state <> 'removed'
     )
