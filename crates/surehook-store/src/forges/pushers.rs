@@ -86,6 +86,16 @@ pub async fn of(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMap<Pushe
     client.query(sql, &[&repository_id]).await?.iter().map(read).collect()
 }
 
+/// Whether a webhook that is known to be about the mirror's repository has arrived within the last minute, and its
+/// update is not captured yet.
+pub async fn has_identified_hook(client: &impl Sql, repository_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT EXISTS (
+            SELECT FROM remotes AS m JOIN forge_pushers AS p USING (connection_id, upstream_id)
+             WHERE m.repository_id = $1 AND p.identified_before IS NOT NULL AND p.received_at > now() - interval '1 minute')";
+    Ok(client.query_one(sql, &[&repository_id]).await?.try_get(0)?)
+}
+
 /// Whether webhooks of the mirror's repository have reported each of these updates, from the ref's captured value.
 ///
 /// A creation counts only for a name that never existed, because it could otherwise be an old webhook that was replayed.

@@ -75,7 +75,7 @@ impl Hooked {
 #[tokio::test]
 async fn a_reported_push_needs_one_fetch_and_no_api_request() {
     // GitLab's webhooks have no creation time, so they do not identify a repository.
-    for (dialect, api) in [(Dialect::Github, 0), (Dialect::Gitea, 0), (Dialect::Gitlab, 1)] {
+    for (dialect, api) in [(Dialect::Github, 0), (Dialect::Gitea, 0), (Dialect::Gitlab, 2)] {
         let hooked = Hooked::new(dialect).await;
         for (branch, before, change) in [("main", hooked.first.as_str(), "updated"), ("größe", NULL_ID, "created")] {
             hooked.site.mock.git(APP, ["update-ref", &format!("refs/heads/{branch}"), "main"]);
@@ -113,6 +113,16 @@ async fn any_change_that_no_webhook_has_reported_needs_the_api() {
     hooked.report(APP, "topic", NULL_ID, &topic).await;
     assert_eq!(hooked.poll().await.api, 1, "the webhook could be a replay of the first creation");
     assert_eq!(site.events().await, ["acme/app created topic"]);
+}
+
+#[tokio::test]
+async fn the_objects_of_a_replacement_are_not_downloaded() {
+    let hooked = Hooked::new(Dialect::Gitea).await;
+    hooked.replace();
+    hooked.site.mock.commit(APP, "main");
+    let before = hooked.site.mock.counts().git;
+    hooked.assert_poll_is_refused().await;
+    assert_eq!(hooked.site.mock.counts().git, before);
 }
 
 #[tokio::test]

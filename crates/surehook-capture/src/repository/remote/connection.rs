@@ -80,6 +80,18 @@ impl Poller {
         Ok(())
     }
 
+    /// Keeps the objects of a replacement out of the mirror, whose readers could fetch them by their ids. Call it before
+    /// a download whose refs are not known yet.
+    pub(super) async fn require_identity_before_download(&self, remote: &Remote) -> Result<(), PollError> {
+        if remote.connection_id.is_none() {
+            return Ok(());
+        }
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        let is_identified = pushers::has_identified_hook(&session, remote.repository.repository_id).await;
+        drop(session);
+        if is_identified.map_err(PollError::local)? { Ok(()) } else { self.require_same_repository(remote).await }
+    }
+
     /// Whether signed webhooks of this very repository have reported all of `plan`, which makes
     /// [`Self::require_same_repository`] unnecessary. A deletion always needs that check.
     pub(super) async fn is_reported(&self, remote: &Remote, plan: &Plan) -> Result<bool, DatabaseError> {

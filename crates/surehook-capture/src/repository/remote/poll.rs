@@ -198,7 +198,12 @@ impl Poller {
         // After a problem, a download could fetch objects that the mirror will not use, again and again.
         let is_ordinary = current.failures == 0 && current.set_aside.is_none() && !current.deletions_held;
         // Listing under the lock keeps a slow poll from undoing a newer one.
-        let downloaded = if is_ordinary { upstream.list_and_download(&path).await? } else { None };
+        let downloaded = if is_ordinary {
+            self.require_identity_before_download(remote).await?;
+            upstream.list_and_download(&path).await?
+        } else {
+            None
+        };
         let listed = match &downloaded {
             Some(listing) => Cow::Borrowed(&listing.refs),
             None => Cow::Owned(upstream.list_refs().await?),
