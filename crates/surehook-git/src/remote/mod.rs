@@ -34,6 +34,8 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(3600);
 const OUTPUT_BYTES_MAX: u64 = 32 * 1024 * 1024;
 /// The part of a packet trace that is searched for `HEAD`, which a server sends first.
 const HEAD_TRACE_BYTES_MAX: u64 = 64 * 1024;
+/// Git writes a trace to memory, so it is stopped once that has reached [`OUTPUT_BYTES_MAX`].
+const TRACE_CHECK_EVERY: Duration = Duration::from_millis(50);
 /// Over HTTP, a command requests the server's capabilities and then its result.
 const REQUESTS_PER_COMMAND: u32 = 2;
 const FETCH: [&str; 6] =
@@ -84,6 +86,8 @@ impl<'a> Upstream<'a> {
             // A server that accepts names in place of object ids sends their newest values, and not the listed ones.
             Ok(()) if trace.contains_str("> want-ref ") => Ok(None),
             Ok(()) => Ok(listing),
+            // A trace is longer than a listing, which may still be within its limit.
+            Err(_) if trace.len() as u64 == OUTPUT_BYTES_MAX => Ok(None),
             Err(error) if error.is_rate_limited || listing.is_none() => Err(error),
             Err(_) => Ok(None),
         }
@@ -115,7 +119,15 @@ impl<'a> Upstream<'a> {
         command.env("GIT_TRACE_PACKET", format!("/proc/self/fd/{}", inherited.as_raw_fd()));
         command.args(FETCH).args(["--dry-run", "--update-shallow", "--", self.access.url()]).args(refspecs);
         command.stdin(Stdio::null()).preserved_fds(vec![inherited]);
-        self.run("fetch", command, LIST_TIMEOUT).await.map(drop)
+        let overflow = async {
+            while trace.metadata().is_ok_and(|file| file.len() < OUTPUT_BYTES_MAX) {
+                tokio::time::sleep(TRACE_CHECK_EVERY).await;
+            }
+        };
+        tokio::select! {
+            fetched = self.run("fetch", command, LIST_TIMEOUT) => fetched.map(drop),
+            () = overflow => Err(PollError::unreachable("the remote's list of refs is too long")),
+        }
     }
 
     /// Downloads everything that is reachable from the values of `refs`. Git verifies that nothing is missing.
