@@ -14,7 +14,7 @@ const KINDS: &[(&str, &str)] = &[("github", "GitHub"), ("gitlab", "GitLab"), ("g
 pub(super) async fn form(visit: Visit) -> PageResult {
     visit.admin()?;
     let url = Field::new("url", "URL").hint("Leave empty for github.com or gitlab.com.");
-    let org = Field::new("org", "Organization").hint("Or a group, or a user.");
+    let org = Field::new("org", "Organization").hint("A GitLab group or a user name also works.");
     let token =
         Field::new("token", "Access token").hint("It must list and clone the repositories. It is never shown again.");
     let private = Field::new("allow_private", "Allow private addresses")
@@ -24,7 +24,7 @@ pub(super) async fn form(visit: Visit) -> PageResult {
             (Field::new("kind", "Kind").select("github", KINDS))
             (url.example("https://git.example.com").input(""))
             (org.example("acme").required().input(""))
-            (Field::new("name", "Name").hint("Of the connection. Leave empty for the organization's.").input(""))
+            (Field::new("name", "Name").hint("A name for this connection. Default: the organization.").input(""))
         }
         (token.required().password())
         (private.checkbox(false))
