@@ -87,7 +87,7 @@ pub async fn has_application_events(client: &impl Sql, event_types: Option<&[Str
 /// Those of these endpoints that have a filter. Filters apply only to pushes.
 pub async fn with_filters(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
     let sql = "SELECT endpoint_id FROM endpoints
-                WHERE endpoint_id = ANY ($1) AND jsonb_path_exists(routing, '$.filter.*[*] ? (@.type() == \"string\" || @ == true)')";
+                WHERE endpoint_id = ANY ($1) AND routing @? '$.filter.keyvalue().value ? (@.type() == \"string\" || @ == true)'";
     client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
