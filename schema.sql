@@ -60,6 +60,8 @@
 --  43. crates/surehook-outbox/migrations/20261231_expected_pull_requests.sql
 --  44. crates/surehook-outbox/migrations/20261231_gone_endpoints.sql
 --  45. crates/surehook-outbox/migrations/20261231_caseless_names.sql
+--  46. crates/surehook-outbox/migrations/20261231_event_type_globs.sql
+--  47. crates/surehook-outbox/migrations/20261231_move_staged.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -83,7 +85,7 @@ CREATE TABLE endpoints (
     -- If set, only aggregate names in this group match (team matches team/app). With neither scope column set, all
     -- aggregates match.
     aggregate_group text,
-    -- The subscribed event types. NULL: all except surehook.* events.
+    -- The subscribed event types, as names or globs. NULL: all except surehook.* events.
     event_types text[],
     -- The payload format. native sends the event's payload unchanged.
     format text NOT NULL DEFAULT 'native'::text,
@@ -219,6 +221,8 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_url_credentials_check CHECK (octet_length(url_credentials) >= 1
         AND octet_length(url_credentials) <= 2048)
 );
+CREATE INDEX endpoints_by_event_type ON endpoints USING gin (outbox_type_keys(event_types) COLLATE "C") WITH (fastupdate=off)
+    WHERE aggregate_id IS NULL AND aggregate_group IS NULL;
 CREATE INDEX endpoints_by_listed_scope ON endpoints USING gin ((jsonb_path_query_array(scopes,
     '$[*]."aggregate_id"'::jsonpath) || jsonb_path_query_array(scopes,
     '$[*]."prefix"'::jsonpath))) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
@@ -1263,6 +1267,12 @@ BEGIN
         unused := set_config('lock_timeout', lock_timeout_ms::text, true);
         batch := outbox_choose_staged(from_id, until_id, only_keys, skipped_keys, events_max);
         outcome := CASE WHEN batch.has_more THEN 'more' ELSE 'done' END;
+        IF cardinality(batch.chosen) > claim_events_max THEN
+            SELECT m.events, m.last_id, m.has_unclaimed, m.needs_router INTO events, last_id, has_unclaimed, needs_router
+              FROM outbox_move_staged(batch.chosen) AS m;
+            RETURN NEXT;
+            RETURN;
+        END IF;
         -- An empty DELETE would still lock the table, and the floor waits for every transaction that has.
         IF batch.chosen IS NOT NULL THEN
             WITH taken AS (DELETE FROM outbox_staged_events AS s WHERE s.staged_id = ANY (batch.chosen) RETURNING s.*)
@@ -1307,6 +1317,23 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     events := 0;
     RETURN NEXT;
 END $function$;
+
+-- The endpoints whose scopes include an aggregate, each once, with or without those that have the scope *. Internal.
+CREATE OR REPLACE FUNCTION outbox_find_by_scope(aggregate_id text, aggregate_name text, includes_unscoped boolean)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
+     WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" = ANY (
+               ARRAY['=' || $1, CASE WHEN $3 THEN '*' END] || CASE WHEN strpos($2, '/') > 0 THEN outbox_group_keys($2) END)
+       AND (e.aggregate_group IS NULL OR starts_with($2, e.aggregate_group || '/'))
+    UNION ALL
+    SELECT * FROM outbox_listed_endpoints($1, $2)
+     WHERE (SELECT min(outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C") FROM endpoints AS e) = ''
+    UNION ALL
+    SELECT * FROM outbox_other_case_endpoints($1, $2) WHERE outbox_ignores_case($2)
+$function$;
 
 -- The oldest of these staged events that fit in one batch. Internal.
 CREATE OR REPLACE FUNCTION outbox_fit_staged(chosen bigint[])
@@ -1356,6 +1383,22 @@ AS $function$
 BEGIN
     DELETE FROM outbox_lane_keys AS k USING gone AS g WHERE k.endpoint_id = g.endpoint_id AND k.ordering_key = g.ordering_key;
     RETURN NULL;
+END $function$;
+
+-- The keys in endpoints_by_scope_key of the groups that contain a name. Internal.
+CREATE OR REPLACE FUNCTION outbox_group_keys(aggregate_name text)
+ RETURNS text[]
+ LANGUAGE plpgsql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+DECLARE
+    parts text[] := string_to_array(left($1, 500), '/');
+    keys text[];
+BEGIN
+    FOR depth IN 1..coalesce(cardinality(parts) - (length($1) <= 500)::integer, 0) LOOP
+        keys[depth] := '/' || array_to_string(parts[:depth], '/');
+    END LOOP;
+    RETURN keys;
 END $function$;
 
 -- Whether globs select this name in any case. Internal.
@@ -1522,6 +1565,45 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- Whether a glob among these event types matches one. An invalid glob matches nothing. Internal.
+CREATE OR REPLACE FUNCTION outbox_matches_type_glob(event_types text[], event_type text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ IMMUTABLE
+AS $function$
+DECLARE
+    glob text;
+    literal text;
+    regex text;
+BEGIN
+    FOREACH glob IN ARRAY event_types LOOP
+        literal := split_part(translate(glob, '?[{', '***'), '*', 1);
+        CONTINUE WHEN (literal <> glob AND starts_with(event_type, literal)) IS NOT TRUE;
+        IF strpos(glob, '[') = 0 AND strpos(glob, '{') = 0 THEN
+            -- A backslash is an ordinary character, because the class names of PHP contain it.
+            IF event_type LIKE translate(replace(replace(replace(glob, '\', '\\'), '%', '\%'), '_', '\_'), '*?', '%_') THEN
+                RETURN true;
+            END IF;
+            CONTINUE;
+        END IF;
+        -- The expression omits the literal start, so that endpoints share PostgreSQL's few cached ones.
+        regex := regexp_replace(substr(glob, length(literal) + 1), '[\\.+^$|()]', '\\\&', 'g');
+        regex := replace(replace(regex, '[\^', '[^'), '[!', '[^');
+        regex := regexp_replace(regex, '\*(?![^[]*\])', '.*', 'g');
+        regex := regexp_replace(regex, '\?(?![^[]*\])', '.', 'g');
+        regex := translate(regexp_replace(regex, ',(?=[^{}]*})', '|', 'g'), '{}', '()');
+        BEGIN
+            IF (substr(event_type, length(literal) + 1) COLLATE "C") ~ ('^(?:' || regex || ')$') THEN
+                RETURN true;
+            END IF;
+        EXCEPTION WHEN invalid_regular_expression THEN
+            -- Any text was a valid event type in earlier releases, and one endpoint must not stop the others' events.
+            NULL;
+        END;
+    END LOOP;
+    RETURN false;
+END $function$;
+
 -- The endpoints that receive an event of this type and aggregate. surehook.* events need an explicit subscription.
 CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean)
@@ -1530,6 +1612,47 @@ CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_
 AS $function$
     SELECT s.endpoint_id, s.format, s.ordered FROM outbox_subscribed_endpoints($1, $2, $3) AS s
 $function$;
+
+-- Turns those of these staged events that still exist into events and deliveries. Internal.
+CREATE OR REPLACE FUNCTION outbox_move_staged(chosen bigint[], OUT events integer, OUT last_id bigint,
+    OUT has_unclaimed boolean, OUT needs_router boolean)
+ RETURNS record
+ LANGUAGE plpgsql
+ SET work_mem TO '16MB'
+AS $function$
+DECLARE
+    unused boolean;
+BEGIN
+    WITH taken AS (
+        DELETE FROM outbox_staged_events AS s WHERE s.staged_id = ANY (chosen)
+        RETURNING s.staged_id, s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.ordering_key, s.payload
+    ), batch AS MATERIALIZED (
+        SELECT array_agg(staged_id) AS staged_ids, array_agg(event_id) AS ids, array_agg(event_type) AS types,
+               array_agg(aggregate_id) AS aggregates, array_agg(aggregate_name) AS names, array_agg(ordering_key) AS keys
+          FROM (SELECT staged_id, event_id, event_type, aggregate_id, aggregate_name, ordering_key FROM taken ORDER BY staged_id) AS t
+        HAVING count(*) > 0
+    ), reserved AS MATERIALIZED (
+        SELECT b.staged_ids, b.ids, b.aggregates, m.positions, m.webhooks, m.endpoints, m.starts, m.sizes, m.needs_router,
+               l.at, l.lane_ids, l.last_seqs, l.has_unclaimed
+          FROM batch AS b,
+               outbox_match_events(b.ids, b.types, b.aggregates, b.names, b.keys, NULL, NULL, NULL, NULL) AS m,
+               outbox_extend_lanes(m.endpoints, m.keys, m.sizes, b.ids, NULL, NULL, NULL) AS l
+    ), inserted AS (
+        -- width_bucket finds a position in a sorted array by binary search.
+        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
+        SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload,
+               width_bucket(staged_id, (SELECT staged_ids FROM reserved)), (SELECT at FROM reserved)
+          FROM taken
+        RETURNING position_in_call, ctid AS place
+    )
+    SELECT cardinality(r.staged_ids), r.staged_ids[cardinality(r.staged_ids)], r.has_unclaimed, r.needs_router,
+           outbox_insert_deliveries(r.ids, r.aggregates, ARRAY(SELECT place FROM inserted ORDER BY position_in_call),
+                                    r.positions, r.webhooks, r.endpoints, r.starts, r.sizes, r.lane_ids, r.last_seqs, r.at)
+      INTO events, last_id, has_unclaimed, needs_router, unused
+      FROM reserved AS r;
+    -- A batch for deferred keys can have taken them all.
+    events := coalesce(events, 0);
+END $function$;
 
 -- The endpoints whose scopes include an aggregate only if case is ignored. Internal.
 CREATE OR REPLACE FUNCTION outbox_other_case_endpoints(aggregate_id text, aggregate_name text)
@@ -1730,18 +1853,7 @@ CREATE OR REPLACE FUNCTION outbox_scoped_endpoints(aggregate_id text, aggregate_
  LANGUAGE sql
  STABLE
 AS $function$
-    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
-     WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" = ANY (
-               ARRAY['=' || $1, '*'] || CASE WHEN strpos($2, '/') > 0 THEN ARRAY(
-                   SELECT '/' || array_to_string(parts[:depth], '/')
-                     FROM string_to_array(left($2, 500), '/') AS parts,
-                          generate_series(1, cardinality(parts) - (length($2) <= 500)::integer) AS depth) END)
-       AND (e.aggregate_group IS NULL OR starts_with($2, e.aggregate_group || '/'))
-    UNION ALL
-    SELECT * FROM outbox_listed_endpoints($1, $2)
-     WHERE (SELECT min(outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C") FROM endpoints AS e) = ''
-    UNION ALL
-    SELECT * FROM outbox_other_case_endpoints($1, $2) WHERE outbox_ignores_case($2)
+    SELECT * FROM outbox_find_by_scope($1, $2, true)
 $function$;
 
 -- Maintains outbox_lanes.turn.
@@ -1760,24 +1872,79 @@ CREATE OR REPLACE FUNCTION outbox_subscribed_endpoints(event_type text, aggregat
  LANGUAGE sql
  STABLE
 AS $function$
-    SELECT e.endpoint_id, e.format, e.ordered, e.routed FROM outbox_scoped_endpoints($2, $3) AS e
+    SELECT e.endpoint_id, e.format, e.ordered, e.routed
+      FROM (SELECT EXISTS (SELECT FROM (SELECT outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C"
+                                          FROM endpoints AS e) AS k (key)
+                            WHERE key BETWEEN '*' AND '*' ORDER BY key OFFSET 50 LIMIT 1) OFFSET 0) AS unscoped (are_many),
+           LATERAL (SELECT * FROM outbox_find_by_scope($2, $3, NOT unscoped.are_many)
+                    UNION ALL
+                    SELECT * FROM outbox_unscoped_endpoints($1) WHERE unscoped.are_many
+                    OFFSET 0) AS e
      WHERE outbox_subscribes_to(e.event_types, e.format, $1)
 $function$;
 
 -- Whether an endpoint's event types include this one. push and the ref events of the forge formats are aliases of
--- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only.
+-- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. No glob selects surehook.* events,
+-- and only * selects RepositoryPushed.
 CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
  RETURNS boolean
  LANGUAGE sql
- IMMUTABLE PARALLEL SAFE
+ STABLE
 AS $function$
     SELECT CASE WHEN $1 IS NULL THEN NOT starts_with($3, 'surehook.')
                 WHEN starts_with($3, 'surehook.relay.') THEN (split_part($3, '.', 3) = $2 AND split_part($3, '.', 4) = ANY ($1)) IS TRUE
                 WHEN $3 = ANY ($1) THEN true
-                WHEN $3 <> 'RepositoryPushed' THEN false
+                WHEN starts_with($3, 'surehook.') THEN false
+                WHEN '*' = ANY ($1) THEN true
+                WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
                 WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
                 ELSE 'push' = ANY ($1) END
 $function$;
+
+-- For each event type or glob, > and the text that its matches start with, or < and the text that they end with if that
+-- is longer. Internal.
+CREATE OR REPLACE FUNCTION outbox_type_keys(event_types text[])
+ RETURNS text[]
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    SELECT array_agg(CASE WHEN length(ending) > length(beginning) THEN '<' || right(ending, 64) ELSE '>' || left(beginning, 64) END)
+      FROM unnest(coalesce($1, '{*}')) AS type,
+           split_part(translate(type, '?[{', '***'), '*', 1) AS beginning,
+           split_part(translate(type, '?[]{}', '*****'), '*', -1) AS ending
+$function$;
+
+-- The endpoints with the scope * whose event types may include this one, each once. Internal.
+CREATE OR REPLACE FUNCTION outbox_unscoped_endpoints(event_type text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ LANGUAGE plpgsql
+ STABLE ROWS 1
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'on'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    keys text[] := ARRAY['>'];
+BEGIN
+    FOR n IN 1..least(coalesce(length($1), 0), 64) LOOP
+        keys := keys || ARRAY['>' || left($1, n), '<' || right($1, n)];
+    END LOOP;
+    -- The other names that outbox_subscribes_to accepts.
+    IF $1 = 'RepositoryPushed' THEN
+        keys := keys || '{>push,>tag_push,>create,>delete}'::text[];
+    ELSIF starts_with($1, 'surehook.relay.') THEN
+        keys := keys || ('>' || left(split_part($1, '.', 4), 64));
+    END IF;
+    -- Without OFFSET, the planner could read all endpoints through an index of their scopes.
+    RETURN QUERY
+    SELECT e.endpoint_id, e.format, e.ordered, e.routed, e.event_types
+      FROM (SELECT endpoint_id, format, ordered, routing IS NOT NULL AS routed, event_types, state FROM endpoints
+             WHERE aggregate_id IS NULL AND aggregate_group IS NULL AND outbox_type_keys(event_types) COLLATE "C" && keys
+            OFFSET 0) AS e
+     WHERE e.state <> 'removed';
+END $function$;
 
 -- Generates a version 7 UUID: Unix time in milliseconds and 74 random bits.
 CREATE OR REPLACE FUNCTION outbox_uuid_v7()
@@ -1909,6 +2076,7 @@ END $function$;
 --  34. crates/surehook-store/migrations/20261231_manifests.sql
 --  35. crates/surehook-store/migrations/20261231_request_budgets.sql
 --  36. crates/surehook-store/migrations/20261231_forge_identities.sql
+--  37. crates/surehook-store/migrations/20261231_poll_notifications.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -2333,6 +2501,9 @@ CREATE TABLE forge_pushers (
     email text,
     -- When the webhook arrived.
     received_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- The previous object id, empty for a creation. Null unless the webhook had the name and creation time of the
+    -- mirror.
+    identified_before bytea,
     CONSTRAINT forge_pushers_pkey PRIMARY KEY (connection_id, upstream_id, ref, value),
     CONSTRAINT forge_pushers_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE
@@ -2743,6 +2914,10 @@ CREATE TABLE remotes (
 ) WITH (fillfactor=70);
 CREATE INDEX remotes_released ON remotes (upstream_id) WHERE connection_id IS NULL AND upstream_id IS NOT NULL;
 CREATE UNIQUE INDEX remotes_upstream_key ON remotes (connection_id, upstream_id) WHERE connection_id IS NOT NULL;
+CREATE TRIGGER remotes_added AFTER INSERT ON remotes FOR EACH ROW EXECUTE FUNCTION surehook_notify_schedule();
+CREATE TRIGGER remotes_due_earlier AFTER UPDATE ON remotes FOR EACH ROW WHEN (new.signals > old.signals
+    OR new.next_poll_at < old.next_poll_at OR new.last_poll_at < old.last_poll_at OR new.failures < old.failures
+    OR old.paused AND NOT new.paused) EXECUTE FUNCTION surehook_notify_schedule();
 
 -- Git repositories. Deleted ones are kept, because history refers to them.
 CREATE TABLE repositories (
@@ -2835,6 +3010,9 @@ CREATE UNIQUE INDEX repositories_name_key ON repositories (name) WHERE state <> 
     'detached'::text]);
 CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHERE state <> ALL (ARRAY['deleted'::text,
     'detached'::text]);
+CREATE TRIGGER repositories_moved AFTER UPDATE OF state, storage_id ON repositories FOR EACH ROW
+    WHEN (new.state <> old.state OR new.storage_id IS DISTINCT FROM old.storage_id)
+    EXECUTE FUNCTION surehook_notify_schedule();
 
 -- The renames after which an endpoint may miss pushes. Setting its scopes deletes its rows.
 CREATE TABLE repository_departures (
@@ -3035,6 +3213,9 @@ CREATE TABLE storages (
     CONSTRAINT storages_pkey PRIMARY KEY (storage_id),
     CONSTRAINT storages_public_url_check CHECK (public_url <> ''::text)
 );
+CREATE TRIGGER storages_added AFTER INSERT ON storages FOR EACH ROW EXECUTE FUNCTION surehook_notify_schedule();
+CREATE TRIGGER storages_forgotten AFTER UPDATE OF forgotten_at ON storages FOR EACH ROW
+    WHEN (new.forgotten_at IS NOT NULL) EXECUTE FUNCTION surehook_notify_schedule();
 
 -- The identity and state of the installation as a whole.
 CREATE TABLE surehook_installation (
@@ -3143,6 +3324,16 @@ CREATE TABLE watches (
     CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
     CONSTRAINT watches_url_check CHECK (url <> ''::text)
 );
+
+-- Wakes the tasks that sleep until a stored time. Internal.
+CREATE OR REPLACE FUNCTION surehook_notify_schedule()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    NOTIFY surehook_schedule;
+    RETURN NULL;
+END $function$;
 
 -- The code of a message that a release up to 0.3.0 stored without one. Internal.
 CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
