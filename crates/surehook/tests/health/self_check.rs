@@ -172,8 +172,9 @@ async fn a_server_with_a_hung_disk_gives_its_lease_to_a_standby_until_the_disk_w
     let first = serve_in(&world, volume.data());
     let copy = world.data().join("copy");
     std::fs::create_dir(&copy).unwrap();
-    assert!(Command::new("cp").arg("-a").arg(volume.root()).arg(&copy).status().unwrap().success());
+    // Before the copy, because a starting server renames a file there.
     let frozen = volume.freeze();
+    assert!(Command::new("cp").arg("-a").arg(volume.root()).arg(&copy).status().unwrap().success());
     world.set_loop_interval("self_check", Duration::from_millis(500));
     until_git_status(&world, &first, 503).await;
     world.run_loop("lease").await;
