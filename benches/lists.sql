@@ -15,7 +15,7 @@ DECLARE
 BEGIN
     FOR parent, week IN SELECT t, date_trunc('week', now()) - i * interval '1 week'
                           FROM unnest('{outbox_events,outbox_bodies,outbox_deliveries,outbox_attempts}'::text[]) AS t, generate_series(2, 4) AS i LOOP
-        EXECUTE format('CREATE TABLE %I PARTITION OF %I FOR VALUES FROM (%L) TO (%L) WITH (autovacuum_vacuum_insert_threshold = -1)',
+        EXECUTE format('CREATE TABLE IF NOT EXISTS %I PARTITION OF %I FOR VALUES FROM (%L) TO (%L) WITH (autovacuum_vacuum_insert_threshold = -1)',
                        parent || to_char(week, '_IYYY"w"IW'), parent, week, week + interval '1 week');
     END LOOP;
 END $$;
