@@ -139,14 +139,14 @@ impl Keeper {
     /// Without a standby the server stays active: it may still serve fetches and capture imported repositories.
     async fn keep(&self, epoch: i64, self_check: &SelfCheckStatus) -> Result<bool, LeaseError> {
         let Self { lease, database, storage, .. } = self;
-        if self_check.is_storage_failing() && with_timeout(lease.has_standby(database)).await? {
+        if self_check.is_storage_failing() && unless_late(lease.has_standby(database)).await? {
             tracing::warn!(storage_id = %storage.storage_id, "this server cannot use its storage; giving the lease to a standby");
             lease.set_epoch(None);
             // Otherwise the lease expires.
-            let _ = with_timeout(lease.release(database)).await;
+            let _ = unless_late(lease.release(database)).await;
             return Ok(false);
         }
-        let is_held = with_timeout(lease.renew(database, epoch)).await?;
+        let is_held = unless_late(lease.renew(database, epoch)).await?;
         if !is_held {
             lease.set_epoch(None);
             tracing::warn!(storage_id = %storage.storage_id, "lost the storage's lease to another server; standing by");
@@ -187,7 +187,7 @@ struct LeaseTask {
 enum LeaseError {
     #[error(transparent)]
     Database(#[from] DatabaseError),
-    #[error("the database did not respond")]
+    #[error("the database did not respond in time")]
     TimedOut,
 }
 
@@ -242,7 +242,7 @@ impl LeaseTask {
         if self.context.self_check.is_storage_suspect() {
             // The active server must not count on this one.
             if self.heartbeat_at <= Instant::now() {
-                with_timeout(lease.release(database)).await?;
+                unless_late(lease.release(database)).await?;
                 self.heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
             }
             return Ok(false);
@@ -250,12 +250,12 @@ impl LeaseTask {
         let takeover = if Instant::now() < self.grace_ends_at { Takeover::None } else { Takeover::Expired };
         let poll = async {
             if self.heartbeat_at <= Instant::now() {
-                lease.stand_by(database, &candidate.node).await?;
+                unless_late(lease.stand_by(database, &candidate.node)).await?;
                 self.heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
             }
-            lease.acquire(database, candidate, takeover).await
+            unless_late(lease.acquire(database, candidate, takeover)).await
         };
-        let acquired = with_timeout(poll).await;
+        let acquired = poll.await;
         if acquired.is_err() {
             self.grace_ends_at = Instant::now() + OUTAGE_GRACE;
         }
@@ -268,8 +268,12 @@ impl LeaseTask {
     }
 }
 
-async fn with_timeout<T>(query: impl Future<Output = Result<T, DatabaseError>>) -> Result<T, LeaseError> {
-    Ok(timeout(ATTEMPT_TIMEOUT, query).await.map_err(|_| LeaseError::TimedOut)??)
+/// Fails if the statement is late, but only after it has ended. Dropping it would return a busy connection to the pool,
+/// so that stalled commits would block every reader. The pool ends a call that is lost.
+async fn unless_late<T>(query: impl Future<Output = Result<T, DatabaseError>>) -> Result<T, LeaseError> {
+    let started = Instant::now();
+    let value = query.await?;
+    if started.elapsed() < ATTEMPT_TIMEOUT { Ok(value) } else { Err(LeaseError::TimedOut) }
 }
 
 /// The prefix that makes a process id unique among all machines and containers.
