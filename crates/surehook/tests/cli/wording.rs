@@ -95,6 +95,7 @@ async fn a_url_without_a_scheme_is_rejected_with_the_scheme_to_add() {
         let output = program().env("SUREHOOK_HEARTBEAT_URL", &url).args(["config", "check"]).output().unwrap();
         assert!(String::from_utf8(output.stderr).unwrap().contains("https://"), "the heartbeat at {url}");
     }
+    world.repository("app").await;
     // This is an SSH URL whose first directory is a number.
     world.text(&["repo", "set", "app", "--clone-url=gitbox:2024/app.git"]);
 }
