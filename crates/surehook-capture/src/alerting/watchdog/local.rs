@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::{Kind, LocalProblems, Problem};
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Problem};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::{capacity, repositories};
 
@@ -20,7 +20,7 @@ pub(super) struct LocalState {
     faulty: Option<(Instant, Instant)>,
     /// The previous check found a problem that makes every push fail.
     had_push_cause: bool,
-    /// The latest check at which the database was unavailable or unwritable.
+    /// The latest check at which the database was unavailable, unwritable or blocked.
     database_failed_at: Option<Instant>,
 }
 
@@ -50,7 +50,12 @@ impl LocalState {
         let process = surehook_core::config::process_name();
         let is_stuck =
             situation.known.values().any(|known| known.kind == Kind::WorkerStuck && known.alert.name == process);
-        if is_outage || is_unwritable {
+        // Loops wait for a lock or a stalled commit too. Their alert could be stored only after the repair.
+        let is_blocked = situation
+            .known
+            .values()
+            .any(|known| known.kind == Kind::SelfCheckFailing && known.alert.subject == DATABASE_SUBJECT);
+        if is_outage || is_unwritable || is_blocked {
             self.database_failed_at = Some(situation.ended);
         }
         let is_recovering = self.database_failed_at.is_some_and(|at| situation.ended - at < RECOVERY);
