@@ -8,10 +8,8 @@ of surehook's webhooks. All run on loopback: surehook with its defaults, and Git
 Needs Linux, git, curl and Gitea. Prints a row of the summary table, or nothing if Gitea is not installed.
 """
 
-import argparse
 import base64
 import json
-import os
 import random
 import shutil
 import statistics
@@ -20,12 +18,11 @@ import time
 from contextlib import closing
 from dataclasses import dataclass
 from http.client import HTTPConnection
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
 from follow import serve
-from git_servers import ARRIVALS, Client, Contender, create_history, gitea, start_receiver
+from git_servers import ARRIVALS, Client, Contender, argument_parser, create_history, gitea, start_receiver
 from push import Servers, row, wait_for
 
 PUSHES = 30
@@ -116,14 +113,8 @@ def report(samples: list[Sample]) -> None:
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
-    tools = os.environ.get("SUREHOOK_TOOLS", "/var/tmp/surehook-tools")
-    installed = shutil.which("gitea") or f"{tools}/gitea/bin/gitea"
-    parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
-    parser.add_argument("--gitea", type=Path, default=installed, help="default: on PATH, or that of tests/interop/run")
+    parser = argument_parser(__doc__)
     parser.add_argument("--pushes", type=int, default=PUSHES)
-    parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()
     if arguments.pushes < 1:
         parser.error("--pushes must be at least 1")

@@ -283,15 +283,21 @@ def report(contenders: list[Contender]) -> None:
     print_row("From the start of a push to its webhook", "webhook", " ms", lambda _: "")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+def argument_parser(description: str | None) -> argparse.ArgumentParser:
+    """The options of the benchmarks that run surehook beside Gitea."""
+    parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     binary = os.environ.get("SUREHOOK_BINARY", "target/release/surehook")
     tools = os.environ.get("SUREHOOK_TOOLS", "/var/tmp/surehook-tools")
     installed = shutil.which("gitea") or f"{tools}/gitea/bin/gitea"
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--gitea", type=Path, default=installed, help="default: on PATH, or that of tests/interop/run")
-    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
+    return parser
+
+
+def main() -> None:
+    parser = argument_parser(__doc__)
+    parser.add_argument("--rounds", type=int, default=5)
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
