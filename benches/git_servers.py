@@ -272,7 +272,9 @@ def report(contenders: list[Contender]) -> None:
     def print_row(title: str, metric: str, unit: str, target: Callable[[float], str]) -> None:
         medians = {each.name: statistics.median(each.samples[metric]) for each in contenders if metric in each.samples}
         ours = medians.pop("surehook")
-        ratio = round(ours / next(iter(medians.values())), 2)
+        # The machine's speed drifts, so each round is compared with the same round of the peer.
+        own, peer, *_ = (each.samples[metric] for each in contenders if metric in each.samples)
+        ratio = round(statistics.median(one / other for one, other in zip(own, peer, strict=True)), 2)
         others = "; ".join(f"{name} {value:.{0 if value >= 10 else 1}f}" for name, value in medians.items())
         row(title, f"{ours:.0f}{unit}", others if PLAIN in medians else f"{PLAIN} {others}", ratio, target(ratio))
 
