@@ -280,9 +280,9 @@ def report(contenders: list[Contender]) -> None:
 
     verdict = {True: "met", False: "missed"}
     print_row("A one-commit push", "push", " ms", lambda ratio: f"at most 1.05: {verdict[ratio <= 1.05]}")
+    print_row("From the start of a push to its webhook", "webhook", " ms", lambda _: "")
     title = f"Pushes from {CLIENTS} clients, until the last webhook"
     print_row(title, "rate", "/s", lambda ratio: f"at least 0.95: {verdict[ratio >= 0.95]}")
-    print_row("From the start of a push to its webhook", "webhook", " ms", lambda _: "")
 
 
 def argument_parser(description: str | None) -> argparse.ArgumentParser:

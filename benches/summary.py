@@ -115,15 +115,13 @@ PARTS: dict[str, Callable[[Programs], list[str]]] = {
     "scoped": scoped,
     "waiting": waiting,
 }
-# These take less than eight minutes together.
-DEFAULT_PARTS = ["forge", "pushes", "latency", "backlogs", "idle"]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", help="surehook")
     parser.add_argument("peers", help="a build of benches/peers")
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=DEFAULT_PARTS, help="default: %(default)s")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="default: all")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmarks")
     arguments = parser.parse_args()
     programs = Programs(arguments.binary, arguments.peers, arguments.smoke)
