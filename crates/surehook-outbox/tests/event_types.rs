@@ -1,8 +1,7 @@
 //! Which events a list of event types selects, and what it costs to find its endpoint.
 
-use serde_json::Value;
-
 use crate::common::Outbox;
+use crate::common::explain::{buffer_accesses, warm_plan};
 
 /// More endpoints with the scope `*` than `outbox_subscribed_endpoints` compares one by one.
 const CROWD: &str = "INSERT INTO endpoints (name, url, secret, event_types)
@@ -81,18 +80,9 @@ async fn the_cost_of_a_match_does_not_grow_with_the_event_types() {
     for (first, last) in [(1, 250), (251, 2_500)] {
         outbox.sql.execute(insert, &[&first, &last]).await.unwrap();
         outbox.sql.batch_execute("ANALYZE endpoints").await.unwrap();
-        let mut plan = Value::Null;
-        // The first run also reads the catalogs.
-        for _ in 0..2 {
-            let messages = outbox.sql.simple_query(explain).await.unwrap();
-            let json = messages.iter().find_map(|message| match message {
-                tokio_postgres::SimpleQueryMessage::Row(row) => row.get(0),
-                _ => None,
-            });
-            plan = serde_json::from_str::<Value>(json.unwrap()).unwrap()[0]["Plan"].take();
-        }
+        let plan = warm_plan(&outbox.sql, explain).await;
         assert_eq!(plan["Actual Rows"].as_f64(), Some(400.0), "{plan:#}");
-        costs.push(plan["Shared Hit Blocks"].as_i64().unwrap() + plan["Shared Read Blocks"].as_i64().unwrap());
+        costs.push(buffer_accesses(&plan));
     }
     assert!(costs[1] <= 2 * costs[0] && costs[1] < 100 * 100, "buffer accesses for 100 events: {costs:?}");
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
 use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::store::monitor;
 
 use crate::common::Outbox;
+use crate::common::explain::{buffer_accesses, warm_plan};
 
 fn globs(globs: &[&str]) -> SettingsChange {
     let scopes = globs.iter().map(|glob| Selector::Pattern((*glob).into())).collect();
@@ -96,18 +96,9 @@ async fn the_cost_of_a_match_does_not_grow_with_the_endpoints() {
     for (first, last) in [(1, 400), (401, 4_000)] {
         outbox.sql.execute(insert, &[&first, &last]).await.unwrap();
         outbox.sql.batch_execute("ANALYZE endpoints").await.unwrap();
-        let mut plan = Value::Null;
-        // The first run also reads the catalogs.
-        for _ in 0..2 {
-            let messages = outbox.sql.simple_query(explain).await.unwrap();
-            let json = messages.iter().find_map(|message| match message {
-                tokio_postgres::SimpleQueryMessage::Row(row) => row.get(0),
-                _ => None,
-            });
-            plan = serde_json::from_str::<Value>(json.unwrap()).unwrap()[0]["Plan"].take();
-        }
+        let plan = warm_plan(&outbox.sql, explain).await;
         assert_eq!(plan["Plans"][0]["Actual Rows"].as_f64(), Some(300.0), "{plan:#}");
-        costs.push(plan["Shared Hit Blocks"].as_i64().unwrap() + plan["Shared Read Blocks"].as_i64().unwrap());
+        costs.push(buffer_accesses(&plan));
     }
     assert!(costs[1] <= 2 * costs[0] && costs[1] < 100 * 100, "buffer accesses for 100 events: {costs:?}");
 }

@@ -1,6 +1,8 @@
 //! Shared fixtures: a migrated database, endpoints, events and workers.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses its part of it")]
 
+pub mod explain;
+
 use std::time::Duration;
 
 use surehook_outbox::model::routing::{Event, Subscription};
