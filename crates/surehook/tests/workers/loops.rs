@@ -30,12 +30,6 @@ async fn restarts(worker: &Running, name: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(&sample)).unwrap().parse().unwrap()
 }
 
-/// Lets the process come by a point, where it panics.
-async fn panics_at(points: &std::path::Path, point: &str) {
-    std::fs::write(points.join(point), "panic").unwrap();
-    eventually(DEADLINE, async || (!points.join(point).exists()).then_some(())).await;
-}
-
 #[tokio::test]
 async fn panicked_claim_loop_is_restarted_and_logged() {
     let fleet = Fleet::new().await;
@@ -80,14 +74,20 @@ async fn results_lost_in_a_recorder_panic_are_redelivered() {
 #[tokio::test]
 async fn delivery_that_always_panics_the_recorder_is_dead_lettered() {
     let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| MockResponse::status(200)).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     let (worker, points) = worker(&fleet, 300);
+    let mut panics_left = 3;
+    // The receiver arms the point before it responds, so that no result can be recorded first.
+    let receiver = Receiver::start(move |_| {
+        if panics_left > 0 {
+            panics_left -= 1;
+            std::fs::write(points.join("record.gathered"), "panic").unwrap();
+        }
+        MockResponse::status(200)
+    })
+    .await;
+    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.alive(1).await;
     fleet.backlog(1, 1).await;
-    for _ in 0..3 {
-        panics_at(&points, "record.gathered").await;
-    }
     fleet.until("SELECT count(*) FROM outbox_dlq WHERE reason = 'crashed_worker'", 1).await;
     fleet.backlog(10, 2).await;
     fleet.drained().await;
