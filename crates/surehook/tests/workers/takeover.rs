@@ -83,6 +83,8 @@ async fn kills_and_pauses_of_three_workers_record_each_delivery_once() {
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
     fleet.backlog(LANES, EACH).await;
     let mut workers = [fleet.worker(), fleet.worker(), fleet.worker()];
+    // The others notice a killed or paused worker only if it has registered.
+    fleet.alive(3).await;
     for round in 0..4usize {
         receiver.wait_for((round + 1) * 200).await;
         workers[round % 3].signal("KILL");
