@@ -6,7 +6,7 @@ use std::process::Command;
 use surehook_testkit::try_eventually;
 
 use super::leftovers;
-use crate::world::{DEADLINE, World};
+use crate::world::{DEADLINE, NEVER, World};
 
 /// A small file system of its own; gone at the end.
 pub(crate) struct SmallVolume<'a>(&'a Path);
@@ -42,7 +42,10 @@ impl Drop for SmallVolume<'_> {
 
 #[tokio::test]
 async fn full_repository_volume_rejects_pushes_and_recovers() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_loop_control();
+    // A round in flight would free its files after the volume has been filled.
+    world.set_loop_interval("self_check", NEVER);
     let root = world.data().join("repositories");
     let Some(small) = SmallVolume::mount(&root) else { return };
     let server = world.serve();

@@ -1,6 +1,7 @@
 //! Problems of the serving process: its disk, its files, its pushes and its loops.
 
 use std::process::Command;
+use std::time::Duration;
 
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::{DEADLINE, eventually, prerequisite};
@@ -8,7 +9,7 @@ use surehook_testkit::{DEADLINE, eventually, prerequisite};
 use super::support::{assert_cleared, assert_reported};
 use super::watchdog::{add_alert_endpoint, changes, serve};
 use crate::disk::full::SmallVolume;
-use crate::world::{Running, World, script};
+use crate::world::{NEVER, Running, World, script};
 
 const PUSH: [&str; 3] = ["push", "origin", "HEAD:main"];
 const FAILED_PUSH: &str = "a push failed because of the server";
@@ -21,9 +22,19 @@ async fn readiness(world: &World, server: &Running, status: u16) -> String {
     body
 }
 
+/// Runs `fill` between two rounds of the self-check. A round in flight would free its files afterwards.
+async fn between_self_checks(world: &World, fill: impl FnOnce()) {
+    world.set_loop_interval("self_check", NEVER);
+    world.run_loop("self_check").await;
+    fill();
+    // The product's interval after a start or a failure.
+    world.set_loop_interval("self_check", Duration::from_secs(10));
+}
+
 #[tokio::test]
 async fn a_filling_disk_warns_then_pages_once() {
-    let world = World::new().await;
+    let mut world = World::new().await;
+    world.enable_loop_control();
     let root = world.data().join("repositories");
     let Some(volume) = SmallVolume::mount(&root) else { return };
     let ops = Receiver::accepting().await;
@@ -35,7 +46,7 @@ async fn a_filling_disk_warns_then_pages_once() {
     assert_reported(&world, &server, "disk_low").await;
     readiness(&world, &server, 200).await;
 
-    volume.fill();
+    between_self_checks(&world, || volume.fill()).await;
     assert_reported(&world, &server, "disk_full").await;
     assert!(readiness(&world, &server, 503).await.contains("full"));
     assert!(!work.run(PUSH).await.status.success());
@@ -51,7 +62,8 @@ async fn a_filling_disk_warns_then_pages_once() {
     assert_eq!(sent, ["disk_full open", "disk_full resolved", "disk_low open", "disk_low resolved"]);
 
     assert!(Command::new("mount").args(["-o", "remount,nr_inodes=500"]).arg(&root).status().unwrap().success());
-    assert!((0..500).any(|number| std::fs::write(root.join(number.to_string()), "").is_err()));
+    let use_all_inodes = || assert!((0..500).any(|number| std::fs::write(root.join(number.to_string()), "").is_err()));
+    between_self_checks(&world, use_all_inodes).await;
     let alert = assert_reported(&world, &server, "disk_full").await;
     assert!(alert.to_string().contains(" 0 of 500 inodes"), "{alert}");
 }
