@@ -29,8 +29,10 @@ const EVERY: Duration = Duration::from_secs(20);
 const DEADLINE: Duration = Duration::from_secs(10);
 /// The other loops first catch up after a start.
 const FIRST_DELAY: Duration = Duration::from_secs(10);
-/// The time allowed at shutdown for the running round, and again for deleting its result.
+/// The time allowed at shutdown for the running round.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The time allowed at shutdown for deleting the result. `doctor` warns about one that is left behind.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const OVERDUE_POLL_EVERY: Duration = Duration::from_millis(250);
 
 pub(super) struct SelfCheck {
@@ -159,7 +161,7 @@ impl PeriodicTask for SelfCheck {
     async fn finish(&mut self) {
         if self.status.has_result() {
             // Otherwise the row expires.
-            let _ = timeout(STOP_TIMEOUT, self_checks::remove(&self.process.database, self.process.id)).await;
+            let _ = timeout(REMOVE_TIMEOUT, self_checks::remove(&self.process.database, self.process.id)).await;
         }
     }
 }
