@@ -67,6 +67,27 @@ pub async fn repositories_after(
     rows.iter().map(from_row).collect()
 }
 
+/// For each origin, the repository whose name sorts first.
+#[derive(Clone, Debug)]
+pub struct FirstRepositoryNames {
+    pub hosted: Option<String>,
+    pub followed: Option<String>,
+    pub imported: Option<String>,
+}
+
+/// Skips deleted and detached repositories.
+pub async fn first_repository_names(database: &Database) -> Result<FirstRepositoryNames, DatabaseError> {
+    let sql = "
+        SELECT min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'hosted') AS hosted,
+               min(r.name) FILTER (WHERE m.repository_id IS NOT NULL) AS followed,
+               min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'imported') AS imported
+          FROM repositories AS r
+          LEFT JOIN remotes AS m USING (repository_id)
+         WHERE r.state NOT IN ('deleted', 'detached')";
+    let row = database.session().await?.query_one(sql, &[]).await?;
+    Ok(read_row!(row => FirstRepositoryNames { hosted, followed, imported }))
+}
+
 /// A repository whose creation or deletion was interrupted.
 #[derive(Clone, Debug)]
 pub struct Unfinished {

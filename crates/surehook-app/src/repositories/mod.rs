@@ -140,6 +140,11 @@ pub async fn list(app: &App, query: RepositoryQuery, page: PageRequest) -> Resul
     Ok(Page { items: summaries(app, items).await?, next_cursor })
 }
 
+/// The first name that [`list`] returns for each origin, without the cost of assessing health.
+pub async fn first_names(app: &App) -> Result<lookup::FirstRepositoryNames, AppError> {
+    Ok(lookup::first_repository_names(&app.database).await?)
+}
+
 async fn summaries(app: &App, rows: Vec<Repository>) -> Result<Vec<RepositorySummary>, AppError> {
     let ids: Vec<_> = rows.iter().map(|row| row.repository_id).collect();
     let mirrors = remotes::mirrors_among(&app.database.session().await?, &ids).await?;

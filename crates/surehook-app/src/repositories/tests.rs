@@ -41,6 +41,10 @@ async fn use_cases_validate_page_and_require_the_storage_only_where_needed() {
         .unwrap()
         .map(|item| item.name);
     assert_eq!((last.items, last.next_cursor), (vec!["c".to_owned()], None));
+    let first_by_origin = first_names(&worker).await.unwrap();
+    assert_eq!(first_by_origin.hosted.as_deref(), Some("a"));
+    assert_eq!(first_by_origin.followed, None);
+    assert_eq!(first_by_origin.imported, None);
     let changes = UpdateRepository { forge_id: Some(42), ..Default::default() };
     assert_eq!(update(&worker, "a.git", changes).await.unwrap().forge_id, 42);
     let report = futures_util::FutureExt::boxed(doctor::check(&worker)).await;

@@ -2,8 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::overview::Overview;
-use surehook_app::repositories::{self, ListedOrigin, RepositoryQuery};
-use surehook_app::{App, AppError, PageRequest, forges, tokens, watches};
+use surehook_app::{App, AppError, forges, repositories, tokens, watches};
 
 use super::ui::{self, Tone};
 use super::{Visit, links};
@@ -84,13 +83,13 @@ pub(super) async fn checklist(visit: &Visit, overview: &Overview) -> Result<Mark
 impl Setup {
     async fn read(app: &App, overview: &Overview) -> Result<Self, AppError> {
         let connections = forges::list(app).await?;
-        let has_imported = first_repository(app, ListedOrigin::Imported).await?.is_some();
+        let first_names = repositories::first_names(app).await?;
         let tokens = tokens::list(app, false).await?;
         Ok(Self {
             forge_endpoint: connections.first().map(super::forges::add_endpoint_path),
-            has_followed: first_repository(app, ListedOrigin::Followed).await?.is_some(),
-            has_watched: has_imported || !watches::list(app).await?.is_empty(),
-            hosted: first_repository(app, ListedOrigin::Hosted).await?,
+            has_followed: first_names.followed.is_some(),
+            has_watched: first_names.imported.is_some() || !watches::list(app).await?.is_empty(),
+            hosted: first_names.hosted,
             has_endpoint: overview.endpoints.iter().any(|endpoint| !endpoint.is_for_alerts),
             can_push: tokens.iter().any(|token| !token.push.is_empty() && !token.is_expired()),
         })
@@ -119,11 +118,6 @@ impl Setup {
             is_done: self.has_endpoint,
         }
     }
-}
-
-async fn first_repository(app: &App, origin: ListedOrigin) -> Result<Option<String>, AppError> {
-    let query = RepositoryQuery { origin: Some(origin), ..RepositoryQuery::default() };
-    Ok(repositories::list(app, query, PageRequest::first(1)).await?.items.pop().map(|repository| repository.name))
 }
 
 fn forge_steps(setup: &Setup) -> Vec<Step> {
