@@ -310,6 +310,7 @@ step_first_run() {
 }
 
 step_benches() {
+    cargo clippy --locked --quiet --manifest-path benches/peers/Cargo.toml --all-targets -- -D warnings
     cargo test --locked --quiet --manifest-path benches/peers/Cargo.toml
 }
 
