@@ -188,3 +188,52 @@ pub async fn update_refs(git: &Git, mirror: &Path, refs: &RefValues, lock: &Owne
     command.preserved_fds(vec![lock.try_clone().map_err(GitError::Run)?]);
     Git::finish_within("update-ref", command, FETCH_TIMEOUT, OUTPUT_BYTES_MAX).await.map(drop)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use surehook_core::model::remote::RemoteUrl;
+
+    use super::*;
+    use crate::command::GitSettings;
+
+    /// A script for `git upload-pack` that lists more refs than a trace may hold, and never ends the list.
+    fn oversized_listing_script() -> String {
+        const PACKET_BYTES: u64 = 0x1000;
+        let start = format!("{PACKET_BYTES:04x}{} refs/pull/", "1".repeat(40));
+        // The newline that `yes` appends is the packet's last byte.
+        let width = usize::try_from(PACKET_BYTES).unwrap() - 1;
+        let packets = OUTPUT_BYTES_MAX / PACKET_BYTES + 100;
+        format!("yes '{start:x<width$}' | head -n {packets}\nread -r request\n")
+    }
+
+    #[tokio::test]
+    async fn a_trace_at_its_size_limit_stops_the_fetch_and_requires_a_separate_listing() {
+        let directory = tempfile::tempdir().unwrap();
+        let script = directory.path().join("upload-pack.sh");
+        fs::write(&script, oversized_listing_script()).unwrap();
+        let url = format!("file://{}", script.display());
+        let git = Git::new(GitSettings::default());
+        let mirror = directory.path().join("mirror.git");
+        git.init_bare(&mirror, "sha1").await.unwrap();
+        // Git passes the URL's path to this program, so `sh` runs the script.
+        let config = format!("[core]\nbare = true\n[remote \"{url}\"]\nuploadpack = sh\n");
+        fs::write(mirror.join("config"), config).unwrap();
+        let settings = RemoteSettings {
+            url: RemoteUrl::parse(&url).unwrap(),
+            username: None,
+            known_hosts: None,
+            ca_certificates: None,
+            allow_private: false,
+            interval_s: 60,
+            paused: false,
+        };
+        let upstream = Upstream::resolve(&git, &settings, None).await.unwrap();
+
+        // Without the size limit, only the listing's timeout would stop the fetch.
+        let fetch = tokio::time::timeout(LIST_TIMEOUT / 2, upstream.list_and_download(&mirror));
+        let listing = fetch.await.expect("the fetch continues past the size limit").unwrap();
+        assert!(listing.is_none());
+    }
+}
