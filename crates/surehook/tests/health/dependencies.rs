@@ -116,7 +116,7 @@ struct Installation {
     monitor: Receiver,
     world: World,
     volume: LoopVolume,
-    _cluster: Cluster,
+    cluster: Cluster,
 }
 
 impl Installation {
@@ -129,7 +129,7 @@ impl Installation {
         world.set_loop_interval("self_check", Duration::from_millis(700));
         let pager = Receiver::accepting().await;
         let monitor = Receiver::accepting().await;
-        let mut this = Self { _server: None, pager, monitor, world, volume, _cluster: cluster };
+        let mut this = Self { _server: None, pager, monitor, world, volume, cluster };
         this.run(SETUP);
         let data = this.volume.data();
         let library = shift_library(data);
@@ -186,6 +186,16 @@ impl Installation {
         assert_eq!(self.monitor.requests().len(), sent, "{}", case.dependency);
     }
 
+    /// The watchdog can resolve an incident before the outbox has sent its own messages about it. Those would arrive
+    /// during the next case.
+    async fn until_outbox_has_sent_everything(&self, case: &Case) {
+        let client = postgres::connect(&self.cluster.url("surehook")).await;
+        let sql = "SELECT FROM alerts WHERE coalesce(told, 'open') = 'open'
+                   UNION ALL SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL";
+        let is_done = async || client.query(sql, &[]).await.unwrap().is_empty().then_some(());
+        assert!(try_eventually(DEADLINE, is_done).await.is_some(), "{}\n{}", case.dependency, self.world.log_tail());
+    }
+
     async fn break_and_repair(&self, case: &Case) {
         let from = self.pager.requests().len();
         let frozen = matches!(case.fault, Fault::FrozenDisk).then(|| self.volume.freeze());
@@ -213,6 +223,7 @@ impl Installation {
         }
         self.until(case, "heartbeat after the repair", || self.monitor.requests().len() > sent).await;
         if !case.page.is_empty() {
+            self.until_outbox_has_sent_everything(case).await;
             self.until(case, "resolution", || self.incidents(from).iter().all(|(_, is_resolved)| *is_resolved)).await;
             assert_eq!(self.incidents(from).len(), 1, "{}: {:#?}", case.dependency, self.incidents(from));
         }
