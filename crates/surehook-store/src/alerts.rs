@@ -180,7 +180,9 @@ pub async fn outbox_problems(
 
 /// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version
 /// 0.1.0 takes, for rolling upgrades.
-pub async fn try_lock(transaction: &impl Sql) -> Result<bool, DatabaseError> {
+pub async fn try_lock(transaction: &Transaction<'_>) -> Result<bool, DatabaseError> {
+    // A process that freezes with the lock must not stop the alerts of the others, including the one about itself.
+    transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;
     let sql = "SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
                  FROM pg_class WHERE oid = 'alerts'::regclass";
     Ok(transaction.query_one(sql, &[]).await?.try_get(0)?)
