@@ -104,7 +104,7 @@ async fn unavailable_storage_pages_until_it_returns() {
 #[tokio::test]
 async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
     let world = World::new().await;
-    let server = start(&world, "serve", &config(&world, "drift_quiet_s = 3\n"), &[]);
+    let server = start(&world, "serve", &config(&world, "drift_quiet_s = 600\n"), &[]);
     let pager = Pager::start().await;
     world.add_pager(&pager);
     let url = world.repository(&server, "app");
@@ -126,6 +126,9 @@ async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
     let summary = page["payload"]["summary"].as_str().unwrap();
     assert!(summary.starts_with("app: the scan found 1 ref update"), "{summary}");
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type <> 'surehook.alert'").await, 21);
+
+    let quiet = "UPDATE alerts SET seen_at = seen_at - interval '600 seconds' WHERE kind = 'drift'";
+    world.sql.batch_execute(quiet).await.unwrap();
     world.until_paged(&pager, "surehook:drift:", 1, 1).await;
 }
 
