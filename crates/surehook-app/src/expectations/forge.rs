@@ -22,7 +22,7 @@ use super::seen_by;
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
-/// A read outside the schedule is given up after this long, because somebody may be waiting for it.
+/// A read for `surehook status` is given up after this long, because somebody is waiting for it.
 const EXTRA_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest time between two reads of a commit that is pending, however many webhooks and waiters it has.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
@@ -64,7 +64,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
         return Ok(false);
     }
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
-    match read_now(database, &source, &push.commit_sha, interval).await? {
+    match read_now(database, &source, &push.commit_sha, interval, EXTRA_READ_TIMEOUT).await? {
         ExtraRead::Stored => {}
         ExtraRead::NotStored => return Ok(false),
         // A local command may lack the master key, which the server has.
@@ -74,7 +74,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
         }
     }
     if is_pending && let Some(newest) = forge_statuses::later_commits(database, &push).await?.first() {
-        read_now(database, &source, newest, interval).await?;
+        read_now(database, &source, newest, interval, EXTRA_READ_TIMEOUT).await?;
     }
     Ok(true)
 }
@@ -82,7 +82,8 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
 async fn read_requested(database: &Database, storage_id: Uuid, started: Instant) -> Result<(), DatabaseError> {
     for (repository_id, sha) in status_reads::requested(database, storage_id).await? {
         if let Some(source) = status_reads::source(database, repository_id).await? {
-            read_now(database, &source, &sha, REPEAT_INTERVAL).await?;
+            // Starting the read removes its request, so a read that times out is not repeated.
+            read_now(database, &source, &sha, REPEAT_INTERVAL, READ_TIME_MAX).await?;
         }
         if started.elapsed() >= READ_TIME_MAX {
             break;
@@ -96,6 +97,7 @@ async fn read_now(
     source: &ForgeSource,
     sha: &str,
     interval: Duration,
+    timeout: Duration,
 ) -> Result<ExtraRead, DatabaseError> {
     let client = match client_of(database, source.connection_id).await {
         Ok(client) => client,
@@ -107,7 +109,7 @@ async fn read_now(
         return Ok(ExtraRead::NotStored);
     };
     let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
-    let read = tokio::time::timeout(EXTRA_READ_TIMEOUT, Box::pin(reader.read_commit(source, sha))).await;
+    let read = tokio::time::timeout(timeout, Box::pin(reader.read_commit(source, sha))).await;
     match read {
         Ok(Ok(())) => status_reads::finish(database, source.repository_id, sha).await.map(|()| ExtraRead::Stored),
         Ok(Err(ReadError::Database(error))) => Err(error),
