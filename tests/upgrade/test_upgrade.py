@@ -191,7 +191,8 @@ class SinceFormat1:
         )
         psql = ["psql", "-XqAt", "-vON_ERROR_STOP=1", self.site.url("surehook")]
         application = self.site.spawn(*psql, *(f"--command={step}" for step in steps))
-        self.site.wait_for_rows(1, "pg_stat_activity WHERE wait_event = 'PgSleep'")
+        # The first step prints its count once it has its locks.
+        self.assertRegex(application.stdout.readline(), r"^\d+$")
         self.site.cli("migrate")
         self.assertEqual(application.wait(), 0, (self.site.root / "log").read_text())
         self.site.wait_for_rows(1, "outbox_events WHERE aggregate_id = 'during'")
