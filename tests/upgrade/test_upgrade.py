@@ -5,6 +5,7 @@ import hmac
 import json
 import os
 import re
+import time
 import unittest
 
 import formats
@@ -12,7 +13,7 @@ import interface
 import scenario_1
 import scenario_2
 import scenario_3
-from installation import DATABASES, Installation, http, wait_for
+from installation import DATABASES, TIMEOUT_S, Installation, http, wait_for
 from scenario import SERVE, Scenario
 from scenario_1 import git_url
 
@@ -155,10 +156,15 @@ class SinceFormat1:
     def assert_state_outside_backups_works(self, address):
         """Later formats have some."""
 
-    def assert_doctor_and_backup_succeed(self):
+    def unexpected_failures(self):
         findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
-        failed = {finding["check"] for finding in findings if finding["result"] == "fail"}
-        self.assertEqual(failed - self.known_problems, set())
+        return [each for each in findings if each["result"] == "fail" and each["check"] not in self.known_problems]
+
+    def assert_doctor_and_backup_succeed(self):
+        # The fixture's polls, listings and deadline check are overdue until the server has run each of them once.
+        deadline = time.monotonic() + TIMEOUT_S
+        while failures := self.unexpected_failures():
+            self.assertLess(time.monotonic(), deadline, failures)
         released = json.loads((self.site.root / "backup/backup.json").read_text())
         self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
 
