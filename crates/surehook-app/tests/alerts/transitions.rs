@@ -1,11 +1,14 @@
 //! Which changes of an alert become events.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use surehook_capture::alerting::monitor::{RenderedAlert, WatchSettings, watch};
 use surehook_core::model::alert::Alert;
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
+use surehook_testkit::{DEADLINE, eventually};
 
 /// Runs one alert check with these kinds muted, and returns the number of triggers and resolves that it sent.
 async fn alerts_sent(database: &Database, mute: &[&str]) -> usize {
@@ -28,6 +31,23 @@ async fn resolution_is_sent_only_if_the_trigger_was_sent() {
         test.execute(back).await;
         assert_eq!(alerts_sent(&test.database, muted_later).await, expected);
     }
+}
+
+#[tokio::test]
+async fn a_process_that_freezes_during_its_check_does_not_stop_alerts() {
+    let test = TestApp::new().await;
+    test.execute("INSERT INTO alerts (kind, subject, details) VALUES ('storage_unavailable', 'disk', 'test')").await;
+    let mut session = test.database.session().await.unwrap();
+    let frozen = session.transaction().await.unwrap();
+    assert!(surehook_store::alerts::try_lock(&frozen).await.unwrap());
+    assert_eq!(alerts_sent(&test.database, &[]).await, 0);
+
+    // PostgreSQL ends the frozen transaction after 30 seconds.
+    eventually(Duration::from_secs(30) + DEADLINE, async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        (alerts_sent(&test.database, &[]).await == 1).then_some(())
+    })
+    .await;
 }
 
 /// Both occurrences share one incident in the pager, so the resolution of the first must not close the second.
