@@ -21,6 +21,9 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// The bounds of the polling interval, which grows with the time since the last event.
 const POLL_MIN: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(100);
+/// The longest pause after a batch that took every staged event. Each pause makes the next batch larger and slower, so
+/// without this limit the delay grows steeply once batches take half of the time.
+const CAUGHT_UP_PAUSE_MAX: Duration = Duration::from_millis(8);
 /// The longest pause of a standby, after a failure, and between attempts to connect.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// A wait shorter than this means that the notification arrived during the previous batch.
@@ -245,7 +248,7 @@ fn pause_after(batch: &Batch, took: Duration) -> Duration {
         BatchOutcome::More => took / 4,
         // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
         _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
-        _ => took,
+        _ => took.min(CAUGHT_UP_PAUSE_MAX),
     };
     pause.clamp(POLL_MIN, POLL_MAX)
 }
@@ -279,5 +282,12 @@ mod tests {
         assert_eq!(pause_ms(BatchOutcome::Done, 8, false), 8);
         assert_eq!(pause_ms(BatchOutcome::More, 2, false), 2);
         assert_eq!(pause_ms(BatchOutcome::More, BATCH_EVENTS_MAX, true), 1);
+    }
+
+    #[test]
+    fn a_slow_batch_that_caught_up_has_a_short_pause() {
+        let mut batch = Batch::empty(BatchOutcome::Done);
+        batch.events = 500;
+        assert_eq!(pause_after(&batch, Duration::from_millis(90)).as_millis(), 8);
     }
 }
