@@ -44,6 +44,22 @@ async fn sleeping_worker_is_woken_after_a_burst_a_reconnect_and_a_leader_change(
     assert_eq!(outbox.states().await, [("published".to_owned(), 204)]);
 }
 
+/// The worker only logs a failure of this, for example after a function has gained a parameter.
+#[tokio::test]
+async fn a_new_worker_runs_every_step_of_the_fan_out_before_the_first_event() {
+    let (outbox, _receiver) = outbox_with_receiver().await;
+    // Inserting deliveries is the last step. A sequence is not rolled back.
+    let count_inserts = "
+        CREATE SEQUENCE inserts;
+        CREATE FUNCTION count_insert() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM nextval('inserts'); RETURN NULL; END $$;
+        CREATE TRIGGER count_insert AFTER INSERT ON outbox_deliveries FOR EACH STATEMENT EXECUTE FUNCTION count_insert()";
+    outbox.sql.batch_execute(count_inserts).await.unwrap();
+    let _worker = worker(Pooler::None, outbox.test_database.url());
+    outbox.until("SELECT is_called FROM inserts").await;
+    outbox.until(&format!("SELECT count(*) = 1 {SLEEPERS}")).await;
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries").await, 0);
+}
+
 #[tokio::test]
 async fn a_producer_that_did_not_notify_keeps_the_worker_awake() {
     let (outbox, receiver) = outbox_with_receiver().await;

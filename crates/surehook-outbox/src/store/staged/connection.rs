@@ -21,6 +21,17 @@ const TRY_LOCK: &str = "SELECT CASE WHEN current_setting('max_prepared_transacti
                                     ELSE pg_try_advisory_lock(1936223001, 'outbox_staged_events'::regclass::integer) END";
 const UNLOCK: &str = "SELECT pg_advisory_unlock(1936223001, 'outbox_staged_events'::regclass::integer)";
 
+/// Runs the steps of a batch without events, so that PostgreSQL compiles and plans them before the first event.
+const WARM_UP: &str = "
+    BEGIN;
+    SET LOCAL lock_timeout = '100ms';
+    SELECT outbox_move_staged('{}');
+    SELECT outbox_match_events('{}', '{}', '{}', '{}', '{}', NULL, NULL, NULL, NULL);
+    SELECT outbox_make_lanes('{}', '{}', '{}');
+    SELECT outbox_extend_lanes('{}', '{}', '{}', '{}', NULL, NULL, NULL);
+    SELECT outbox_insert_events('{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL, now());
+    SELECT outbox_insert_deliveries('{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', now())";
+
 /// A connection's part in the wake-up protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -62,6 +73,10 @@ impl Connection {
         let client = database.connect_dedicated("fan-out", on_message).await?;
         client.batch_execute(guarantees::FOR_SESSION).await?;
         client.batch_execute(plans::SETTINGS).await?;
+        if let Err(error) = client.batch_execute(WARM_UP).await {
+            tracing::debug!(%error, "cannot plan the fan-out in advance");
+        }
+        client.batch_execute("ROLLBACK").await?;
         Ok(Self {
             fan_out: client.prepare(FAN_OUT).await?,
             try_lock: client.prepare(TRY_LOCK).await?,
