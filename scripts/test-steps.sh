@@ -238,7 +238,7 @@ step_kills() {
 
 step_drills() {
     binaries
-    drill everything --duration 10m --settle 80s
+    drill everything --duration 10m
     drill all
 }
 
