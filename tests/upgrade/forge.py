@@ -43,8 +43,8 @@ class Forge:
             yield state
             self.file.write_text(json.dumps(state, indent=1))
 
-    def register(self, name):
-        """Adds a repository to the listing of its organization."""
+    def register(self, name, **fields):
+        """Adds a repository to the listing of its organization. `fields` replace the defaults."""
         with self.edit() as state:
             state["repositories"][name] = {
                 "id": 101 + len(state["repositories"]),
@@ -53,11 +53,15 @@ class Forge:
                 "default_branch": "main",
                 "created_at": self.timestamp(),
                 "is_visible": True,
+                **fields,
             }
 
-    def set_visible(self, name, is_visible):
+    def update(self, name, **fields):
         with self.edit() as state:
-            state["repositories"][name]["is_visible"] = is_visible
+            state["repositories"][name] |= fields
+
+    def set_visible(self, name, is_visible):
+        self.update(name, is_visible=is_visible)
 
     def repository(self, name):
         with self.lock:
@@ -75,10 +79,11 @@ class Forge:
                 return [each for each in visible if is_first_page and each["full_name"].startswith(f"{org}/")]
             case "GET", ["repositories" | "projects", number]:
                 return next((each for each in visible if each["id"] == int(number)), None)
-            case "GET", ["repos", _, _, "commits", commit, "statuses"]:
+            case "GET", ["repos" | "projects", _, _, "commits", commit, "statuses"]:
                 return [status | {"created_at": self.timestamp()} for status in state["statuses"].get(commit, [])]
-            case "GET", ["repos", _, _, "commits", _, "check-runs"]:
-                return {"total_count": 0, "check_runs": []}
+            case "GET", ["repos", _, _, "commits", commit, "check-runs"]:
+                runs = [run | {"completed_at": self.timestamp()} for run in state.get("check_runs", {}).get(commit, [])]
+                return {"total_count": len(runs), "check_runs": runs}
             case "GET", ["orgs", _, "hooks"]:
                 return [{"id": HOOK_ID, "active": True, "config": {"url": state["hook_url"]}}]
             case "GET", ["orgs", _, "hooks", _, "deliveries"]:

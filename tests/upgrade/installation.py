@@ -11,6 +11,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -27,6 +28,13 @@ def wait_for(description, condition):
         assert time.monotonic() < deadline, f"timed out waiting for {description}"
         time.sleep(0.05)
     return result
+
+
+def concurrently(*steps):
+    """Runs independent steps at once, so that they wait for the same rounds of the server's periodic tasks."""
+    with ThreadPoolExecutor(len(steps)) as threads:
+        for future in [threads.submit(step) for step in steps]:
+            future.result()
 
 
 class NoRedirects(urllib.request.HTTPRedirectHandler):
@@ -53,11 +61,14 @@ def temporary_directory():
 
 @functools.cache
 def template(binary):
-    """A directory with a copy of the binary and an empty cluster. Both are slow to create, so tests share them."""
+    """A directory with the binary and an empty cluster. Both can be slow to create, so tests share them."""
     directory = temporary_directory()
     atexit.register(directory.cleanup)
     root = Path(directory.name)
-    shutil.copy(binary, root / "surehook")
+    try:
+        (root / "surehook").hardlink_to(Path(binary).resolve())
+    except OSError:
+        shutil.copy(binary, root / "surehook")
     (root / "cluster").mkdir()
     if POSTGRES_ACCOUNT:
         shutil.chown(root / "cluster", **POSTGRES_ACCOUNT)
@@ -71,9 +82,9 @@ def template(binary):
 
 
 class Installation(ExitStack):
-    """A PostgreSQL cluster, a data directory and a receiver. Closing it stops its processes and removes its files."""
+    """A PostgreSQL cluster and a data directory. Closing it stops its processes and removes its files."""
 
-    def __init__(self, binary, environment=None, receiver_address=None):
+    def __init__(self, binary, environment=None):
         super().__init__()
         self.root = Path(self.enter_context(temporary_directory()))
         # Hooks record the binary's path, so it is inside the installation and is relocated with it.
@@ -83,17 +94,23 @@ class Installation(ExitStack):
             "PATH": os.environ["PATH"],
             "HOME": str(self.root),
             "SUREHOOK_CONFIG": os.devnull,
+            **{name: os.environ[name] for name in ["TEST_TIMINGS"] if name in os.environ},
             "SUREHOOK_DATA": str(self.root / "data"),
+            **{name: os.environ[name] for name in ["TEST_TIMINGS"] if name in os.environ},
             **(environment or {}),
         }
         (self.root / ".gitconfig").write_text("[user]\nname=test\nemail=test@example.com\n[init]\ndefaultBranch=main\n")
         self.outputs = []
         self.credentials = {}
-        # Concurrent runs take turns at a fixed address.
-        receiver = wait_for("the receiver's address", lambda: Receiver.listen(receiver_address, self.root))
+        self._start_postgres(template(binary) / "cluster")
+
+    def start_receiver(self, address=None):
+        """Concurrent tests take turns at a fixed address, so call this only when the receiver is needed."""
+        receiver = wait_for("the receiver's address", lambda: Receiver.listen(address, self.root))
         self.receiver = self.enter_context(receiver)
         self.callback(self.receiver.shutdown)
-        self._start_postgres(template(binary) / "cluster")
+        # A recording runs in the past, and so must its forge.
+        self.receiver.forge.clock_offset_s = float(self.sql("SELECT extract(epoch FROM now())")) - time.time()
 
     def _start_postgres(self, empty_cluster):
         cluster = self.root / "cluster"
@@ -152,15 +169,16 @@ class Installation(ExitStack):
         assert "http://" in first_line, f"{line} did not start: {(self.root / 'log').read_text()[-2000:]}"
         return process, first_line.strip().rpartition("http://")[2].rstrip("/")
 
-    def push(self, url, branch, work="work", options=()):
-        """Pushes a new commit from the directory `work`, and returns its id."""
+    def push(self, url, branch, work="work", options=(), date=None):
+        """Pushes a new commit from the directory `work`, and returns its id. With a date, that id is reproducible."""
         work = self.root / work
         if not work.exists():
             self.run("git", "init", work)
         with open(work / f"{branch}.txt", "a") as file:
             file.write("line\n")
         self.run("git", "add", ".", cwd=work)
-        self.run("git", "commit", "-m", f'Change {branch}: "é\\n" 日本', cwd=work)
+        dates = {"GIT_AUTHOR_DATE": date, "GIT_COMMITTER_DATE": date} if date else {}
+        self.run("git", "commit", "-m", f'Change {branch}: "é\\n" 日本', cwd=work, env=self.environment | dates)
         self.run("git", "push", *options, url, f"HEAD:refs/heads/{branch}", cwd=work)
         return self.run("git", "rev-parse", "HEAD", cwd=work)
 

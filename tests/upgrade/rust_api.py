@@ -8,7 +8,7 @@ complete member list of a type that can be constructed or matched exhaustively. 
 while its released path is re-exported. A type in a signature matches the released paths that still lead to it.
 
 The other crates of the workspace are internal. Their items count only where `surehook` re-exports them, which it does
-for released paths alone. A new snapshot therefore omits them: the older snapshots list the members that were released.
+for released paths alone. A new snapshot therefore has only their paths: older snapshots list the released members.
 """
 
 import functools
@@ -116,6 +116,8 @@ class Api:
 
         def holds(line):
             path, kind, *rest = line.split()
+            if kind == "re-export":
+                return path in self.lines
             # An alias may become the type that it stood for.
             is_same_type = kind == "type_alias" and any({path, *rest} <= paths for paths in self.public_paths.values())
             return is_same_type or line in spellings(path)

@@ -14,6 +14,7 @@ from scenario_1 import SECRET, add_endpoint, git_url
 CONTENTS = ("master.key", "encrypted-backup", "forge", "upstream.git")
 PUSHES = 6
 WATCHED, FOLLOWED, TRASHED = "forge/site", "mirror", "trashed"
+AS_ALICE = ("--push-option=ticket=7", "--receive-pack=REMOTE_USER=alice git-receive-pack")
 # These endpoints are paused, so that their renderings are pending in the fixture.
 PAUSED = ("github", "gitea", "gitlab", "slack", "template")
 # The endpoints that have a dead letter, with its cause.
@@ -60,8 +61,7 @@ def notify_mirror(site, address, secret=None):
 
 
 def push_to_forge(site, branch):
-    as_alice = ["--push-option=ticket=7", "--receive-pack=REMOTE_USER=alice git-receive-pack"]
-    return site.push(site.root / f"{WATCHED}.git", branch, "watched", as_alice)
+    return site.push(site.root / f"{WATCHED}.git", branch, "watched", AS_ALICE)
 
 
 def wait_for_push(site, commit):

@@ -99,11 +99,11 @@ def push_upstream(site, name, branch="main"):
     return site.push(site.root / f"{name}.git", branch, f"work-{name}")
 
 
-def create_upstream(site, name, is_empty=False):
+def create_upstream(site, name, is_empty=False, **fields):
     site.run("git", "init", "--bare", "--template=", f"{name}.git")
     if not is_empty:
         push_upstream(site, name)
-    site.receiver.forge.register(name)
+    site.receiver.forge.register(name, **fields)
 
 
 def push_hosted(site, address, name, branch):
@@ -133,8 +133,6 @@ def start_reporting_receiver(site, status_url):
 
 
 def serve(site, address):
-    # A recording runs in the past, and so must its forge.
-    site.receiver.forge.clock_offset_s = float(site.sql("SELECT extract(epoch FROM now())")) - time.time()
     site.credentials["status"] = site.cli("token create --status ci/* --note status")["token"]
     add_forges(site)
     add_endpoints(site)

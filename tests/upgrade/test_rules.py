@@ -83,6 +83,11 @@ class RustRules(unittest.TestCase):
         self.assertEqual(self.broken_paths(facade, changed), {"demo::old::Outcome::new"})
         self.assertEqual(self.broken_paths(facade.replace("lock, ", ""), RELEASED_CRATE), {"demo::lock"})
 
+    def test_a_recorded_re_export_needs_only_its_path(self):
+        released = ["demo::Unique re-export", "demo::lock re-export"]
+        holds = rust_api("pub use inner::Unique;", RELEASED_CRATE).checker(released)
+        self.assertEqual(list(map(holds, released)), [True, False])
+
     def test_hidden_renamed_and_moved_items_pass(self):
         self.assertEqual(self.broken_paths(RENAMED_CRATE), set())
 

@@ -1,24 +1,26 @@
-"""The upgrade gate: the binary in SUREHOOK_BINARY opens each release's data and keeps each release's interface."""
+"""The upgrade gate: the binary in SUREHOOK_BINARY opens each release's data, and treats it as that release did."""
 
 import base64
 import hmac
 import json
 import os
 import re
-import time
 import unittest
+from functools import partial
 
 import formats
-import interface
 import scenario_1
 import scenario_2
 import scenario_3
-from installation import DATABASES, TIMEOUT_S, Installation, http, wait_for
-from scenario import SERVE, Scenario
+import scenario_4
+from comparison import differences
+from fixture import Fixture
+from installation import DATABASES, Installation, concurrently, http, wait_for
+from scenario import SERVE
 from scenario_1 import git_url
 
 # Text for people, and values that depend on the current time.
-UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health"}
+UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health", "problems"}
 UNSTABLE_PATHS = re.compile(
     r"(repo remotes|forge ).*\.(status|is_persistent)|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)"
 )
@@ -28,8 +30,12 @@ STABLE_HEADERS += ("x-gitea-event", "x-github-delivery", "x-gitea-delivery", "co
 SIGNATURE_HEADERS = ("x-signature", "x-hub-signature-256", "x-gitea-signature")
 
 
+def is_unstable(path):
+    return path.rpartition(".")[2] in UNSTABLE_FIELDS or UNSTABLE_PATHS.fullmatch(path)
+
+
 class SinceFormat1:
-    """The checks for every format. `load_tests` combines them with those of later formats."""
+    """The checks for every format. Later formats add theirs."""
 
     maxDiff = None
     number = None
@@ -37,54 +43,22 @@ class SinceFormat1:
     known_problems = frozenset({"oldest_pending", "dead_letters"})
 
     def setUp(self):
-        self.fixture = formats.directory(self.number)
-        self.expected = json.loads((self.fixture / "expected.json").read_text())
-        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"], {}, self.expected.get("receiver")))
-        self.site.credentials = self.expected["tokens"]
-        self.scenario = Scenario(self.number, self.site)
-
-    def unpack(self, *options):
-        self.site.run("tar", "--no-same-owner", "-xzf", self.fixture / "installation.tar.gz", *options)
-
-    def load(self):
-        """Sets up the release's installation. The current binary has not opened it yet."""
-        self.unpack()
-        for database in DATABASES:
-            self.site.sql((self.site.root / f"{database}.sql").read_text(), database)
-        self.scenario.each("relocate", self.expected["root"])
-        self.site.move_column("inbox_builds", "folder", self.expected["root"], "inbox")
-
-    def restore(self, backup):
-        self.unpack("--anchored", "--exclude=data")
-        self.site.cli(f"restore {backup}")
-        self.scenario.each("relocate", self.expected["root"])
-
-    def moved(self, text):
-        return text.replace(self.expected["root"], str(self.site.root))
+        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
+        self.fixture = Fixture(self.number, self.site)
+        self.expected = self.fixture.expected
 
     def drain(self, **statuses):
-        if "receiver" not in self.expected:
-            self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")
-        self.server, address = self.scenario.drain(**statuses)
+        self.fixture.start_receiver()
+        self.server, address = self.fixture.scenario.drain(**statuses)
         self.assertNotIn("no partition of relation", (self.site.root / "log").read_text())
         return address
 
     def assert_contains(self, actual, expected, path):
         """Equality, except that objects may have gained fields."""
-        if isinstance(expected, dict):
-            for name in expected:
-                self.assertIn(name, actual, path)
-                if name not in UNSTABLE_FIELDS and not UNSTABLE_PATHS.fullmatch(f"{path}.{name}"):
-                    self.assert_contains(actual[name], expected[name], f"{path}.{name}")
-        elif isinstance(expected, list):
-            self.assertEqual(len(actual), len(expected), path)
-            for pair in zip(actual, expected, strict=True):
-                self.assert_contains(*pair, f"{path}[]")
-        else:
-            # The audit log keeps the paths of its time.
-            is_moved = isinstance(expected, str) and not path.startswith("audit list")
-            with self.subTest(path):
-                self.assertEqual(actual, self.moved(expected) if is_moved else expected)
+        # The audit log keeps the paths of its time.
+        if not path.startswith("audit list"):
+            expected = json.loads(json.dumps(expected).replace(self.expected["root"], str(self.site.root)))
+        self.assertEqual(list(differences(expected, actual, path, is_unstable)), [])
 
     def assert_pending_work_arrived(self):
         rows = self.site.sql("SELECT delivery_id, aggregate_id FROM outbox_status").splitlines()
@@ -113,7 +87,14 @@ class SinceFormat1:
                 signature = base64.b64encode(hmac.digest(secret.encode(), signed, "sha256")).decode()
                 self.assertIn(f"v1,{signature}", headers["webhook-signature"].split())
 
+    def repository_checks(self):
+        """They take the server's address and run at once, so none may depend on the changes of another."""
+        return [self.assert_tokens_and_sequence_continue]
+
     def assert_repositories_work(self, address):
+        concurrently(*(partial(check, address) for check in self.repository_checks()))
+
+    def assert_tokens_and_sequence_continue(self, address):
         site = self.site
         urls = {note: git_url(site, address, "team/app", note) for note in site.credentials}
         site.run("git", "clone", urls["read"], "work")
@@ -156,20 +137,15 @@ class SinceFormat1:
     def assert_state_outside_backups_works(self, address):
         """Later formats have some."""
 
-    def unexpected_failures(self):
-        findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
-        return [each for each in findings if each["result"] == "fail" and each["check"] not in self.known_problems]
-
     def assert_doctor_and_backup_succeed(self):
-        # The fixture's polls, listings and deadline check are overdue until the server has run each of them once.
-        deadline = time.monotonic() + TIMEOUT_S
-        while failures := self.unexpected_failures():
-            self.assertLess(time.monotonic(), deadline, failures)
+        findings = json.loads(self.site.attempt(*self.site.command("doctor --json")).stdout)["findings"]
+        failures = [each for each in findings if each["result"] == "fail" and each["check"] not in self.known_problems]
+        self.assertEqual(failures, [])
         released = json.loads((self.site.root / "backup/backup.json").read_text())
         self.assertEqual(self.site.cli("backup upgraded")["repositories"], released["repositories"])
 
     def test_migrations_keep_every_row(self):
-        self.load()
+        self.fixture.load()
         selects = """
             SELECT format('SELECT %L, row(%s)::text FROM %I;', relname, string_agg(quote_ident(attname), ','), relname)
               FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
@@ -181,13 +157,14 @@ class SinceFormat1:
 
         before = rows()
         for line, expected in self.expected["listings"].items():
-            self.assert_contains(self.site.cli(line), expected, line)
+            with self.subTest(line):
+                self.assert_contains(self.site.cli(line), expected, line)
         self.assertEqual(before - rows(), set())
         self.assert_history_is_searchable()
         self.assert_receiver_remembers_its_builds()
 
     def test_upgrade_aborts_no_transaction_of_an_application(self):
-        self.load()
+        self.fixture.load()
         # The transaction outlasts deadlock_timeout, and then needs the tables that the upgrade would have locked by then.
         steps = (
             "BEGIN; SELECT count(*) FROM token_grants, endpoints",
@@ -202,16 +179,15 @@ class SinceFormat1:
         self.site.cli("migrate")
         self.assertEqual(application.wait(), 0, (self.site.root / "log").read_text())
         self.site.wait_for_rows(1, "outbox_events WHERE aggregate_id = 'during'")
+        self.assert_doctor_names_an_old_process()
 
-    def test_doctor_names_a_process_of_the_release(self):
-        self.load()
-        self.site.cli("migrate")
+    def assert_doctor_names_an_old_process(self):
         row = "gen_random_uuid(), 'old', now() + interval '1 hour'"
         self.site.sql(f"INSERT INTO outbox_workers (worker_id, node, heartbeat_at) VALUES ({row})")
         self.assertIn("old runs surehook 0.2.0 or earlier", self.site.attempt(*self.site.command("doctor")).stdout)
 
     def test_pending_work_arrives_with_the_same_ids_and_bytes(self):
-        self.load()
+        self.fixture.load()
         address = self.drain()
         self.assert_pending_work_arrived()
         self.assert_doctor_and_backup_succeed()
@@ -219,7 +195,7 @@ class SinceFormat1:
         self.assert_state_outside_backups_works(address)
 
     def test_backup_restores(self):
-        self.restore("backup")
+        self.fixture.restore("backup")
         address = self.drain()
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)
@@ -227,7 +203,7 @@ class SinceFormat1:
 
 class OnlyFormat1:
     def test_conflict_for_a_pending_delivery_is_a_duplicate(self):
-        self.load()
+        self.fixture.load()
         site = self.site
         # The release did not record lost claims, so a 409 for a delivery that it left pending is a duplicate.
         self.drain(orders=409)
@@ -243,8 +219,10 @@ class SinceFormat2(SinceFormat1):
         self.site.sql(f"UPDATE dashboard_sessions SET expires_at = {tomorrow} WHERE token_id IS NOT NULL")
         return super().drain(**statuses)
 
-    def assert_repositories_work(self, address):
-        super().assert_repositories_work(address)
+    def repository_checks(self):
+        return [*super().repository_checks(), self.assert_access_and_other_sources_continue]
+
+    def assert_access_and_other_sources_continue(self, address):
         site = self.site
         self.assertIn("Authentication failed", site.attempt("git", "ls-remote", self.url(address, "expired")).stderr)
         site.run("git", "ls-remote", self.url(address, "expiring"))
@@ -287,7 +265,7 @@ class SinceFormat2(SinceFormat1):
         self.assert_contains(push, {"repository": repository, "before": before, "sequence": last["sequence"] + 1}, name)
 
     def test_encrypted_backup_restores(self):
-        self.restore("encrypted-backup")
+        self.fixture.restore("encrypted-backup")
         for line in ("key status", "endpoint show template", f"repo remotes {scenario_2.FOLLOWED}"):
             self.assert_contains(self.site.cli(line), self.expected["listings"][line], line)
 
@@ -296,18 +274,22 @@ class SinceFormat3(SinceFormat2):
     # The fixture has the first three on purpose. The last one reports the years in which no server ran.
     known_problems = SinceFormat2.known_problems | {"refs_held", "build_missing", "forge_incomplete", "hooks_lost"}
 
-    def assert_repositories_work(self, address):
-        super().assert_repositories_work(address)
-        self.assert_forges_are_followed(address)
-        self.assert_relayed_ids_are_remembered(address)
-        self.assert_builds_continue(address)
-        self.assert_scopes_and_certificate_apply(address)
-        self.assert_held_refs_can_be_sent()
+    def repository_checks(self):
+        return [
+            *super().repository_checks(),
+            self.assert_forges_are_followed,
+            self.assert_relayed_ids_are_remembered,
+            self.assert_builds_continue,
+            self.assert_scopes_and_certificate_apply,
+            self.assert_held_refs_can_be_sent,
+        ]
 
     def assert_state_outside_backups_works(self, address):
-        super().assert_state_outside_backups_works(address)
-        self.assert_receiver_reports_its_build(address)
-        self.assert_renames_are_remembered(address)
+        concurrently(
+            partial(super().assert_state_outside_backups_works, address),
+            partial(self.assert_receiver_reports_its_build, address),
+            partial(self.assert_renames_are_remembered, address),
+        )
         self.assert_lease_passes_on(address)
 
     def arrivals(self, endpoint, text):
@@ -348,7 +330,7 @@ class SinceFormat3(SinceFormat2):
                 self.assertEqual(scenario_3.send_pull_request(site, address, org, title, has_id), 202)
             # A duplicate would precede the newest in its lane.
             self.arrivals(f"relay-{org}", "newest")
-            titles = [json.loads(request["body"])["title"] for request in site.receiver.received(f"relay-{org}")]
+            titles = [json.loads(request["body"])["title"] for request in self.arrivals(f"relay-{org}", f"{org}/app")]
             self.assertEqual(titles, ["first", "anonymous", *(["missed"] if org == "acme" else []), "newest"])
 
     def assert_builds_continue(self, address):
@@ -384,7 +366,7 @@ class SinceFormat3(SinceFormat2):
         self.assertEqual(site.cli(f"delivery list --endpoint scoped --commit {outside}"), [])
         self.assertEqual(self.arrivals("mutual", commits["ci/app"])[0]["client"], "client")
 
-    def assert_held_refs_can_be_sent(self):
+    def assert_held_refs_can_be_sent(self, _address):
         def sent():
             refs = [json.loads(request["body"]).get("ref") for request in self.site.receiver.received("healthy")]
             return sorted(ref for ref in refs if ref in scenario_3.HELD_TAGS)
@@ -428,7 +410,8 @@ class SinceFormat3(SinceFormat2):
         scenario_2.wait_for_push(site, scenario_3.push_hosted(site, standby, "ci/app", "new"))
 
     def test_exported_manifest_applies(self):
-        self.load()
+        self.fixture.load()
+        self.fixture.start_receiver()
         site = self.site
         self.assertEqual(site.cli("apply -f exported.toml --prune")["changes"], [])
         site.cli("endpoint set scoped --repo team/app --timeout 1s")
@@ -441,40 +424,45 @@ class SinceFormat3(SinceFormat2):
             self.assertEqual(site.cli("endpoint show scoped")[field], released[field])
 
 
-class Interface(unittest.TestCase):
-    maxDiff = None
+class SinceFormat4(SinceFormat3):
+    def repository_checks(self):
+        return [*super().repository_checks(), self.assert_pull_requests_continue]
 
-    def setUp(self):
-        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
+    def assert_forges_are_followed(self, address):
+        # Only the stored webhook shows that the branch of this repository was pushed, and is not old history.
+        self.site.receiver.forge.set_visible(scenario_4.INVISIBLE, True)
+        super().assert_forges_are_followed(address)
+        scenario_2.wait_for_push(self.site, self.site.credentials["invisible commit"])
 
-    def test_newer_schema_is_refused(self):
-        site = self.site
-        for database, component, line in (
-            ("surehook", "outbox", "worker --listen 127.0.0.1:0"),
-            ("surehook", "repositories", "serve --listen 127.0.0.1:0"),
-            ("surehook", "repositories", "repo list"),
-            ("inbox", "inbox", "receive list"),
-        ):
-            site.cli("receive list" if database == "inbox" else "repo list")
-            site.sql(f"INSERT INTO surehook_migrations VALUES ('{component}', '99991231_future', '')", database)
-            result = site.attempt(*site.command(line))
-            self.assertEqual(result.returncode, 1, line)
-            self.assertRegex(result.stderr, "schema is newer.*99991231_future.*upgrade surehook")
-            site.sql("DELETE FROM surehook_migrations WHERE name = '99991231_future'", database)
+    def assert_pull_requests_continue(self, address):
+        site, name = self.site, scenario_4.REVIEWED
+        scenario_4.report_check_run(site, address, scenario_4.OPEN_HEAD)
+        scenario_3.wait_for_build(site, scenario_4.OPEN_HEAD, "finished")
 
-    def test_interface_only_grows(self):
-        scenario = Scenario(formats.numbers()[-1], self.site)
-        scenario.populate()
-        scenario.inspect()
-        current = interface.describe(self.site, scenario.operate(*scenario.drain()))
-        released = formats.facts("interface.txt")
-        missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))
-        self.assertEqual(missing, [])
+        outdated, newest = "c" * 40, "d" * 40
+        scenario_4.change_pull_request(site, address, name, "synchronize", 1, outdated, "2001-01-01T00:00:00Z")
+        scenario_4.change_pull_request(site, address, name, "synchronize", 1, newest)
+        # The outdated one would precede the newest in its lane.
+        self.arrivals("reviews", newest)
+        self.assertEqual([each for each in site.receiver.received("reviews") if outdated in each["body"]], [])
 
 
-def load_tests(loader, tests, _pattern):
-    for number in formats.numbers():
-        checks = {1: (OnlyFormat1, SinceFormat1), 2: (SinceFormat2,)}.get(number, (SinceFormat3,))
-        case = type(f"Format{number}", (*checks, unittest.TestCase), {"number": number})
-        tests.addTests(loader.loadTestsFromTestCase(case))
-    return tests
+class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
+    number = 1
+
+
+class Format2(SinceFormat2, unittest.TestCase):
+    number = 2
+
+
+class Format3(SinceFormat3, unittest.TestCase):
+    number = 3
+
+
+class Format4(SinceFormat4, unittest.TestCase):
+    number = 4
+
+
+class Formats(unittest.TestCase):
+    def test_every_recorded_format_is_checked(self):
+        self.assertEqual([case.number for case in (Format1, Format2, Format3, Format4)], formats.numbers())

@@ -2,8 +2,8 @@
 
 use super::references::{resolves, root};
 
-/// The alert kinds of 0.3.0, which include those of earlier releases.
-const ALERT_KINDS: [&str; 47] = [
+/// The alert kinds of 0.4.0, which include those of earlier releases.
+const ALERT_KINDS: [&str; 49] = [
     "alert_endpoint_failing",
     "build_missing",
     "capture_failing",
@@ -12,6 +12,7 @@ const ALERT_KINDS: [&str; 47] = [
     "client_certificate_expiring",
     "database_away",
     "database_privileges",
+    "database_rewound",
     "database_unwritable",
     "dead_letters",
     "disk_full",
@@ -46,6 +47,7 @@ const ALERT_KINDS: [&str; 47] = [
     "repository_unavailable",
     "repository_unfinished",
     "retention_failing",
+    "self_check_failing",
     "storage_unavailable",
     "storage_unserved",
     "watch_skipped",
@@ -53,7 +55,7 @@ const ALERT_KINDS: [&str; 47] = [
     "workers_away",
 ];
 
-/// Links in the Prometheus rules of 0.1.0 to 0.3.0, other than those to alert kinds.
+/// Links in the Prometheus rules of 0.1.0 to 0.4.0, other than those to alert kinds.
 const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/operating.md#a-loop-that-died",
     "docs/operating.md#retention",

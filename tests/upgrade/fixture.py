@@ -1,0 +1,55 @@
+"""Stores a release's installation in an archive, and sets it up again in another directory."""
+
+import json
+import re
+
+import formats
+from installation import DATABASES
+from scenario import Scenario
+
+INSTALLATION_ARCHIVE = "installation.tar.gz"
+
+
+def save(site, contents, archive):
+    """Archives these files and a dump of each database. No server may be running."""
+    for database in DATABASES:
+        dump = site.run("pg_dump", "--no-owner", site.url(database))
+        # Older versions of psql do not know these commands.
+        (site.root / f"{database}.sql").write_text(re.sub(r"(?m)^\\(un)?restrict .*", "", dump))
+    site.run("tar", "-czf", archive, *contents, *(f"{database}.sql" for database in DATABASES))
+
+
+class Fixture:
+    """A recorded format in an empty installation."""
+
+    def __init__(self, number, site):
+        self.number = number
+        self.site = site
+        self.directory = formats.directory(number)
+        self.expected = json.loads((self.directory / "expected.json").read_text())
+        self.scenario = Scenario(number, site)
+        site.credentials = self.expected["tokens"]
+
+    def unpack(self, archive, *options):
+        self.site.run("tar", "--no-same-owner", "-xzf", self.directory / archive, *options)
+
+    def load(self, archive=INSTALLATION_ARCHIVE, old_root=None):
+        """Sets up the release's installation, which was in `old_root`. The site's binary has not opened it yet."""
+        old_root = old_root or self.expected["root"]
+        self.unpack(archive)
+        for database in DATABASES:
+            self.site.sql((self.site.root / f"{database}.sql").read_text(), database)
+        self.scenario.each("relocate", old_root)
+        self.site.move_column("inbox_builds", "folder", old_root, "inbox")
+
+    def restore(self, backup):
+        self.unpack(INSTALLATION_ARCHIVE, "--anchored", "--exclude=data")
+        self.site.cli(f"restore {backup}")
+        self.scenario.each("relocate", self.expected["root"])
+
+    def start_receiver(self):
+        """Listens where the stored URLs point. Format 1 has no encrypted ones, so its URLs follow the receiver."""
+        address = self.expected.get("receiver")
+        self.site.start_receiver(address)
+        if not address:
+            self.site.sql(f"UPDATE endpoints SET url = '{self.site.receiver.url}/' || name")

@@ -1,0 +1,41 @@
+"""The binary in SUREHOOK_BINARY keeps each release's interface, and refuses the data of a later one."""
+
+import os
+import unittest
+
+import formats
+import interface
+from installation import Installation
+from scenario import Scenario
+
+
+class Interface(unittest.TestCase):
+    maxDiff = None
+
+    def setUp(self):
+        self.site = self.enterContext(Installation(os.environ["SUREHOOK_BINARY"]))
+
+    def test_newer_schema_is_refused(self):
+        site = self.site
+        for database, component, line in (
+            ("surehook", "outbox", "worker --listen 127.0.0.1:0"),
+            ("surehook", "repositories", "serve --listen 127.0.0.1:0"),
+            ("surehook", "repositories", "repo list"),
+            ("inbox", "inbox", "receive list"),
+        ):
+            site.cli("receive list" if database == "inbox" else "repo list")
+            site.sql(f"INSERT INTO surehook_migrations VALUES ('{component}', '99991231_future', '')", database)
+            result = site.attempt(*site.command(line))
+            self.assertEqual(result.returncode, 1, line)
+            self.assertRegex(result.stderr, "schema is newer.*99991231_future.*upgrade surehook")
+            site.sql("DELETE FROM surehook_migrations WHERE name = '99991231_future'", database)
+
+    def test_interface_only_grows(self):
+        self.site.start_receiver()
+        scenario = Scenario(formats.numbers()[-1], self.site)
+        scenario.populate()
+        scenario.inspect()
+        current = interface.describe(self.site, scenario.operate(*scenario.drain()))
+        released = formats.facts("interface.txt")
+        missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))
+        self.assertEqual(missing, [])
