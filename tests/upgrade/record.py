@@ -1,5 +1,7 @@
 """Records a format with its release's binary: record.py BINARY NUMBER
 
+It records the fixture with the interface snapshot, and then the behavior. A part that exists is kept.
+
 The directory format-NUMBER must contain surehook.toml. Needs libfaketime, and the programs of the oldest supported
 PostgreSQL on PATH. The clock is set back five years, so every run of the gate also shows that the fixture's age does
 not matter.
@@ -9,9 +11,11 @@ import json
 import sys
 from pathlib import Path
 
+import behavior
 import formats
 import interface
-from fixture import INSTALLATION_ARCHIVE, save
+import probe
+from fixture import INSTALLATION_ARCHIVE, Fixture, save
 from installation import Installation
 from scenario import Scenario
 
@@ -55,5 +59,44 @@ def record_fixture(binary, number):
         (directory / "interface.txt").write_text("".join(f"{line}\n" for line in sorted(lines)))
 
 
+def record_probed_data(binary, number):
+    """The release finishes the fixture's work, and adds the probe's cases. Returns the directory in which it did."""
+    with Installation(binary, five_years_ago()) as site:
+        fixture = Fixture(number, site)
+        fixture.load()
+        fixture.start_receiver()
+        server, _ = fixture.scenario.drain()
+        probe.add_cases(site, number)
+        # The probe opens this alert again.
+        site.wait_for_rows(1, f"{probe.LAST_ALERT} AND told = 'resolved'")
+        probe.wait_for_deliveries(site)
+        site.stop(server)
+        contents = [name for name in fixture.scenario.contents() if not name.endswith("backup")]
+        save(site, contents, fixture.directory / behavior.ARCHIVE)
+        return str(site.root)
+
+
+def record_behavior(binary, number):
+    root = record_probed_data(binary, number)
+    # This is the gate's own run, so it has the real clock.
+    with Installation(binary) as site:
+        fixture = Fixture(number, site)
+        results = behavior.observe(fixture, root)
+        stored = {endpoint["name"] for endpoint in site.cli("endpoint list")}
+        unreached = stored - probe.UNREACHED_ENDPOINTS - {request["endpoint"] for request in site.receiver.requests}
+        assert not unreached, f"the probe sends nothing to {unreached}"
+    recording = json.dumps({"root": root, "results": results}, indent=1)
+    (fixture.directory / behavior.RECORDING).write_text(recording + "\n")
+
+
+def main(binary, number):
+    for result, record in (("expected.json", record_fixture), (behavior.RECORDING, record_behavior)):
+        if (formats.directory(number) / result).exists():
+            print(f"{result} exists, and is kept")
+        else:
+            record(binary, number)
+            print(f"recorded {result}", flush=True)
+
+
 if __name__ == "__main__":
-    record_fixture(sys.argv[1], int(sys.argv[2]))
+    main(sys.argv[1], int(sys.argv[2]))

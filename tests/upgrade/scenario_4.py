@@ -51,7 +51,7 @@ def change_pull_request(site, address, name, action, number, head, updated_at=No
         event = "pull_request"
         fields |= {"number": number, "state": "closed" if action == "closed" else "open"}
         body = {"action": action, "number": number, "pull_request": fields | {"head": {"sha": head, "ref": "topic"}}}
-    assert send_hook(site, address, org, event, f"{action}-{head}", body | subject(site, name)) == 202
+    assert send_hook(site, address, org, event, f"{name}-{action}-{head}", body | subject(site, name)) == 202
 
 
 def report_check_run(site, address, commit):

@@ -8,6 +8,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
+import behavior
 import formats
 import openapi
 from rust_api import Api
@@ -157,3 +158,34 @@ class OpenApiRules(unittest.TestCase):
             "type": lambda _, __, response: response["properties"]["name"].update(type="integer"),
         }.items():
             self.assertFalse(self.is_compatible(edit), name)
+
+
+class BehaviorRules(unittest.TestCase):
+    PUSH = "RepositoryPushed of acme/app at healthy"
+
+    def changes(self, edit, number=3):
+        released = {self.PUSH: [{"body": {"ref": "main", "pusher": None, "commits": [{"id": "1"}], "build": "{}"}}]}
+        current = copy.deepcopy(released)
+        edit(current, current[self.PUSH][0]["body"])
+        return behavior.changes(number, released, current)
+
+    def test_added_fields_pass(self):
+        self.assertEqual(self.changes(lambda _, body: body.update(note="new")), [])
+        self.assertEqual(self.changes(lambda _, body: body["commits"][0].update(note="new")), [])
+
+    def test_any_other_change_is_named(self):
+        for expected, edit in {
+            ".body.ref: was removed": lambda _, body: body.pop("ref"),
+            '.body.ref: "main" became "topic"': lambda _, body: body.update(ref="topic"),
+            '.body.build: "{}" became {}': lambda _, body: body.update(build={}),
+            ".body.commits: had 1 entries, and has 0": lambda _, body: body["commits"].clear(),
+            "at healthy: had 1 entries, and has 0": lambda results, _: results.clear(),
+            "open alert: had 0 entries, and has 1": lambda results, _: results.update({"open alert": [{}]}),
+        }.items():
+            [change] = self.changes(edit)
+            self.assertTrue(change.endswith(expected), change)
+
+    def test_a_correction_covers_only_its_value_and_formats(self):
+        self.assertEqual(self.changes(lambda _, body: body.update(pusher={"name": "forge-pusher"})), [])
+        self.assertNotEqual(self.changes(lambda _, body: body.update(pusher={"name": "another"})), [])
+        self.assertNotEqual(self.changes(lambda _, body: body.update(pusher={"name": "forge-pusher"}), number=4), [])

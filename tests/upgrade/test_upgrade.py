@@ -8,6 +8,7 @@ import re
 import unittest
 from functools import partial
 
+import behavior
 import formats
 import scenario_1
 import scenario_2
@@ -193,6 +194,12 @@ class SinceFormat1:
         self.assert_doctor_and_backup_succeed()
         self.assert_repositories_work(address)
         self.assert_state_outside_backups_works(address)
+
+    def test_the_same_events_cause_the_same_webhooks_and_alerts(self):
+        released = json.loads((self.fixture.directory / behavior.RECORDING).read_text())
+        current = behavior.observe(self.fixture, released["root"])
+        changes = behavior.changes(self.number, released["results"], current)
+        self.assertEqual(len(changes), 0, "\n" + "\n".join(changes))
 
     def test_backup_restores(self):
         self.fixture.restore("backup")

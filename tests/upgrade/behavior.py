@@ -1,0 +1,139 @@
+"""Describes the webhooks and alerts that `probe` causes, and compares them with those of the format's release."""
+
+import base64
+import hmac
+import json
+import re
+import time
+import uuid
+from dataclasses import dataclass
+
+from comparison import differences
+from probe import Probe
+from scenario_1 import NEXT_SECRET, SECRET
+
+ARCHIVE, RECORDING = "behavior.tar.gz", "behavior.json"
+ALERT_EVENT = "surehook.alert"
+# surehook writes these bodies, so they can gain fields. Any other must keep its bytes.
+EXTENSIBLE_EVENTS = ("RepositoryPushed", ALERT_EVENT)
+# An alert's text for people, and its host name.
+UNSTABLE_PATHS = re.compile(r"alert .*\.(details|what_to_do|what to do|summary|source)")
+# GitHub's node ids have one without hyphens.
+UUID = re.compile(r"(?<![0-9a-f])[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}(?![0-9a-f])")
+# Every stored time is years older than a run.
+RECENT_S = 24 * 3600
+
+
+@dataclass(frozen=True)
+class Correction:
+    """A deliberate change of a released value. CHANGELOG.md lists each one."""
+
+    formats: tuple[int, ...]
+    difference: str
+    reason: str
+
+
+CORRECTIONS = (
+    Correction(
+        (2,),
+        r"RepositoryPushed of .*\.body\.repository\.has_pull_requests: false became true",
+        "With false in the gitea format, Woodpecker hid the pull requests of the repository.",
+    ),
+    Correction(
+        (3,),
+        r"RepositoryPushed of \w+/app at .* became .*(forge-pusher|4711).*",
+        "The pusher of a forge's repository was a placeholder. It is now the account that the forge's webhook names.",
+    ),
+)
+
+
+def observe(fixture, old_root):
+    """Runs the probe on the stored data. Returns the requests by their cause and endpoint, and the open alerts."""
+    site = fixture.site
+    fixture.load(ARCHIVE, old_root)
+    fixture.start_receiver()
+    probe = Probe(site, fixture.number)
+    probe.run()
+    normalize = Normalizer(site, probe.address)
+
+    rows = site.sql("SELECT delivery_id, event_type, coalesce(aggregate_name, aggregate_id) FROM outbox_status")
+    events = {delivery: event for delivery, *event in (row.split("|") for row in rows.splitlines())}
+    alerts = [alert for alert in site.cli("alert list") if not alert["resolved_at"]]
+    found = {}
+    for alert in alerts:
+        found.setdefault(f"open {title(alert)}", []).append({"severity": alert["severity"]})
+    for request in site.receiver.requests[:]:
+        event_type, subject = events[request["headers"]["x-webhook-id"]]
+        if event_type == ALERT_EVENT:
+            # Whether a server reports its own outage before it has caught up depends on its speed.
+            causes = [title(alert) for alert in alerts if alert["alert_id"] in request["body"]]
+        else:
+            causes = [f"{event_type} of {subject}"]
+        for cause in causes:
+            found.setdefault(f"{cause} at {request['endpoint']}", []).append(normalize.request(request, event_type))
+    return dict(sorted(found.items()))
+
+
+def title(alert):
+    return f"alert {alert['kind']} of {alert['name'] or 'the installation'}"
+
+
+def changes(number, released, current):
+    """The differences that no correction explains. A further webhook or alert is a difference too."""
+    corrections = [each.difference for each in CORRECTIONS if number in each.formats]
+    found = []
+    for cause in sorted(released.keys() | current.keys()):
+        found += differences(released.get(cause, []), current.get(cause, []), cause, UNSTABLE_PATHS.fullmatch)
+    return [line for line in found if not any(re.fullmatch(pattern, line) for pattern in corrections)]
+
+
+class Normalizer:
+    """Replaces the values that differ between two runs. Stored ids and times, and commit ids, stay."""
+
+    def __init__(self, site, address):
+        self.stored_ids = set(map(uuid.UUID, UUID.findall((site.root / "surehook.sql").read_text())))
+        receiver = site.receiver.url.removeprefix("http://")
+        self.places = {address: "<server>", receiver: "<receiver>", str(site.root): "<root>"}
+        self.since_s = time.time() - RECENT_S
+        self.since_day = time.strftime("%Y-%m-%d", time.gmtime(self.since_s))
+
+    def request(self, request, event_type):
+        headers = dict(request["headers"])
+        del headers["content-length"]
+        for signature, description in signatures(request).items():
+            headers = {name: value.replace(signature, description) for name, value in headers.items()}
+        body = self.text(request["body"])
+        return {
+            "path": self.text(request["path"]),
+            "client": request.get("client"),
+            "headers": {name: self.text(value) for name, value in headers.items()},
+            "body": json.loads(body) if event_type in EXTENSIBLE_EVENTS else body,
+        }
+
+    def text(self, text):
+        for place, name in self.places.items():
+            text = text.replace(place, name)
+        text = UUID.sub(lambda found: found[0] if uuid.UUID(found[0]) in self.stored_ids else "<new id>", text)
+        text = re.sub(r"(surehook[/-])\d+\.\d+\.\d+", r"\1<version>", text)
+        text = re.sub(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?", self.date, text)
+        return re.sub(r"\b\d{10}\b", self.unix_time, text)
+
+    def date(self, found):
+        return "<now>" if found[0] >= self.since_day else found[0]
+
+    def unix_time(self, found):
+        """The result must be a number, because it can be outside a JSON string."""
+        return "-1" if self.since_s <= int(found[0]) <= time.time() + RECENT_S else found[0]
+
+
+def signatures(request):
+    """Describes each signature that would be valid for the request. A wrong one then shows as a difference."""
+    headers, body = request["headers"], request["body"].encode()
+    stamped = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
+    found = {}
+    for secret in (SECRET, NEXT_SECRET):
+        for digest in ("sha256", "sha1"):
+            found[hmac.digest(secret.encode(), body, digest).hex()] = f"<{digest} of the body with {secret}>"
+        signature = base64.b64encode(hmac.digest(secret.encode(), stamped, "sha256")).decode()
+        found[signature] = f"<sha256 of the id, time and body with {secret}>"
+    return found

@@ -1,0 +1,153 @@
+"""Sends the same pushes, pull requests and events through every stored endpoint of a format.
+
+The recorder runs these steps with the release's binary, and the gate with the current one. Each uses only the
+interface of the format's release. A change of what they send needs a new recording of every format that it affects.
+"""
+
+from functools import partial
+
+import scenario_2
+import scenario_3
+import scenario_4
+from installation import concurrently, http, wait_for
+from scenario import SERVE
+from scenario_1 import SECRET, add_endpoint, git_url
+
+PULL_REQUEST_HEAD = "e" * 40
+# One has a detached repository. The others select only the event that made their dead letters.
+UNREACHED_ENDPOINTS = {"orphaned", *scenario_2.FAILING}
+# Each release with templates has its own meaning of `| safe`.
+SAFE_TEMPLATES = {
+    "safe-block": '{% set build %}{"ref": "{{ ref_name }}"}{% endset %}{"build": {{ build | safe }}}',
+    "safe-literal": """{"options": {{ '{"depth": 1}' | safe }}, "ref": {{ ref | safe }}}""",
+}
+# Commits have this date, so that their ids are the same in every run.
+DAY_AFTER_STORED_EVENTS = """
+    SELECT to_char(max(created_at) + interval '1 day', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') FROM outbox_events"""
+LAST_ALERT = "alerts WHERE kind = 'dead_letters' AND name = 'rejecting'"
+PUSH_EVENTS = "outbox_events WHERE event_type = 'RepositoryPushed'"
+UNDECIDED_BUILDS = """expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
+    WHERE b.state = 'expected' AND e.expect_within_s = 1
+       OR b.state = 'missing'
+          AND NOT EXISTS (SELECT FROM alerts WHERE kind = 'build_missing' AND name = e.name AND resolved_at IS NULL)"""
+
+
+def add_cases(site, number):
+    """Adds the settings that the fixture lacks, and whose meaning a later release has changed. A server is running."""
+    if number >= 2:
+        for name, template in SAFE_TEMPLATES.items():
+            (site.root / "template").write_text(template)
+            add_endpoint(site, name, "--repo imported --template-file template")
+        add_endpoint(site, "safe-data", '--aggregate note-1 --template {"note":{{text|safe}}}')
+        url = site.receiver.url + "/safe-url/{{'team%2Fapp'|safe}}"
+        site.cli(f"endpoint add safe-url --repo imported --url {url} --secret {SECRET} --allow-private")
+    if number >= 3:
+        deadline = "--expect-status ci/* --expect-within 1s"
+        add_endpoint(site, "unbuilt", f"--repo imported {deadline}")
+        for org, kind in scenario_3.FORGES.items():
+            # Its CI builds pushes, and skips pull requests.
+            events = f"--format {kind} --event-type push --event-type pull_request"
+            add_endpoint(site, f"ci-{org}", f"--repo {org}/app {events} {deadline}")
+            site.receiver.forge.update(f"{org}/app", **scenario_4.public_clone_urls(f"{org}/app"))
+            site.cli(f"forge sync {org}")
+
+
+def wait_for_deliveries(site):
+    site.wait_for_rows(0, "outbox_status WHERE status = 'pending'")
+
+
+class Probe:
+    def __init__(self, site, number):
+        self.site = site
+        self.number = number
+        self.date = site.sql(DAY_AFTER_STORED_EVENTS)
+        self.started_at = site.sql("SELECT now()")
+        self.address = None
+
+    def run(self):
+        """Starts a server, and returns when the events have caused all their webhooks and alerts."""
+        site = self.site
+        pushes = int(site.sql(f"SELECT count(*) FROM {PUSH_EVENTS}"))
+        if self.number >= 3:
+            self.add_new_upstream("tea/new")
+            pushes += 1
+        self.start_server()
+        steps = self.push_steps()
+        concurrently(*steps, self.publish)
+        site.wait_for_rows(pushes + len(steps), PUSH_EVENTS)
+        if self.number >= 2:
+            site.wait_for_rows(0, "outbox_staged_events")
+        wait_for_deliveries(site)
+        if self.number >= 3:
+            site.wait_for_rows(1, f"build_checks WHERE checked_at > '{site.sql('SELECT now()')}'")
+            site.wait_for_rows(0, UNDECIDED_BUILDS)
+
+        # This push opens the last alert. The check that sends it also sends those that opened earlier.
+        site.receiver.statuses = {"rejecting": 400}
+        self.push_hosted("team/app")
+        site.wait_for_rows(1, f"{LAST_ALERT} AND told = 'open'")
+        wait_for_deliveries(site)
+
+    def start_server(self):
+        self.address = self.site.start(SERVE)[1]
+        route = "readyz/git" if self.number >= 3 else "readyz"
+        wait_for("the server", lambda: http(f"http://{self.address}/{route}")[0] == 200)
+        if self.number == 1:
+            # After a stop of years, 0.1.0 is ready before it has a partition for new events.
+            self.site.sql("SELECT outbox_ensure_partitions()")
+
+    def push_steps(self):
+        """Each step makes one push."""
+        steps = [partial(self.push_on_disk, "imported")]
+        if self.number >= 2:
+            steps += [partial(self.push_on_disk, scenario_2.WATCHED, scenario_2.AS_ALICE), self.push_to_followed]
+        if self.number >= 3:
+            steps += [partial(self.push_hosted, name) for name in ("ci/app", "ci/silent")]
+            steps.append(partial(self.push, self.site.root / "forge/retired.bak", "retired"))
+            steps += [partial(self.work_on_forge, f"{org}/app") for org in scenario_3.FORGES]
+        if self.number >= 4:
+            steps.append(partial(self.work_on_forge, scenario_4.REVIEWED))
+        return steps
+
+    def push(self, url, name, options=()):
+        """Adds a commit to main, and returns its id."""
+        self.site.run("git", "clone", url, f"probe/{name}")
+        return self.site.push(url, "main", f"probe/{name}", options, self.date)
+
+    def push_hosted(self, name):
+        self.push(git_url(self.site, self.address, name, "admin"), name)
+
+    def push_on_disk(self, name, options=()):
+        return self.push(self.site.root / f"{name}.git", name, options)
+
+    def push_to_followed(self):
+        self.push_on_disk("upstream")
+        assert scenario_2.notify_mirror(self.site, self.address) == 202
+
+    def add_new_upstream(self, name):
+        """The server finds this repository in its first listing."""
+        listed = {"created_at": self.date, **scenario_4.public_clone_urls(name)}
+        scenario_3.create_upstream(self.site, name, is_empty=True, **listed)
+        self.push_on_disk(name)
+
+    def work_on_forge(self, name):
+        """A push whose build passes, and a pull request that is not built."""
+        site = self.site
+        # The payload then follows from this binary's listing, and no overdue poll finds the push before its webhook.
+        caught_up = f"""remotes AS m JOIN repositories AS r USING (repository_id) JOIN forges AS f USING (connection_id)
+            WHERE r.name = '{name}' AND least(m.last_success_at, f.last_success_at) > '{self.started_at}'"""
+        site.wait_for_rows(1, caught_up)
+        commit = self.push_on_disk(name)
+        with site.receiver.forge.edit() as state:
+            passed = {"id": 1, "state": "success", "status": "success", "context": "ci/test", "name": "ci/test"}
+            state["statuses"][commit] = [passed]
+        scenario_4.report_push(site, self.address, name, commit)
+        scenario_4.change_pull_request(site, self.address, name, "opened", 7, PULL_REQUEST_HEAD)
+
+    def publish(self):
+        self.site.sql("""SELECT outbox_enqueue('OrderPaid', 'order-1', '{"order":  2, "by": "é"}')""")
+        if self.number >= 2:
+            self.site.sql("""SELECT outbox_publish('InvoicePaid', 'invoice-1', '{"invoice": 3}')""")
+            self.site.sql("""SELECT outbox_publish('Noted', 'note-1', '{"text": "[1, 2]"}')""")
+        if self.number >= 4:
+            self.site.sql("""SELECT outbox_publish('shipment.returned', 'shipment-1', '{"shipment": 1}')""")
