@@ -62,6 +62,7 @@
 --  45. crates/surehook-outbox/migrations/20261231_caseless_names.sql
 --  46. crates/surehook-outbox/migrations/20261231_event_type_globs.sql
 --  47. crates/surehook-outbox/migrations/20261231_move_staged.sql
+--  48. crates/surehook-outbox/migrations/20270101_retained_settings.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -175,6 +176,11 @@ CREATE TABLE endpoints (
     expect_pull_requests text NOT NULL DEFAULT 'all'::text,
     -- The state_reason of the last pause for 410 Gone. That pause lasts while the two are equal.
     gone_reason text,
+    -- The text that the filter safe exempts from escaping in a template: own-text, none or all.
+    template_safe text NOT NULL DEFAULT 'own-text'::text,
+    -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
+    -- such a setting does not reset that value.
+    retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -207,6 +213,7 @@ CREATE TABLE endpoints (
         AND headers = '{}'::jsonb AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)$'::text
         AND COALESCE(url_credentials, '***'::text) = '***'::text),
     CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
+    CONSTRAINT endpoints_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT endpoints_retry_max_delay_ms_check CHECK (retry_max_delay_ms >= 10 AND retry_max_delay_ms <= 86400000),
     CONSTRAINT endpoints_routing_check CHECK (jsonb_typeof(routing) = 'object'::text),
     CONSTRAINT endpoints_scopes_check CHECK (jsonb_typeof(scopes) = 'array'::text),
@@ -214,6 +221,8 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_secret_next_check CHECK (octet_length(secret_next) >= 1 AND octet_length(secret_next) <= 512),
     CONSTRAINT endpoints_signature_prefix_check CHECK (signature_prefix = 'sha256='::text),
     CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
+    CONSTRAINT endpoints_template_safe_check CHECK (template_safe = ANY (ARRAY['own-text'::text, 'none'::text,
+        'all'::text])),
     CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 120000),
     CONSTRAINT endpoints_url_check CHECK ((url ~ '^https?://'::text
         OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text)
@@ -2077,6 +2086,8 @@ END $function$;
 --  35. crates/surehook-store/migrations/20261231_request_budgets.sql
 --  36. crates/surehook-store/migrations/20261231_forge_identities.sql
 --  37. crates/surehook-store/migrations/20261231_poll_notifications.sql
+--  38. crates/surehook-store/migrations/20270101_retained_clone_urls.sql
+--  39. crates/surehook-store/migrations/20270101_status_read_requests.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -2154,7 +2165,7 @@ CREATE TABLE build_alerts (
     alert_id uuid NOT NULL,
     -- When the first of its builds became missing.
     missed_at timestamp with time zone NOT NULL,
-    -- When a server of release 0.3.0 was last found to have updated the alert.
+    -- Unused. Release 0.4.0 still reads it.
     shared_at timestamp with time zone,
     CONSTRAINT build_alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT build_alerts_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE
@@ -2677,13 +2688,20 @@ CREATE TABLE forges (
     last_hook_error text,
     -- When the connection was added.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The source of clone_url in payloads. forge: forge_identities.clone_url. connection: remotes.url.
+    clone_url_from text NOT NULL DEFAULT 'forge'::text,
+    -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
+    -- such a setting does not reset that value.
+    retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
     CONSTRAINT forges_check CHECK (num_nulls(NULLIF(failures, 0), failing_since, problem, last_error) = ANY (ARRAY[0,
         4])),
+    CONSTRAINT forges_clone_url_from_check CHECK (clone_url_from = ANY (ARRAY['forge'::text, 'connection'::text])),
     CONSTRAINT forges_interval_s_check CHECK (interval_s > 0),
     CONSTRAINT forges_kind_check CHECK (kind = ANY (ARRAY['github'::text, 'gitea'::text, 'gitlab'::text])),
     CONSTRAINT forges_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text])),
+    CONSTRAINT forges_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT forges_signals_check CHECK (signals >= 0)
 ) WITH (fillfactor=70);
 CREATE UNIQUE INDEX forges_org_key ON forges (url, lower(org));
@@ -3147,7 +3165,7 @@ CREATE TABLE status_reads (
     repository_id uuid NOT NULL,
     -- The commit.
     sha text COLLATE "C" NOT NULL,
-    -- When a read was requested. NULL: one has started since.
+    -- When a read was last requested. NULL: one that started later has been stored.
     requested_at timestamp with time zone,
     -- When the last read started.
     started_at timestamp with time zone,

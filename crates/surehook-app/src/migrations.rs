@@ -1,15 +1,21 @@
 //! Detects, creates and upgrades an installation's tables. These run before an `App` exists, so they take the database.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
-use surehook_outbox::Database;
+use surehook_outbox::internal::{has_worker_records, workers_before};
 use surehook_outbox::store::Schema;
 use surehook_outbox::store::migrate::{self, Component, Migrated};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_receiver::store::INBOX;
 use surehook_store as store;
 use surehook_store::postgres::Role;
 use utoipa::ToSchema;
 
 use super::AppError;
+
+/// The oldest release whose processes keep working on this release's schema.
+const PREVIOUS_RELEASE: &str = "0.4.0";
 
 /// The result of migrating.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -44,6 +50,31 @@ pub async fn pending_script(database: &Database, role: Role) -> Result<Migration
     is_uninstalled(database, role).await?;
     let sql = migrate::pending_script(database, components(role)).await;
     Ok(MigrationScript { sql: sql.map_err(|error| AppError::of_database(error, database.settings()))? })
+}
+
+/// Warns about each running process that is too old for a rolling upgrade. Works before and after the migration.
+///
+/// `migration_time` is the duration of a migration that has just ended, whose locks may have delayed their heartbeats.
+pub async fn rolling_upgrade_warnings(database: &Database, role: Role, migration_time: Duration) -> Vec<String> {
+    let find = async {
+        let session = database.session().await?;
+        if role == Role::Receive || !has_worker_records(&session).await? {
+            return Ok::<_, DatabaseError>(Vec::new());
+        }
+        workers_before(&session, PREVIOUS_RELEASE, migration_time).await
+    };
+    let describe = |(node, version): (String, Option<String>)| {
+        let version = version.as_deref().unwrap_or("0.2.0 or earlier");
+        format!(
+            "{node} runs surehook {version}, which can fail on the new schema: a rolling upgrade is supported only from \
+             {PREVIOUS_RELEASE}. Stop that process, and start it with this release."
+        )
+    };
+    match find.await {
+        Ok(workers) => workers.into_iter().map(describe).collect(),
+        // A role that only prints the script may lack the privilege.
+        Err(error) => vec![format!("cannot look for processes of releases before {PREVIOUS_RELEASE}: {error}")],
+    }
 }
 
 /// Whether migrating would create an installation. Fails where that looks like a mistake.
@@ -85,5 +116,16 @@ fn components(role: Role) -> &'static [Component<'static>] {
     match role {
         Role::Surehook => store::COMPONENTS,
         Role::Receive => &[("inbox", INBOX)],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_previous_release_is_raised_with_the_version() {
+        let minor = |version: &str| version.split('.').nth(1).unwrap().parse::<u32>().unwrap();
+        assert!(minor(env!("CARGO_PKG_VERSION")) <= minor(PREVIOUS_RELEASE) + 1);
     }
 }

@@ -13,4 +13,5 @@ mod pushed_deliveries;
 mod redeliveries;
 mod routing;
 mod sending;
+mod upgrades;
 mod wording;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeSettings, ForgeUrl};
 use surehook_core::model::status::StatusState;
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -25,6 +25,7 @@ fn settings(forge: &MockForge, dialect: Dialect, org: &str) -> ForgeSettings {
         excludes: Vec::new(),
         allow_private: true,
         ca_certificates: None,
+        clone_url_from: CloneUrlFrom::Forge,
         paused: false,
     }
 }
@@ -43,6 +44,7 @@ fn gitea_at(server: &Receiver) -> Client {
         excludes: Vec::new(),
         allow_private: true,
         ca_certificates: None,
+        clone_url_from: CloneUrlFrom::Forge,
         paused: false,
     };
     Client::new(&settings, &TOKEN.into())

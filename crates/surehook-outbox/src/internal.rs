@@ -20,7 +20,7 @@ pub use crate::store::operate::causes::{Failure, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
-pub use crate::store::worker_records::{forget_lost_workers, outdated_workers};
+pub use crate::store::worker_records::{forget_lost_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::{certificates_only, pem_section};
 pub use crate::worker::schedule::ScheduleChanges;
@@ -117,7 +117,7 @@ pub mod endpoints {
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
         BuildDeadline, FailingEndpoint, build_deadlines, failing, has_alert_endpoint, has_application_events,
-        recent_aggregates, with_deliveries_of, with_filters,
+        recent_aggregates, retained_settings, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,

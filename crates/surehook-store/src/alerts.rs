@@ -178,8 +178,8 @@ pub async fn outbox_problems(
     Ok(problems)
 }
 
-/// Tries to take the installation's monitor lock for this transaction. In the `public` schema it is the lock that version
-/// 0.1.0 takes, for rolling upgrades.
+/// Tries to take the installation's monitor lock for this transaction. Its key must not change, because the previous
+/// release takes it too during a rolling upgrade.
 pub async fn try_lock(transaction: &Transaction<'_>) -> Result<bool, DatabaseError> {
     // A process that freezes with the lock must not stop the alerts of the others, including the one about itself.
     transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;

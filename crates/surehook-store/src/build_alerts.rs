@@ -11,11 +11,8 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-/// The name of the health check. Release 0.3.0 would resolve these alerts if they had its source.
+/// The name of the health check.
 const SOURCE: &str = "missing_builds";
-const RELEASED_SOURCE: &str = "builds";
-/// Release 0.3.0 repeats its check within this time.
-const SHARED_FOR_S: f64 = 120.0;
 const IS_OPEN: &str = "a.kind = 'build_missing' AND a.resolved_at IS NULL";
 
 /// The state of an alert after a check.
@@ -60,17 +57,14 @@ pub async fn affected_endpoints(client: &impl Sql) -> Result<Vec<Uuid>, Database
 pub async fn alerts(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<BuildAlert>, DatabaseError> {
     let sql = "
         SELECT a.alert_id, a.subject, a.opened_at, coalesce(x.missed_at, a.opened_at) AS missed_at,
-               a.resolved_at IS NULL AS is_open, x.alert_id IS NULL AS is_inherited,
-               (a.source = $3 OR x.shared_at > now() - $4 * interval '1 second') IS TRUE AS is_shared
+               a.resolved_at IS NULL AS is_open, x.alert_id IS NULL AS is_inherited
           FROM alerts AS a LEFT JOIN build_alerts AS x USING (alert_id)
          WHERE a.kind = 'build_missing' AND starts_with(a.subject, $1::uuid::text)
            AND (a.resolved_at IS NULL OR a.opened_at > now() - $2 * interval '1 second')
          ORDER BY a.opened_at, a.alert_id";
-    let read = |row: &Row| {
-        Ok(read_row!(row => BuildAlert { alert_id, subject, opened_at, missed_at, is_open, is_inherited, is_shared }))
-    };
-    let params: Params<'_> = &[&endpoint_id, &HISTORY.as_secs_f64(), &RELEASED_SOURCE, &SHARED_FOR_S];
-    client.query(sql, params).await?.iter().map(read).collect()
+    let read =
+        |row: &Row| Ok(read_row!(row => BuildAlert { alert_id, subject, opened_at, missed_at, is_open, is_inherited }));
+    client.query(sql, &[&endpoint_id, &HISTORY.as_secs_f64()]).await?.iter().map(read).collect()
 }
 
 /// The missing builds of an endpoint, by repository name. One that no check has recorded yet was missed at `now`.
@@ -181,21 +175,17 @@ async fn synchronize(transaction: &impl Sql) -> Result<(), DatabaseError> {
 }
 
 async fn open(transaction: &impl Sql, endpoint_id: Uuid, alert: &AlertUpdate) -> Result<(), DatabaseError> {
-    // Release 0.3.0 does not take the lock. If it has just opened the alert, the next check takes that over.
     let insert = "
         WITH opened AS (
             INSERT INTO alerts (alert_id, kind, subject, name, details, source) VALUES ($1, 'build_missing', $2, $3, $4, $5)
-                ON CONFLICT DO NOTHING
             RETURNING alert_id
         )
         INSERT INTO build_alerts (alert_id, missed_at)
         SELECT alert_id, coalesce((SELECT min(missed_at) FROM missing_builds WHERE endpoint_id = $6 AND alert_id IS NULL), now())
           FROM opened";
     let params: Params<'_> = &[&alert.alert_id, &alert.subject, &alert.name, &alert.details, &SOURCE, &endpoint_id];
-    if transaction.execute(insert, params).await? > 0 {
-        add_misses(transaction, endpoint_id, alert).await?;
-    }
-    Ok(())
+    transaction.execute(insert, params).await?;
+    add_misses(transaction, endpoint_id, alert).await
 }
 
 /// The builds that an inherited alert takes were missed before this release first saw them. Their time is corrected, so
@@ -214,13 +204,13 @@ async fn add_misses(transaction: &impl Sql, endpoint_id: Uuid, alert: &AlertUpda
     transaction.execute(sql, &[&alert.alert_id, &endpoint_id, &alert.added]).await.map(drop)
 }
 
-/// Updates the text of an open alert, and takes it over if release 0.3.0 was the last to write it.
+/// Updates the text of an open alert, and takes it over if release 0.3.0 opened it.
 async fn keep(transaction: &impl Sql, alert: &AlertUpdate) -> Result<(), DatabaseError> {
     let sql = "
         WITH taken AS (
-            INSERT INTO build_alerts (alert_id, missed_at, shared_at)
-            SELECT alert_id, opened_at, now() FROM alerts WHERE alert_id = $1 AND source IS DISTINCT FROM $4
-                ON CONFLICT (alert_id) DO UPDATE SET shared_at = now()
+            INSERT INTO build_alerts (alert_id, missed_at)
+            SELECT alert_id, opened_at FROM alerts WHERE alert_id = $1 AND source IS DISTINCT FROM $4
+                ON CONFLICT (alert_id) DO NOTHING
         )
         UPDATE alerts SET name = $2, details = $3, source = $4, seen_at = now()
          WHERE alert_id = $1 AND (name <> $2 OR details <> $3 OR source IS DISTINCT FROM $4)";

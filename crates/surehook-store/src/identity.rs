@@ -25,7 +25,9 @@ pub(super) const SELECT: &str = "
            coalesce(r.web_url, m.web_url, forge.web_url, hosted.web_url) AS web_url,
            coalesce(r.clone_url,
                     (SELECT listed.clone_url FROM forge_identities AS listed
-                      WHERE listed.repository_id = m.repository_id AND listed.upstream_id = m.upstream_id),
+                      WHERE listed.repository_id = m.repository_id AND listed.upstream_id = m.upstream_id
+                        AND (SELECT f.clone_url_from FROM forges AS f WHERE f.connection_id = m.connection_id)
+                            IS DISTINCT FROM 'connection'),
                     m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
            coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
            m.url IS NOT NULL AS is_mirror

@@ -106,6 +106,8 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_request_budgets",
     "20261231_forge_identities",
     "20261231_poll_notifications",
+    "20270101_retained_clone_urls",
+    "20270101_status_read_requests",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
@@ -116,7 +118,8 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "20261231_forge_name_case"
 ];
 
-/// The tables of a server or worker.
+/// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find
+/// the release that the data comes from.
 pub const COMPONENTS: &[Component<'_>] =
     &[("outbox", OUTBOX), ("repositories", REPOSITORIES), ("surehook_server", SUREHOOK_SERVER)];
 

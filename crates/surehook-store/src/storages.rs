@@ -2,15 +2,12 @@
 
 use jiff::Timestamp;
 use surehook_core::model::message::ReasonCode;
-use surehook_outbox::internal::{outdated_workers, read_row};
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 /// Whether a server holds the lease of the storage `s`.
 const IS_LEASED: &str =
     "EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = s.storage_id AND l.expires_at > now())";
-/// Whether the storage `s` was only ever served by release 0.2.0 or earlier, which takes no lease.
-const IS_LEGACY: &str =
-    "(s.public_url IS NOT NULL AND NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = s.storage_id))";
 /// Whether the directory of the storage `s` is missing or was replaced.
 const IS_UNAVAILABLE: &str = "EXISTS (SELECT FROM alerts AS a
     WHERE a.kind = 'storage_unavailable' AND a.subject = s.storage_id::text AND a.resolved_at IS NULL)";
@@ -62,15 +59,10 @@ pub async fn peers(client: &impl Sql, storage_id: Uuid) -> Result<Peers, Databas
     Ok(read_row!(row => Peers { exist, have_mirrors, need_care }))
 }
 
-/// Whether any process of release 0.2.0 or earlier is running. Legacy storages may then have a server.
-async fn has_legacy_processes(database: &Database) -> Result<bool, DatabaseError> {
-    Ok(outdated_workers(&database.session().await?).await?.iter().any(|(_, version)| version.is_none()))
-}
-
 /// Every storage, including forgotten ones, by node.
 pub async fn list(database: &Database) -> Result<Vec<StorageStatus>, DatabaseError> {
     let sql = format!(
-        "SELECT s.storage_id, s.node, s.root, s.forgotten_at, {IS_LEASED} OR ($1 AND {IS_LEGACY}) AS has_server,
+        "SELECT s.storage_id, s.node, s.root, s.forgotten_at, {IS_LEASED} AS has_server,
                 {IS_UNAVAILABLE} AS is_unavailable, c.hosted, c.followed, c.imported
            FROM storages AS s, LATERAL (
                 SELECT count(*) FILTER (WHERE r.origin = 'hosted' AND m.url IS NULL) AS hosted, count(m.url) AS followed,
@@ -79,8 +71,7 @@ pub async fn list(database: &Database) -> Result<Vec<StorageStatus>, DatabaseErr
                  WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS c
           ORDER BY s.node, s.storage_id"
     );
-    let has_legacy = has_legacy_processes(database).await?;
-    let rows = database.session().await?.query(&sql, &[&has_legacy]).await?;
+    let rows = database.session().await?.query(&sql, &[]).await?;
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => StorageStatus {
             storage_id, node, root, has_server, is_unavailable, forgotten_at, hosted, followed, imported
@@ -101,21 +92,20 @@ pub async fn adopt_mirrors(
     let sql = format!(
         "WITH unserved AS MATERIALIZED (
              SELECT storage_id FROM storages AS s WHERE storage_id <> $1
-                AND ({IS_UNAVAILABLE} OR NOT ({IS_LEASED} OR ($2 AND {IS_LEGACY})))
+                AND ({IS_UNAVAILABLE} OR NOT {IS_LEASED})
          ), adopted AS (
              UPDATE repositories SET storage_id = $1 WHERE EXISTS (SELECT FROM unserved) AND repository_id = ANY (ARRAY(
                  SELECT repository_id FROM repositories AS r
                   WHERE storage_id = ANY (ARRAY(SELECT storage_id FROM unserved))
                     AND EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
-                    AND state NOT IN ('creating', 'deleting') AND repository_id <> ALL ($3)
-                  LIMIT $4 FOR NO KEY UPDATE SKIP LOCKED))
+                    AND state NOT IN ('creating', 'deleting') AND repository_id <> ALL ($2)
+                  LIMIT $3 FOR NO KEY UPDATE SKIP LOCKED))
              RETURNING repository_id, name
          )
          UPDATE remotes AS m SET signals = signals + 1 FROM adopted WHERE m.repository_id = adopted.repository_id
          RETURNING adopted.name"
     );
-    let has_legacy = has_legacy_processes(database).await?;
-    let rows = database.session().await?.query(&sql, &[&storage_id, &has_legacy, &running, &limit]).await?;
+    let rows = database.session().await?.query(&sql, &[&storage_id, &running, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
@@ -203,14 +193,13 @@ pub async fn forget(database: &Database, storage_id: Uuid) -> Result<(), Databas
 
 /// Forgets the storages that have neither a server nor contents, and deletes the rows that nothing needs any more.
 pub async fn retire_unused(database: &Database) -> Result<(), DatabaseError> {
-    let has_legacy = has_legacy_processes(database).await?;
     let revive = format!(
         "UPDATE storages AS s SET forgotten_at = NULL WHERE forgotten_at IS NOT NULL AND {IS_LEASED} AND NOT {IS_UNAVAILABLE}
             AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state = 'unavailable')"
     );
     let forget = format!(
         "UPDATE storages AS s SET forgotten_at = now()
-          WHERE forgotten_at IS NULL AND NOT ({IS_LEASED} OR ($1 AND {IS_LEGACY}))
+          WHERE forgotten_at IS NULL AND NOT {IS_LEASED}
             AND NOT EXISTS (SELECT FROM watches AS w WHERE w.storage_id = s.storage_id)
             AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id
                                AND (r.state NOT IN ('deleted', 'detached') OR r.purge_after IS NOT NULL))"
@@ -230,8 +219,7 @@ pub async fn retire_unused(database: &Database) -> Result<(), DatabaseError> {
             AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id)"
     );
     let session = database.session().await?;
-    session.execute(&forget, &[&has_legacy]).await?;
-    for sql in [revive, resolve, delete] {
+    for sql in [forget, revive, resolve, delete] {
         session.execute(&sql, &[]).await?;
     }
     Ok(())

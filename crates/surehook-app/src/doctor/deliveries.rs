@@ -1,8 +1,10 @@
 //! Checks the backlog, workers, dead letters and partitions.
 
+use std::time::Duration;
+
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::internal::outdated_workers;
+use surehook_outbox::internal::workers_before;
 use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
 
@@ -22,9 +24,10 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
             findings.push(Finding::fail("workers", found, "See its /readyz or its log for the cause."));
         }
     }
-    for (node, version) in outdated_workers(&database.session().await?).await? {
+    let release = env!("CARGO_PKG_VERSION");
+    for (node, version) in workers_before(&database.session().await?, release, Duration::ZERO).await? {
         let version = version.as_deref().unwrap_or("0.2.0 or earlier");
-        let details = format!("{node} runs surehook {version}, but this is {}", env!("CARGO_PKG_VERSION"));
+        let details = format!("{node} runs surehook {version}, but this is {release}");
         findings.push(Finding::problem(Problem::new(Kind::ProcessOutdated, &node, &node, details)));
     }
     Ok(findings)

@@ -95,11 +95,7 @@ impl<'a> EndpointMisses<'a> {
     async fn kept(&self, database: &Database) -> Result<Vec<AlertUpdate>, AppError> {
         let mut kept = Vec::new();
         for alert in self.alerts.iter().filter(|alert| alert.is_open && !rules::is_over(alert, &self.misses)) {
-            let mut own = self.misses_of(Some(alert.alert_id));
-            if own.is_empty() {
-                // It stays open for release 0.3.0, where it stands for all missing builds.
-                own = self.misses.iter().collect();
-            }
+            let own = self.misses_of(Some(alert.alert_id));
             kept.push(AlertUpdate {
                 alert_id: alert.alert_id,
                 subject: alert.subject.clone(),

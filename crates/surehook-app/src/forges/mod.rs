@@ -337,10 +337,10 @@ pub(crate) async fn require_unique(
 }
 
 fn audit_details(settings: &ForgeSettings) -> serde_json::Value {
-    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, paused, .. } = settings;
+    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, clone_url_from, paused, .. } = settings;
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
-        "allow_private": allow_private, "paused": paused,
+        "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused,
     })
 }
 

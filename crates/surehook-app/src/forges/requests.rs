@@ -4,7 +4,7 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::filter::Pattern;
-use surehook_core::model::forge::{ForgeKind, ForgeSettings, ForgeUrl, parse_org};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl, parse_org};
 use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::remote::Transport;
 use utoipa::ToSchema;
@@ -39,6 +39,10 @@ pub struct AddForge {
     pub allow_private: Option<bool>,
     /// Certificate authorities to trust, as PEM.
     pub ca_certificates: Option<String>,
+    /// The source of `clone_url` in payloads; `forge` by default.
+    // An older server rejects a field that it does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub clone_url_from: Option<CloneUrlFrom>,
     /// Adds it without polling.
     #[serde(default)]
     pub paused: bool,
@@ -58,6 +62,10 @@ pub struct UpdateForge {
     pub allow_private: Option<bool>,
     /// An empty string removes them.
     pub ca_certificates: Option<String>,
+    /// The source of `clone_url` in payloads.
+    // An older server rejects a field that it does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub clone_url_from: Option<CloneUrlFrom>,
     /// Suspends or resumes listings and polls.
     pub paused: Option<bool>,
     /// Replaces the secret of the inbound hook, and returns the new one.
@@ -107,6 +115,7 @@ impl AddForge {
             // As for a remote, only a command on the server itself reaches private addresses by default.
             allow_private: matches!(app.actor().channel, Channel::Cli),
             ca_certificates: None,
+            clone_url_from: self.clone_url_from.unwrap_or_default(),
             paused: self.paused,
         };
         let Self { org, token, interval_s, excludes, allow_private, ca_certificates, .. } = self.clone();
@@ -142,6 +151,7 @@ impl UpdateForge {
             excludes: parse_excludes(self.excludes.as_ref().unwrap_or(&current.excludes))?,
             allow_private: self.allow_private.unwrap_or(current.allow_private),
             ca_certificates: merged_certificates(self.ca_certificates.as_deref(), current.ca_certificates.clone()),
+            clone_url_from: self.clone_url_from.unwrap_or(current.clone_url_from),
             paused: self.paused.unwrap_or(current.paused),
             ..current
         };

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
 use surehook_core::model::remote::RemoteProblem;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
@@ -57,6 +57,9 @@ pub struct ForgeView {
     pub paused: bool,
     /// Whether the host may resolve to a loopback or private address.
     pub allow_private: bool,
+    /// The source of `clone_url` in payloads.
+    #[serde(default)]
+    pub clone_url_from: CloneUrlFrom,
     /// The number of followed repositories.
     pub repositories: usize,
     /// How many of them await their first fetch.
@@ -176,6 +179,7 @@ impl ForgeView {
             excludes: settings.excludes,
             paused: settings.paused,
             allow_private: settings.allow_private,
+            clone_url_from: settings.clone_url_from,
             repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
             pending: members.iter().filter(|member| member.is_pending).count(),
             pending_names: pending_names.take(PENDING_NAMES_MAX).collect(),

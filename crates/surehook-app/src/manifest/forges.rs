@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::{Value, json};
-use surehook_core::model::forge::ForgeSettings;
+use surehook_core::model::forge::{CloneUrlFrom, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning, WarningCode};
 use surehook_store::forges::{self as rows, SecretKind, budgets};
 
@@ -22,15 +22,27 @@ pub(super) fn defaults() -> Values {
     members(json!({
         "kind": null, "url": null, "org": null, "token": null,
         "interval_s": AUTOMATIC_INTERVAL, "excludes": [], "allow_private": false, "ca_certificates": "",
+        "clone_url_from": CloneUrlFrom::default(),
     }))
 }
 
 fn describe(settings: &ForgeSettings, token: Option<&SecretString>, is_interval_chosen: bool) -> Values {
-    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates, paused: _ } = settings;
+    let ForgeSettings {
+        kind,
+        url,
+        org,
+        interval_s,
+        excludes,
+        allow_private,
+        ca_certificates,
+        clone_url_from,
+        paused: _,
+    } = settings;
     let interval_s = if is_interval_chosen { *interval_s } else { AUTOMATIC_INTERVAL };
     members(json!({
         "kind": kind, "url": url.as_str(), "org": org, "token": token.map(SecretString::expose_secret),
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
+        "clone_url_from": clone_url_from,
     }))
 }
 
@@ -99,7 +111,8 @@ pub(super) fn match_renamed(
     }
 }
 
-fn old_name(stored: Option<&Values>) -> Option<&str> {
+/// The stored name of a connection that the manifest renames.
+pub(super) fn old_name(stored: Option<&Values>) -> Option<&str> {
     stored?.get(NAME)?.as_str()
 }
 

@@ -14,6 +14,7 @@ mod references;
 mod remotes;
 mod renames;
 mod repositories;
+mod retained;
 mod run;
 mod scopes;
 mod values;
@@ -219,6 +220,7 @@ impl Kind {
         let access = |values: &Values| {
             let mut values = self.without_defaults(values.clone());
             values.remove("interval_s");
+            values.remove("clone_url_from");
             values.remove(forges::NAME);
             values
         };

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::document::Entry;
 use super::offline::{self, Unvalidated};
+use super::retained::RetainedSettings;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{Values, at_key};
 use super::{ApplyManifest, Installation, Kind, Problems, endpoints, forges, references, remotes, repositories};
@@ -22,6 +23,7 @@ pub(super) struct Plan {
     pub(super) is_offline: bool,
     pub(super) steps: Vec<Step>,
     pub(super) former_names: FormerNames,
+    retained: RetainedSettings,
     /// The repository that each name in a scope had during the validation.
     pub(super) repository_ids: BTreeMap<String, Uuid>,
     /// The repositories that the steps so far will create.
@@ -76,6 +78,7 @@ impl Plan {
         Ok(Self {
             is_offline: request.offline,
             former_names,
+            retained: RetainedSettings::read(app).await?,
             orgs: scopes::organizations(installation),
             warnings: Vec::from_iter(request.offline.then(|| OFFLINE_WARNING.to_owned())),
             ..Self::default()
@@ -107,6 +110,7 @@ impl Plan {
             if !references::keep_omitted(&mut entry, stored, &mut problems) {
                 continue;
             }
+            self.retained.keep_omitted(&mut entry, stored);
             let checked = if unvalidated.is_whole_table() {
                 self.add_unlisted_org(&entry.values);
                 Ok(entry.kind.without_defaults(entry.values.clone()))

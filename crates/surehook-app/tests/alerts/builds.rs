@@ -8,12 +8,10 @@ use surehook_testkit::receiver::Receiver;
 
 use crate::operations::{payloads, show_endpoint};
 
-/// What release 0.3.0 does in each health check while a build is missing.
-const RELEASED_CHECK: &str = "
+/// The alert that release 0.3.0 has stored while a build is missing.
+const RELEASED_ALERT: &str = "
     INSERT INTO alerts (kind, subject, name, details, source)
-    SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds' FROM endpoints WHERE name = 'ci'
-        ON CONFLICT (kind, subject) WHERE resolved_at IS NULL DO UPDATE SET details = excluded.details, source = excluded.source;
-    UPDATE alerts SET resolved_at = now() WHERE resolved_at IS NULL AND source = 'builds' AND subject LIKE '%:%'";
+    SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds' FROM endpoints WHERE name = 'ci'";
 
 /// The endpoint `ci` for `acme/*`, and an alert endpoint.
 struct Site {
@@ -160,12 +158,12 @@ async fn pagerduty_gets_a_new_incident_with_all_repositories() {
 }
 
 #[tokio::test]
-async fn an_alert_of_release_0_3_0_is_kept_and_does_not_flap_beside_that_release() {
+async fn an_alert_of_release_0_3_0_is_kept_until_its_own_builds_finish() {
     let site = Site::new(&["app", "billing"]).await;
     let test = &site.test;
     let _worker = test.start_worker();
     site.miss("app").await;
-    test.execute(RELEASED_CHECK).await;
+    test.execute(RELEASED_ALERT).await;
     test.send_alerts().await;
     let inherited = payloads(&site.chat.wait_for(1).await).remove(0);
     site.assert_silent().await;
@@ -173,10 +171,5 @@ async fn an_alert_of_release_0_3_0_is_kept_and_does_not_flap_beside_that_release
     site.miss("billing").await;
     site.opened(&["acme/billing"]).await;
     site.finish("app").await;
-    for _ in 0..2 {
-        test.execute(RELEASED_CHECK).await;
-        site.assert_silent().await;
-    }
-    test.execute("UPDATE build_alerts SET shared_at = shared_at - interval '5 minutes'").await;
     site.assert_resolved(&inherited).await;
 }

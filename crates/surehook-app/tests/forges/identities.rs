@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::{forges, remotes};
+use surehook_app::{forges, remotes, repositories};
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::Dialect;
 use uuid::Uuid;
@@ -169,4 +169,28 @@ async fn payloads_have_the_public_clone_url_and_polls_the_configured_one() {
         let event: Value = serde_json::from_slice(site.test.sql.query_one(newest, &[]).await.unwrap().get(0)).unwrap();
         assert_eq!(event["repository"]["clone_url"], expected);
     }
+}
+
+#[tokio::test]
+async fn a_connection_can_put_its_own_address_in_payloads_also_for_later_repositories() {
+    let site = new_site(Dialect::Gitea).await;
+    site.connect(json!({ "clone_url_from": "connection" })).await;
+    let public = "https://git.example.invalid/acme/app.git";
+    let internal = format!("{}/acme/app.git", site.mock.url());
+    site.create("acme/app", &[]);
+    site.mock.update("acme/app", |repository| repository.clone_url = Some(public.into()));
+    site.sync().await;
+    let pushed_clone_url = async || {
+        site.push("acme/app").await;
+        let newest = "SELECT payload FROM outbox_events ORDER BY created_at DESC LIMIT 1";
+        let event: Value = serde_json::from_slice(site.test.sql.query_one(newest, &[]).await.unwrap().get(0)).unwrap();
+        event["repository"]["clone_url"].clone()
+    };
+    assert_eq!(pushed_clone_url().await, internal);
+    site.update(json!({ "clone_url_from": "forge" })).await;
+    assert_eq!(pushed_clone_url().await, public);
+
+    site.update(json!({ "clone_url_from": "connection" })).await;
+    forges::remove(&site.test.app, "acme", request(json!({}))).await.unwrap();
+    assert_eq!(repositories::show(&site.test.app, "acme/app").await.unwrap().clone_url, internal);
 }

@@ -4,6 +4,7 @@ mod input;
 mod lifecycle;
 mod portability;
 mod renames;
+mod retained;
 mod round_trip;
 mod safety;
 

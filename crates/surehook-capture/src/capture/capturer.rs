@@ -341,7 +341,6 @@ impl Capturer {
     ) -> Result<Captured, CaptureError> {
         let _turn = match suspicion {
             Suspicion::Suspended { crashes } => {
-                // A running 0.3.0 still matches the start of this reason.
                 let reason = format!("its capture is suspended after {crashes} consecutive crashes during it");
                 return Err(CaptureError::Held(reason));
             }

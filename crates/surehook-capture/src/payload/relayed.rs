@@ -18,7 +18,7 @@ use super::formats::{Forge, gitea};
 pub const FORM_PREFIX: &[u8] = b"payload=";
 /// The SQL function `outbox_subscribes_to` knows it too.
 const TYPE_PREFIX: &str = "surehook.relay.";
-/// The last part of the type of an event that surehook has built. It follows a subtype, where 0.3.0 ignores it.
+/// The last part of the type of an event that surehook has built. It follows a subtype.
 const RECONSTRUCTED: &str = "reconstructed";
 const SUBTYPE_BYTES_MAX: usize = 64;
 

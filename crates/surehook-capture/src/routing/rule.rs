@@ -6,7 +6,7 @@ use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 use super::Routing;
 use super::configure::ALL_TYPES;
 use super::source::Source;
-use crate::payload::formats::template::Context;
+use crate::payload::formats::template::{Context, SafeText};
 use crate::payload::formats::{Forge, ForgeEvent, Format, slack};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed::Relayed;
@@ -54,8 +54,9 @@ impl<'a> Rule<'a> {
         if let Some(error) = &self.routing.error {
             return Webhook::failed(name, error);
         }
+        let safe = SafeText::of(&self.subscription.template_safe);
         context
-            .and_then(|context| self.routing.template.render(&name, &context))
+            .and_then(|context| self.routing.template.render(&name, &context, safe))
             .unwrap_or_else(|error| Webhook::failed(&name, &format!("the template failed: {error}")))
     }
 

@@ -9,8 +9,7 @@ use uuid::Uuid;
 
 use crate::payload::formats::template::Template;
 
-/// The stored form of `skip_deletions`: a ref exclusion that matches nothing, because no ref contains `..`. Release 0.3.0
-/// ignores it, whereas an unknown field would make it withhold every push from the endpoint.
+/// Release 0.4.0 stores `skip_deletions` as this ref exclusion, which matches nothing because no ref contains `..`.
 const SKIP_DELETIONS: &str = "!refs/..deletions";
 
 /// An endpoint's filter and templates.
@@ -38,14 +37,7 @@ impl Routing {
 
     /// The text for `endpoints.routing`.
     pub(super) fn to_stored(&self) -> String {
-        let mut stored = json!(self);
-        if let Some(filter) = stored["filter"].as_object_mut()
-            && filter.remove("skip_deletions") == Some(Value::Bool(true))
-            && let Some(Value::Array(refs)) = filter.get_mut("refs")
-        {
-            refs.push(SKIP_DELETIONS.into());
-        }
-        stored.to_string()
+        json!(self).to_string()
     }
 
     /// Of invalid settings, keeps the templates that can be read, so that a repair does not lose them.
@@ -90,15 +82,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stored_filter_has_only_the_fields_of_release_0_3_0() {
-        for skip_deletions in [false, true] {
-            let filter = PushFilter { skip_deletions, ..PushFilter::default() };
-            let stored = Routing { filter: filter.clone(), ..Routing::default() }.to_stored();
-            let released = json!({ "branches": [], "tags": [], "refs": [], "paths": [], "skip_ci": false });
-            let fields = serde_json::from_str::<Value>(&stored).unwrap()["filter"].take();
-            assert_eq!(unknown_field(&fields, &released), None);
-            assert_eq!(PushFilter::deserialize(&fields).unwrap().refs.check("refs/heads/main"), Ok(()));
-            assert_eq!(Routing::parse(Some(&stored)).filter.options(), filter.options());
+    fn skip_deletions_is_read_in_both_stored_forms() {
+        let filter = PushFilter { skip_deletions: true, ..PushFilter::default() };
+        let current = Routing { filter: filter.clone(), ..Routing::default() }.to_stored();
+        let released = json!({ "filter": { "refs": ["!refs/..deletions"] } }).to_string();
+        for stored in [current, released] {
+            assert_eq!(Routing::parse(Some(&stored)).filter.options(), filter.options(), "{stored}");
         }
+    }
+
+    /// A running 0.4.0 withholds every push from an endpoint whose settings have a field that it does not know.
+    #[test]
+    fn the_stored_settings_have_only_the_fields_of_release_0_4_0() {
+        let released = json!({
+            "filter": { "branches": [], "tags": [], "refs": [], "paths": [], "skip_ci": false, "skip_deletions": false },
+            "template": { "path": null, "body": null, "content_type": null },
+        });
+        assert_eq!(serde_json::from_str::<Value>(&Routing::default().to_stored()).unwrap(), released);
     }
 }

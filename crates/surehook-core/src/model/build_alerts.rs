@@ -49,8 +49,6 @@ pub struct BuildAlert {
     pub is_open: bool,
     /// Release 0.3.0 opened it, for all builds of the endpoint, and it has been given none yet.
     pub is_inherited: bool,
-    /// A server of release 0.3.0 still updates it, and would open it again while any build of the endpoint is missing.
-    pub is_shared: bool,
 }
 
 /// Gives the misses without an alert to an open alert that already reports their cause.
@@ -70,7 +68,7 @@ pub fn join(alerts: &[BuildAlert], misses: &mut [Misses]) {
 
 /// Whether an open alert has nothing left to report.
 pub fn is_over(alert: &BuildAlert, misses: &[Misses]) -> bool {
-    !misses.iter().any(|group| alert.is_shared || group.alert_id == Some(alert.alert_id))
+    !misses.iter().any(|group| group.alert_id == Some(alert.alert_id))
 }
 
 /// When the misses without an alert get a new one; `None` if there are none. `alerts` are ordered oldest first.

@@ -122,6 +122,24 @@ pub fn parse_org(kind: ForgeKind, text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The source of `clone_url` in the payloads of a connection's repositories.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum CloneUrlFrom {
+    /// The URL that the forge lists.
+    #[default]
+    Forge,
+    /// The URL that surehook fetches from, at the connection's address.
+    Connection,
+}
+
+impl CloneUrlFrom {
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+}
+
 /// The settings of a connection, except for its name and secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForgeSettings {
@@ -133,6 +151,7 @@ pub struct ForgeSettings {
     pub excludes: Vec<String>,
     pub allow_private: bool,
     pub ca_certificates: Option<String>,
+    pub clone_url_from: CloneUrlFrom,
     pub paused: bool,
 }
 

@@ -74,6 +74,10 @@ macro_rules! __endpoint_options {
             expect_pull_requests(String) -> String {
                 default: "all".into(), parse: one_of(&["all", "no-forks", "none"]), retries: false
             }
+            /// The text that a template's `| safe` exempts from escaping: `own-text`, `none`, or `all`, which includes event data.
+            template_safe(String) -> String {
+                default: "own-text".into(), parse: one_of(&["own-text", "none", "all"]), retries: false
+            }
         }
     };
 }

@@ -105,6 +105,13 @@ pub async fn with_deliveries_of(
     client.query(sql, &[&endpoint_ids, &aggregate_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// The name and the `retained_settings`, as JSON, of each endpoint that has any.
+pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)>, DatabaseError> {
+    let sql =
+        "SELECT name, retained_settings::text FROM endpoints WHERE retained_settings <> '{}' AND state <> 'removed'";
+    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
 /// An endpoint that expects a commit status for each push.
 #[derive(Clone, Debug)]
 #[expect(missing_docs, reason = "the other fields are the columns of the same name")]

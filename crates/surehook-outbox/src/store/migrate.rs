@@ -70,6 +70,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261231_caseless_names",
     "20261231_event_type_globs",
     "20261231_move_staged",
+    "20270101_retained_settings",
 ];
 
 /// From this migration on, `functions.sql` applies.

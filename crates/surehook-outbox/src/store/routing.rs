@@ -13,7 +13,7 @@ use super::{DatabaseError, Sql, Transaction, read_row};
 use crate::model::routing::{Decision, Event, Subscription};
 
 pub(super) const COLUMNS: &str =
-    "e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets";
+    "e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe";
 
 /// Decides which webhooks each event becomes for each routed endpoint.
 pub trait Router: Send + Sync {
@@ -108,7 +108,7 @@ pub async fn enqueue_routed(
 pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscription, DatabaseError> {
     let secrets = TemplateSecrets::from_row(client, row)?;
     Ok(read_row!(row => Subscription {
-        endpoint_id, format, event_types;
+        endpoint_id, format, event_types, template_safe;
         routing: secrets.reveal(row.try_get("routing")?)?,
         path_keys: secrets.into_active_keys(),
     }))

@@ -1,17 +1,31 @@
 //! Finds workers of earlier releases, and deletes the records of lost ones.
 
+use std::time::Duration;
+
 use uuid::Uuid;
 
 use super::{DatabaseError, Session};
 
-/// The processes with a recent heartbeat that run an earlier release than this one: the node, and its release if known.
-pub async fn outdated_workers(session: &Session) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
-    let sql = "SELECT DISTINCT node, version FROM outbox_workers
-                WHERE heartbeat_at > now() - interval '15 s'
-                  AND coalesce(regexp_match(version, '(\\d+)\\.(\\d+)\\.(\\d+)')::integer[]
+/// Whether the table of workers exists. It does not before the outbox is installed.
+pub async fn has_worker_records(session: &Session) -> Result<bool, DatabaseError> {
+    Ok(session.query_one("SELECT to_regclass('outbox_workers') IS NOT NULL", &[]).await?.try_get(0)?)
+}
+
+/// The processes with a recent heartbeat that run an earlier release than `release`: the node, and its release if known.
+/// `blocked_for` is the time during which a migration may just have kept them from sending one.
+///
+/// Works on the schema of every release, although the column `version` exists only since 0.3.0.
+pub async fn workers_before(
+    session: &Session,
+    release: &str,
+    blocked_for: Duration,
+) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
+    let sql = "SELECT DISTINCT w.node, to_jsonb(w) ->> 'version' FROM outbox_workers AS w
+                WHERE w.heartbeat_at > now() - interval '15 s' - make_interval(secs => $2)
+                  AND coalesce(regexp_match(to_jsonb(w) ->> 'version', '(\\d+)\\.(\\d+)\\.(\\d+)')::integer[]
                                < regexp_match($1, '(\\d+)\\.(\\d+)\\.(\\d+)')::integer[], true)
-                ORDER BY node";
-    let rows = session.query(sql, &[&env!("CARGO_PKG_VERSION")]).await?;
+                ORDER BY w.node";
+    let rows = session.query(sql, &[&release, &blocked_for.as_secs_f64()]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 

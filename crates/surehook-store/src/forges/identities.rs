@@ -54,6 +54,15 @@ pub async fn save(client: &impl Sql, repository_id: Uuid, upstream: &ForgeReposi
     client.execute(sql, &[&repository_id, id, created_at, public_clone_url]).await.map(drop)
 }
 
+/// Forgets the listed clone URLs that a connection does not use, so that its mirrors keep theirs after its removal.
+pub(super) async fn keep_connection_urls(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "
+        UPDATE forge_identities AS i SET clone_url = NULL
+          FROM remotes AS m JOIN forges AS f USING (connection_id)
+         WHERE m.repository_id = i.repository_id AND f.connection_id = $1 AND f.clone_url_from = 'connection'";
+    client.execute(sql, &[&connection_id]).await.map(drop)
+}
+
 /// Takes the id from a stopped mirror, because `successor` has it now, and forgets the old repository's pull requests.
 /// The mirror gets a negative id, which no forge lists.
 pub async fn release_id(

@@ -109,8 +109,8 @@ impl Forge {
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
-               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
@@ -124,8 +124,8 @@ pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, Database
 pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
-               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
@@ -146,8 +146,8 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forg
 pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
-               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
@@ -182,16 +182,32 @@ pub async fn insert(
 ) -> Result<bool, DatabaseError> {
     let sql =
         "INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
-                                   paused, listed_at, first_listed_at, unfollowed)
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb) ON CONFLICT DO NOTHING";
-    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates: pem, paused } = settings;
+                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from)
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13) ON CONFLICT DO NOTHING";
+    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates, clone_url_from, paused } =
+        settings;
+    let clone_url_from = clone_url_from.as_str();
     let kind = kind.as_str();
     let url = url.as_str();
     let existing = serde_json::json!(existing).to_string();
     let inserted = client
         .execute(
             sql,
-            &[&id, &name, &kind, &url, org, interval_s, excludes, allow_private, pem, paused, &listed_at, &existing],
+            &[
+                &id,
+                &name,
+                &kind,
+                &url,
+                org,
+                interval_s,
+                excludes,
+                allow_private,
+                ca_certificates,
+                paused,
+                &listed_at,
+                &existing,
+                &clone_url_from,
+            ],
         )
         .await?;
     Ok(inserted == 1)
@@ -200,15 +216,25 @@ pub async fn insert(
 /// Saves the settings that can change, also in the connection's remotes. Makes a listing due, and forgets failures.
 pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSettings) -> Result<(), DatabaseError> {
     let sql = "UPDATE forges SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
+                      clone_url_from = $8,
                       next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
                       failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
                 WHERE connection_id = $1";
     let ForgeSettings { org, interval_s, excludes, allow_private, ca_certificates, paused, .. } = settings;
-    transaction.execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused]).await?;
+    let clone_url_from = settings.clone_url_from.as_str();
+    transaction
+        .execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused, &clone_url_from])
+        .await?;
     comparisons::forget_failure(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
     crate::forge_statuses::retry_failed(transaction, id).await?;
     members::retry_failing(transaction, id).await
+}
+
+/// The name and the `retained_settings`, as JSON, of each connection that has any.
+pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)>, DatabaseError> {
+    let sql = "SELECT name, retained_settings::text FROM forges WHERE retained_settings <> '{}'";
+    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Only commands and messages use the name; everything else refers to the id.
@@ -219,6 +245,7 @@ pub async fn rename(client: &impl Sql, id: Uuid, name: &str) -> Result<(), Datab
 /// Deletes a connection with its secrets. Returns the repositories that it followed, which remain as paused remotes.
 pub async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
     transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR UPDATE", &[&id]).await?;
+    identities::keep_connection_urls(transaction, id).await?;
     let released = members::release_all(transaction, id).await?;
     transaction.execute("DELETE FROM forges WHERE connection_id = $1", &[&id]).await?;
     Ok(released)
@@ -261,8 +288,8 @@ pub async fn repository_of(
 pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
-               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
+               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
@@ -302,6 +329,7 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
             org, interval_s, excludes, allow_private, ca_certificates, paused;
             kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
             url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
+            clone_url_from: row.try_get::<_, &str>("clone_url_from")?.parse().map_err(|_| invalid("clone_url_from"))?,
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
         unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,

@@ -40,7 +40,7 @@ pub struct Remote {
     pub is_cloned: bool,
     /// The base URL of the server that polls it.
     pub public_url: String,
-    /// Whether its storage has a server. One of release 0.2.0 or earlier is assumed to be running.
+    /// Whether its storage has a server. Until a server takes its first lease, a recorded address counts as one.
     pub has_server: bool,
     /// Pending requests for an immediate poll.
     pub signals: i64,

@@ -1,6 +1,7 @@
 //! Connects to the database that the global options select, and migrates it.
 
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use surehook_app::migrations::{self, AppliedMigrations};
 use surehook_app::{App, AppError, encryption, installation};
@@ -12,6 +13,7 @@ use surehook_outbox::{Database, Pooler, Sessions};
 use surehook_store::postgres::{Embedded, Role};
 
 use super::installation::IfMissing;
+use super::output::warn;
 use super::{CliError, Globals};
 
 /// A command's database connection.
@@ -22,6 +24,8 @@ pub struct Connected {
     /// The connection string.
     pub url: String,
     pub(super) migrated: AppliedMigrations,
+    /// About the old processes that were running while this one migrated the database.
+    upgrade_warnings: Vec<String>,
     embedded: Option<Embedded>,
     _service_lock: Option<std::fs::File>,
 }
@@ -33,15 +37,14 @@ const SESSIONS_MAX: usize = 3;
 ///
 /// Uses the options as given. Only [`run`](super::run) completes them from the configuration file.
 pub async fn connect(globals: &Globals) -> Result<Connected, CliError> {
-    let connected =
-        open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
+    let connected = open_command(globals, Role::Surehook, IfMissing::Warn).await?;
     let checked = encryption::require_key(&connected.database).await;
     connected.close_on_error(checked).await
 }
 
 /// Like [`connect`], but needs no master key, and fails without creating anything where there is no installation.
 pub(super) async fn connect_existing(globals: &Globals) -> Result<Connected, CliError> {
-    open(globals, Role::Surehook, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Fail).await
+    open_command(globals, Role::Surehook, IfMissing::Fail).await
 }
 
 /// Like [`connect`], for the receiver's tables. On the embedded server they are in the database `surehook_receive`.
@@ -62,7 +65,21 @@ pub(super) async fn open_service(
     config: &DatabaseConfig,
     if_missing: IfMissing,
 ) -> Result<Connected, CliError> {
-    open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await
+    let connected =
+        open(globals, Role::Surehook, config, Sessions::with_worker(config.sessions_max), if_missing).await?;
+    for warning in &connected.upgrade_warnings {
+        tracing::warn!("{warning}");
+    }
+    Ok(connected)
+}
+
+/// Connects a short command, which prints its warnings instead of logging them.
+async fn open_command(globals: &Globals, role: Role, if_missing: IfMissing) -> Result<Connected, CliError> {
+    let connected = open(globals, role, &DatabaseConfig::default(), SESSIONS_MAX.into(), if_missing).await?;
+    for warning in &connected.upgrade_warnings {
+        warn(warning);
+    }
+    Ok(connected)
 }
 
 /// The connection pooler. The command line and the environment override the configuration file.
@@ -82,7 +99,7 @@ pub(super) async fn connect_with(
 
 /// Connects for the sake of the migrations alone.
 pub(super) async fn connect_to_migrate(globals: &Globals, role: Role) -> Result<Connected, CliError> {
-    connect_with(globals, role, &DatabaseConfig::default(), SESSIONS_MAX).await
+    open_command(globals, role, IfMissing::Create).await
 }
 
 /// Connects without creating or changing any table.
@@ -121,7 +138,12 @@ async fn open(
         if is_server && is_new {
             installation::require_unused_directory(database, &data).await?;
         }
+        let started = Instant::now();
         let migrated = migrations::apply(database, role).await?;
+        let mut upgrade_warnings = Vec::new();
+        if migrated.applied > 0 && !is_new {
+            upgrade_warnings = migrations::rolling_upgrade_warnings(database, role, started.elapsed()).await;
+        }
         if is_server {
             installation::require_own_database(database, &data).await?;
         }
@@ -137,10 +159,12 @@ async fn open(
         if is_new && database.settings().master_keys().is_some() {
             encryption::activate(database).await?;
         }
-        Ok::<_, CliError>(migrated)
+        Ok::<_, CliError>((migrated, upgrade_warnings))
     };
     match migrate.await {
-        Ok(migrated) => Ok(Connected { migrated, _service_lock: service_lock, ..connected }),
+        Ok((migrated, upgrade_warnings)) => {
+            Ok(Connected { migrated, upgrade_warnings, _service_lock: service_lock, ..connected })
+        }
         Err(error) => {
             connected.close().await;
             Err(error)
@@ -180,7 +204,14 @@ async fn open_pool(
     if embedded.is_some() {
         surehook_outbox::internal::skip_pooler_check(&database);
     }
-    Ok(Connected { database, url, migrated: AppliedMigrations::default(), embedded, _service_lock: None })
+    Ok(Connected {
+        database,
+        url,
+        migrated: AppliedMigrations::default(),
+        upgrade_warnings: Vec::new(),
+        embedded,
+        _service_lock: None,
+    })
 }
 
 pub(super) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
@@ -244,8 +275,7 @@ pub(super) async fn with_receiver_app<T>(
     globals: &Globals,
     work: impl AsyncFnOnce(&App) -> Result<T, CliError>,
 ) -> Result<T, CliError> {
-    let connected =
-        open(globals, Role::Receive, &DatabaseConfig::default(), SESSIONS_MAX.into(), IfMissing::Warn).await?;
+    let connected = open_command(globals, Role::Receive, IfMissing::Warn).await?;
     run_and_close(connected, async |database| work(&App::new(database.clone())).await).await
 }
 

@@ -1,12 +1,14 @@
 //! `surehook migrate`: applies pending migrations, or prints them as SQL.
 
+use std::time::Duration;
+
 use clap::Args;
 use surehook_app::migrations::{self, MigrationScript};
 use surehook_app::wording::count;
 use surehook_store::postgres::Role;
 
-use super::connect;
-use super::output::Out;
+use super::connect::{self, Connected};
+use super::output::{Out, warn};
 use super::{CliError, Globals};
 
 /// Options of `migrate`.
@@ -33,6 +35,10 @@ pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Resul
     let connected = connect::connect_to_migrate(globals, role).await?;
     let location = connected.database.settings().to_string();
     let migrated = connected.migrated;
+    // Any command warns when it applies migrations. This one also does if another has applied them.
+    if migrated.applied == 0 {
+        warn_about_old_processes(&connected, role).await;
+    }
     connected.close().await;
     out.one(&migrated, || match migrated.applied {
         0 => format!("No migrations are pending in {location}."),
@@ -46,6 +52,15 @@ async fn script(globals: &Globals, role: Role) -> Result<MigrationScript, CliErr
     }
     let connected = connect::connect_unmigrated(globals, role).await?;
     let script = migrations::pending_script(&connected.database, role).await;
+    if script.is_ok() {
+        warn_about_old_processes(&connected, role).await;
+    }
     connected.close().await;
     Ok(script?)
+}
+
+async fn warn_about_old_processes(connected: &Connected, role: Role) {
+    for warning in migrations::rolling_upgrade_warnings(&connected.database, role, Duration::ZERO).await {
+        warn(&warning);
+    }
 }

@@ -10,7 +10,7 @@ use super::{PRODUCT, assert_none};
 
 /// The modules that may have stars, with the exact number, so that a new one is noticed.
 const EXCEPTIONS: &[(&str, usize)] = &[
-    // These stars are in or over subqueries. `added_columns.rs` checks the result columns of the statements.
+    // These stars are in or over subqueries. `result_columns.rs` checks the result columns of the statements.
     ("surehook_outbox::store::claim_statements", 5),
     // The copy of a partition must keep the columns that a newer release has added.
     ("surehook_outbox::store::retention::compaction", 1),

@@ -51,7 +51,6 @@ fn alert(number: usize, missed_at: Timestamp, opened_at: Timestamp) -> BuildAler
         missed_at,
         is_open: true,
         is_inherited: false,
-        is_shared: false,
     }
 }
 
@@ -157,15 +156,12 @@ fn a_repository_that_keeps_failing_and_working_is_sent_less_and_less_often() {
 }
 
 #[test]
-fn an_alert_of_the_previous_release_takes_the_misses_and_stays_while_that_release_runs() {
+fn an_alert_of_release_0_3_0_takes_the_misses() {
     let inherited = BuildAlert { is_inherited: true, ..alert(1, at(0), at(0)) };
     let mut misses = [miss(1, at(60)), miss(2, at(60))];
     join(std::slice::from_ref(&inherited), &mut misses);
-    assert_eq!(next_alert_at(&[inherited], &misses), None);
-
-    let other = alert(2, at(0), at(0));
-    let shared = BuildAlert { is_shared: true, ..other.clone() };
-    assert!(is_over(&other, &misses));
-    assert!(!is_over(&shared, &misses));
-    assert!(is_over(&shared, &[]));
+    assert_eq!(next_alert_at(std::slice::from_ref(&inherited), &misses), None);
+    assert!(!is_over(&inherited, &misses));
+    assert!(is_over(&inherited, &[]));
+    assert!(is_over(&alert(2, at(0), at(0)), &misses));
 }

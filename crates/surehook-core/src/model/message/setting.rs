@@ -60,6 +60,7 @@ settings! {
     SkipDeletions: "--skip-deletions", Some("Ignore deleted branches and tags");
     BodyTemplate: "--template", Some("Body template");
     ContentType: "--content-type", Some("Content type");
+    TemplateSafe: "--template-safe", Some("Text that the filter safe exempts");
     Ordered: "--ordered", None;
     OnDead: "--on-dead", Some("After a dead letter");
     Conflict: "--conflict", Some("HTTP 409 means");
@@ -87,6 +88,7 @@ settings! {
     Kind: "--kind", None;
     Org: "--org", None;
     Excludes: "--exclude", None;
+    CloneUrlFrom: "--clone-url-from", None;
 
     // Repositories.
     ObjectFormat: "--object-format", None;

@@ -72,7 +72,6 @@ impl PollError {
     }
 
     pub fn mirror_locked() -> Self {
-        // A running 0.3.0 still matches this message.
         let message = "the mirror is in use by another fetch, a backup or maintenance";
         Self { code: Some(ReasonCode::MirrorLocked), ..Self::unreachable(message) }
     }

@@ -53,7 +53,6 @@ impl LaneRun {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
         if verdict.next == Next::PauseEndpoint {
-            // A running 0.3.0 still matches the start of this reason.
             let message = "it answered 410 Gone; resume it when it accepts webhooks again".into();
             report.pauses.push((self.lane.lane_id, self.target.endpoint_id, message));
         }

@@ -54,6 +54,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         excludes: form.lines("excludes"),
         allow_private: Some(form.has("allow_private")),
         ca_certificates: form.optional("ca_certificates"),
+        clone_url_from: None,
         paused: false,
     };
     let WithWarnings { value: SavedForge { forge, hook_secret }, warnings } =

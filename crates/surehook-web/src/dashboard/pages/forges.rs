@@ -142,6 +142,7 @@ fn settings(forge: &ForgeView) -> Markup {
         ("Organization", forge.org.render()),
         ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).render()),
         ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).render()),
+        ("Clone URL from", forge.clone_url_from.as_str().render()),
         ("Excluded names", forge.excludes.join(", ").render()),
     ])
 }

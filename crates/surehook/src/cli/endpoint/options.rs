@@ -119,6 +119,9 @@ pub(in crate::cli) struct OptionArgs {
     /// The media type of the body, which also determines how values are escaped [default: application/json]
     #[arg(long, value_name = "TYPE", help_heading = "Templates")]
     content_type: Option<String>,
+    /// The text that `| safe` exempts from escaping; all includes event data [default: own-text]
+    #[arg(long, value_name = "WHICH", value_parser = ["own-text", "none", "all"], help_heading = "Templates")]
+    template_safe: Option<String>,
 }
 
 impl OptionArgs {
@@ -159,6 +162,7 @@ impl OptionArgs {
             skip_deletions: self.skip_deletions,
             body_template: self.template_file.as_deref().map(read_template).transpose()?.or(self.template),
             content_type: self.content_type,
+            template_safe: self.template_safe,
             // `add` and `set` each have their own flags for the rest.
             url: None,
             replace_url: false,
@@ -199,6 +203,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_within_s,
         expect_result_within_s,
         expect_pull_requests,
+        template_safe,
         ca_subjects,
         client_certificate,
         allowed_ranges,
@@ -212,6 +217,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
+    let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
         ("ordered", yes_no(ordered)),
         ("allow private", yes_no(allow_private)),
@@ -233,6 +239,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
         ("expect pull requests", expect_pull_requests.unwrap_or_default()),
+        ("template safe", if has_default_safe { String::new() } else { template_safe }),
         ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
         ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),
         ("authentication", if basic_auth { "Basic, from the URL".into() } else { String::new() }),

@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
 use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
 use surehook_app::{AppError, WithWarnings};
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
 
 use super::client::{Client, with_client};
 use super::follow::read_file;
@@ -130,12 +130,15 @@ struct SettingsArgs {
     /// Allow loopback and private addresses [default: true, but false through the API]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     allow_private: Option<bool>,
+    /// The clone URL in payloads: forge for the one that it lists, connection for the one at --url [default: forge]
+    #[arg(long, value_name = "SOURCE", value_parser = parse_clone_url_from)]
+    clone_url_from: Option<CloneUrlFrom>,
 }
 
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings }) => {
-            let SettingsArgs { interval: interval_s, exclude, ca_file, allow_private } = settings;
+            let SettingsArgs { interval: interval_s, exclude, ca_file, allow_private, clone_url_from } = settings;
             let token = read_token(token_file).await?;
             let ca_certificates = read_file(ca_file).await?;
             let excludes = exclude.unwrap_or_default();
@@ -149,6 +152,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 excludes,
                 allow_private,
                 ca_certificates,
+                clone_url_from,
                 paused: false,
             };
             out.with_warnings(&fetched(client, client.add_forge(request).await?).await, text::added)
@@ -162,7 +166,8 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
             out.one(&forge, || text::details(&forge))
         }
         ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings }) => {
-            let SettingsArgs { interval: interval_s, exclude: excludes, ca_file, allow_private } = settings;
+            let SettingsArgs { interval: interval_s, exclude: excludes, ca_file, allow_private, clone_url_from } =
+                settings;
             let token = match token_file {
                 Some(file) => Some(read_token(file).await?),
                 None => None,
@@ -175,6 +180,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 excludes,
                 allow_private,
                 ca_certificates,
+                clone_url_from,
                 paused,
                 rotate_hook_secret,
             };
@@ -267,4 +273,8 @@ fn parse_interval(text: &str) -> Result<i32, String> {
 
 fn parse_kind(text: &str) -> Result<ForgeKind, &'static str> {
     text.parse().map_err(|_| "expected github, gitea or gitlab")
+}
+
+fn parse_clone_url_from(text: &str) -> Result<CloneUrlFrom, &'static str> {
+    text.parse().map_err(|_| "expected forge or connection")
 }

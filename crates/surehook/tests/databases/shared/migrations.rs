@@ -81,6 +81,29 @@ async fn an_administrator_upgrades_with_the_pending_script_and_ownership_is_kept
 }
 
 #[tokio::test]
+async fn commands_that_migrate_warn_about_a_process_that_is_too_old() {
+    let world = empty_world(None).await;
+    install_release(&world.database_url).await;
+    let worker = "INSERT INTO outbox_workers (worker_id, node, heartbeat_at)
+                  VALUES (gen_random_uuid(), 'old-host', now() + interval '1 hour')";
+    execute(&world, worker).await;
+    // The first `token list` applies the migrations.
+    for (arguments, warnings) in [
+        (&["migrate", "--print"][..], 1),
+        (&["token", "list"], 1),
+        (&["token", "list"], 0),
+        (&["migrate", "--json"], 1),
+    ] {
+        let output = world.command(&world.database_url, arguments).output().unwrap();
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(output.status.success(), "{arguments:?}: {errors}");
+        let found = errors.matches("warning: old-host runs surehook 0.2.0 or earlier").count();
+        assert_eq!(found, warnings, "{arguments:?}: {errors}");
+        assert!(!String::from_utf8(output.stdout).unwrap().contains("old-host"), "{arguments:?}");
+    }
+}
+
+#[tokio::test]
 async fn concurrent_runs_create_the_schema_once() {
     let world = empty_world(Some("hooks")).await;
     let start = |_| world.command(&world.database_url, &["migrate", "--json"]).stdout(Stdio::piped()).spawn().unwrap();

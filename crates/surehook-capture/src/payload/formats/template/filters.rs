@@ -7,6 +7,7 @@ use minijinja::value::{Kwargs, Rest, StringInput, ValueKind};
 use minijinja::{Environment, Error, ErrorKind, State, Value, filters as builtin};
 use parking_lot::Mutex;
 
+use super::SafeText;
 use super::data::Numbers;
 use super::output::Syntax;
 
@@ -15,13 +16,15 @@ pub(super) struct Values {
     pub(super) numbers: Numbers,
     /// The value that the formatter is writing, which lets the output tell values from the template's own text.
     current: Mutex<Option<Value>>,
-    /// The results of [`Self::mark_encoded`]. Kept only if `{% autoescape %}` can mark other text as safe too.
+    /// The results of [`Self::mark_encoded`]. Kept only if `{% autoescape %}` can mark other text as safe too,
+    /// and that text must still be escaped.
     encoded: Option<Mutex<HashSet<String>>>,
 }
 
 impl Values {
-    pub(super) fn new(numbers: Numbers, source: &str) -> Self {
-        Self { numbers, current: Mutex::default(), encoded: source.contains("autoescape").then(Mutex::default) }
+    pub(super) fn new(numbers: Numbers, source: &str, safe: SafeText) -> Self {
+        let distrusts_marks = safe != SafeText::All && source.contains("autoescape");
+        Self { numbers, current: Mutex::default(), encoded: distrusts_marks.then(Mutex::default) }
     }
 
     /// Returns the previous value.
@@ -59,12 +62,16 @@ impl Values {
     }
 }
 
-pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, shared: &Arc<Values>) {
+pub(super) fn install(environment: &mut Environment<'_>, syntax: &Syntax, safe: SafeText, shared: &Arc<Values>) {
     let is_json = *syntax == Syntax::Json;
     let is_url = *syntax == Syntax::Url;
     let is_xml = *syntax == Syntax::Xml;
     environment.add_filter("truncate", truncate);
-    environment.add_filter("safe", |value: &Value| value.clone());
+    match safe {
+        SafeText::All => environment.add_filter("safe", builtin::safe),
+        // A rendering that tracks its own text replaces this filter.
+        SafeText::Own | SafeText::None => environment.add_filter("safe", |value: &Value| value.clone()),
+    }
     for name in ["escape", "e"] {
         environment.add_filter(name, move |state: &State, value: &Value| -> Result<Value, Error> {
             if is_xml || value.is_safe() || value.is_number() {

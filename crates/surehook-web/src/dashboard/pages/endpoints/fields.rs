@@ -18,6 +18,8 @@ const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), (
 const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
+const TEMPLATE_SAFE: &[(&str, &str)] =
+    &[("own-text", "The template's own text"), ("none", "None"), ("all", "All, also event data")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
 
 /// The URL as it was entered, with its template and a placeholder for its user and password.
@@ -98,6 +100,8 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         headers: lines("headers").map(|lines| headers(&lines)).transpose().map_err(ui::or_at("headers"))?,
         body_template: text("body_template"),
         content_type: text("content_type"),
+        // The form has this field only for a template.
+        template_safe: filled("template_safe"),
         signature_prefix: text("signature_prefix"),
         ca_certificates: text("ca_certificates"),
         clear_ca_certificates: form.has("clear_ca_certificates"),
@@ -227,12 +231,14 @@ pub(super) fn builds(values: &Params) -> Markup {
 pub(super) fn request(values: &Params, has_template: bool) -> Markup {
     let list = |name, label, hint| Field::new(name, label).hint(hint).textarea(values.text(name));
     let prefix = Field::new("signature_prefix", "X-Signature prefix");
+    let safe = Field::new("template_safe", "Text that the filter safe exempts").hint("Other text is escaped.");
     let second_secret = Field::new("secret_next", "Second secret").hint("Starts a rotation with a secret of your own.");
     let fields = html! {
         (list("headers", "Headers", "One Name: value per line. *** keeps a stored value."))
         @if has_template {
             (list("body_template", "Body template", "Jinja, for the custom template format."))
             (Field::new("content_type", "Content type").example("application/json").input(values.text("content_type")))
+            (safe.select(values.text("template_safe"), TEMPLATE_SAFE))
         }
         div.fields {
             (prefix.select(values.text("signature_prefix"), SIGNATURE_PREFIX))

@@ -208,6 +208,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
             "Pull requests that need a build",
             html! { @if record.options.expect_status.is_some() { (record.options.expect_pull_requests) } },
         ),
+        (
+            "Text that the filter safe exempts",
+            html! { @if record.format == "template" { (record.options.template_safe) } },
+        ),
         ("Headers", chips(&record.headers.keys().cloned().collect::<Vec<_>>())),
         (
             "Client certificate",

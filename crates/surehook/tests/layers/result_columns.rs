@@ -1,4 +1,4 @@
-//! Checks against PostgreSQL that a migration can add a column while servers are running.
+//! Checks against PostgreSQL that no `*` reaches the result of a statement, including those that `stars.rs` allows.
 
 use std::collections::BTreeSet;
 
@@ -12,18 +12,6 @@ use tokio_postgres::error::SqlState;
 use super::assert_none;
 use super::stars::product_sql;
 
-/// The tables that release 0.3.0 reads with `*`, with the number of their columns in that release.
-/// Delete this list when rolling upgrades from 0.3.0 are no longer supported.
-const READ_WITH_STAR_BY_0_3_0: &[(&str, i64)] = &[
-    ("alerts", 10),
-    ("build_checks", 5),
-    ("commit_statuses", 10),
-    ("expected_builds", 20),
-    ("forge_recovery", 11),
-    ("forges", 30),
-    ("remotes", 32),
-];
-
 const ADD_A_COLUMN_TO_EVERY_TABLE: &str = "
     DO $$
     DECLARE
@@ -35,20 +23,6 @@ const ADD_A_COLUMN_TO_EVERY_TABLE: &str = "
             EXECUTE format('ALTER TABLE %s ADD COLUMN added_later integer', parent);
         END LOOP;
     END $$";
-
-#[tokio::test]
-async fn tables_that_release_0_3_0_reads_with_a_star_gain_no_column() {
-    let database = migrated_database().await;
-    let client = database.client().await;
-    let sql = "SELECT count(*) FROM information_schema.columns WHERE table_schema = 'public' AND table_name = $1::text";
-    for (table, released) in READ_WITH_STAR_BY_0_3_0 {
-        let columns: i64 = client.query_one(sql, &[table]).await.unwrap().get(0);
-        assert_eq!(
-            columns, *released,
-            "changing the columns of {table} breaks a running 0.3.0; see \"Add a migration\" in CONTRIBUTING.md"
-        );
-    }
-}
 
 /// PostgreSQL rejects a prepared statement exactly if the names or types of its result columns have changed.
 #[tokio::test]

@@ -1,0 +1,169 @@
+//! The settings with which data keeps the behavior of its release, and the warning about processes that are too old.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use surehook_app::migrations;
+use surehook_outbox::Database;
+use surehook_outbox::store::migrate::{Component, migrate_all};
+use surehook_store::COMPONENTS;
+use surehook_store::postgres::Role;
+use surehook_testkit::postgres::{self, Client, TestDatabase};
+
+/// The migrations of a release have names before these dates.
+const RELEASE_0_2_0: &str = "20261228";
+const RELEASE_0_3_0: &str = "20261231";
+const RELEASE_0_4_0: &str = "20270101";
+const THIS_RELEASE: &str = "99991231";
+const ALL_SETS: &[&str] = &["outbox", "repositories", "surehook_server"];
+
+const TEMPLATES: &str = r#"
+    INSERT INTO endpoints (name, url, secret, format, routing)
+    SELECT name, 'http://ci.invalid/', 'secret', 'template', jsonb_build_object('template', template::jsonb)
+      FROM (VALUES ('body', '{"body": "{{ x|safe }}"}'),
+                   ('block', '{"body": "{% autoescape true %}{% endautoescape %}"}'),
+                   ('url', '{"path": "/{{ x | safe }}"}'),
+                   ('encrypted', '{"path": "/***"}'),
+                   ('plain', '{"path": "/{{ x }}", "body": "{{ unsafe }}"}')) AS given (name, template)"#;
+
+const BUILDS_AND_FORGE: &str = "
+    INSERT INTO endpoints (name, url, secret, expect_status) VALUES ('builds', 'http://ci.invalid/', 'secret', '*');
+    INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, paused, listed_at,
+                        first_listed_at, unfollowed)
+    VALUES (gen_random_uuid(), 'acme', 'gitea', 'http://forge.invalid', 'acme', 60, '{}', false, true, now(), now(), '{}')";
+
+/// A database that earlier releases have migrated.
+struct Installation {
+    database: Database,
+    sql: Client,
+    _test_database: TestDatabase,
+}
+
+impl Installation {
+    async fn empty() -> Self {
+        let test_database = postgres::empty_database().await;
+        let database = Database::connect(test_database.url(), "test", 2).unwrap();
+        Self { database, sql: test_database.client().await, _test_database: test_database }
+    }
+
+    /// An installation of a release from 0.3.0 on, with an object of each affected kind.
+    async fn of(release: &str) -> Self {
+        let installation = Self::empty().await;
+        installation.migrate(release, ALL_SETS).await;
+        installation.execute(TEMPLATES).await;
+        installation.execute(BUILDS_AND_FORGE).await;
+        installation
+    }
+
+    /// Applies these sets of migrations as a program of the release would.
+    async fn migrate(&self, release: &str, sets: &[&str]) {
+        let mut components = Vec::<Component<'_>>::new();
+        for &(name, all) in COMPONENTS.iter().filter(|(name, _)| sets.contains(name)) {
+            let released = all.iter().take_while(|migration| migration.name < release).count();
+            components.push((name, &all[..released]));
+        }
+        migrate_all(&self.database, &components).await.unwrap();
+    }
+
+    async fn execute(&self, sql: &str) {
+        self.sql.batch_execute(sql).await.unwrap();
+    }
+
+    /// The settings that differ from their defaults, by object. Each must also be recorded as retained.
+    async fn settings(&self) -> Value {
+        let sql = "
+            SELECT name, retained_settings::text, jsonb_strip_nulls(jsonb_build_object(
+                       'expect_pull_requests', nullif(expect_pull_requests, 'all'),
+                       'template_safe', nullif(template_safe, 'own-text')))::text
+              FROM endpoints
+            UNION ALL
+            SELECT name, retained_settings::text,
+                   jsonb_strip_nulls(jsonb_build_object('clone_url_from', nullif(clone_url_from, 'forge')))::text
+              FROM forges";
+        let mut found = json!({});
+        for row in self.sql.query(sql, &[]).await.unwrap() {
+            let [name, retained, settings] = [0, 1, 2].map(|column| row.get::<_, &str>(column));
+            assert_eq!(retained, settings, "{name}");
+            if settings != "{}" {
+                found[name] = serde_json::from_str(settings).unwrap();
+            }
+        }
+        found
+    }
+
+    async fn warnings(&self, migration_time: Duration) -> Vec<String> {
+        migrations::rolling_upgrade_warnings(&self.database, Role::Surehook, migration_time).await
+    }
+}
+
+fn templates_with(safe: &str) -> Value {
+    let setting = json!({ "template_safe": safe });
+    json!({ "body": setting, "block": setting, "url": setting, "encrypted": setting })
+}
+
+fn settings_of_0_3_0() -> Value {
+    let mut settings = templates_with("none");
+    settings["builds"] = json!({ "expect_pull_requests": "none" });
+    settings["acme"] = json!({ "clone_url_from": "connection" });
+    settings
+}
+
+#[tokio::test]
+async fn templates_of_0_2_0_keep_their_behavior() {
+    let installation = Installation::empty().await;
+    installation.migrate(RELEASE_0_2_0, ALL_SETS).await;
+    installation.execute(TEMPLATES).await;
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+    installation.execute(BUILDS_AND_FORGE).await;
+    assert_eq!(installation.settings().await, templates_with("all"));
+}
+
+#[tokio::test]
+async fn data_of_0_3_0_keeps_its_behavior_with_a_script_that_first_fails() {
+    let installation = Installation::of(RELEASE_0_3_0).await;
+    let script = migrations::full_script(None, Role::Surehook).sql;
+    let failing = format!("{} SELECT 1 / 0;", script.strip_suffix("COMMIT;\n").unwrap());
+    installation.sql.batch_execute(&failing).await.unwrap_err();
+    installation.execute("ROLLBACK").await;
+    installation.execute(&script).await;
+    assert_eq!(installation.settings().await, settings_of_0_3_0());
+}
+
+#[tokio::test]
+async fn data_of_0_3_0_keeps_its_behavior_if_programs_apply_single_sets_first() {
+    let installation = Installation::of(RELEASE_0_3_0).await;
+    for release in [RELEASE_0_4_0, THIS_RELEASE] {
+        installation.migrate(release, &["repositories"]).await;
+        installation.migrate(release, &["outbox"]).await;
+    }
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+    assert_eq!(installation.settings().await, settings_of_0_3_0());
+}
+
+#[tokio::test]
+async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
+    let installation = Installation::of(RELEASE_0_3_0).await;
+    installation.migrate(RELEASE_0_4_0, ALL_SETS).await;
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+    assert_eq!(installation.settings().await, json!({}));
+}
+
+#[tokio::test]
+async fn only_running_processes_from_before_the_previous_release_have_a_warning() {
+    let installation = Installation::empty().await;
+    assert_eq!(installation.warnings(Duration::ZERO).await, Vec::<String>::new());
+    installation.migrate(RELEASE_0_3_0, &["outbox"]).await;
+    let workers = "
+        INSERT INTO outbox_workers (worker_id, node, version, heartbeat_at)
+        SELECT gen_random_uuid(), node, version, now() + age::interval
+          FROM (VALUES ('a', NULL, '1 h'), ('b', '0.3.0', '1 h'), ('c', '0.4.0', '1 h'), ('d', '0.10.0', '1 h'),
+                       ('e', '0.3.0', '-1 h')) AS given (node, version, age)";
+    installation.execute(workers).await;
+    let subjects = async |migration_time| {
+        let warnings = installation.warnings(migration_time).await;
+        Vec::from_iter(warnings.iter().map(|warning| warning.split(',').next().unwrap().to_owned()))
+    };
+    assert_eq!(subjects(Duration::ZERO).await, ["a runs surehook 0.2.0 or earlier", "b runs surehook 0.3.0"]);
+    let after_a_long_migration = subjects(Duration::from_secs(7200)).await;
+    assert_eq!(after_a_long_migration[2..], ["e runs surehook 0.3.0"]);
+}
