@@ -138,12 +138,15 @@ impl FirstFetch {
         let verdict = |found: &FetchedRef<'_>| match (self.provenance, found.in_parent) {
             (_, InParent::Same) => Verdict::Nothing,
             (_, InParent::Behind(value)) => Verdict::UpdateFrom(value),
-            (Provenance::Unclear, _) => Verdict::Hold,
+            (Provenance::Unclear, _) if !is_pushed(found) => Verdict::Hold,
             // The parent may have deleted it since the fork was made.
             (_, InParent::Absent) if is_tag(found) && !is_recent(found) => Verdict::Hold,
             // An import and a first push look the same.
-            (Provenance::New, _) if !is_main(found) && is_older_than(found, age_max_s) => Verdict::Hold,
-            (Provenance::New, _) | (_, InParent::Absent) => Verdict::Creation,
+            (Provenance::New | Provenance::Unclear, _) if !is_main(found) && is_older_than(found, age_max_s) => {
+                Verdict::Hold
+            }
+            // A ref with a push webhook is sent whether an unclear repository is new or was transferred.
+            (Provenance::New | Provenance::Unclear, _) | (_, InParent::Absent) => Verdict::Creation,
             (Provenance::Existing | Provenance::Copy, _) if is_recent(found) || is_pushed(found) => Verdict::Creation,
             (Provenance::Existing | Provenance::Copy, _) => Verdict::Nothing,
         };

@@ -59,6 +59,28 @@ async fn a_repository_that_only_webhooks_show_has_an_alert_until_the_token_sees_
 }
 
 #[tokio::test]
+async fn a_push_that_a_webhook_reported_is_sent_however_late_the_token_sees_its_repository() {
+    let site = new_site(Dialect::Github).await;
+    let added = site.connect(json!({})).await;
+    let listener = site.test.listen().await;
+    site.set_hook(&listener, &added);
+    // The repository then counts as new, as unclear, and as existing.
+    for hidden_for_s in [0, 60, 600] {
+        let name = format!("acme/after-{hidden_for_s}");
+        site.create(&name, &[]);
+        site.mock.update(&name, |repository| repository.is_hidden = true);
+        site.mock.send_hook("push", hook(&site, &name, "")).await;
+        site.sync().await;
+        let created_at = site.mock.repository_json(&name)["created_at"].as_str().unwrap().to_owned();
+        let listed_at = format!("'{created_at}'::timestamptz + interval '{hidden_for_s} seconds'");
+        site.test.execute(&format!("UPDATE forges SET listed_at = {listed_at}")).await;
+        site.mock.update(&name, |repository| repository.is_hidden = false);
+        site.sync().await;
+        assert_eq!(site.events().await, [format!("{name} created main")]);
+    }
+}
+
+#[tokio::test]
 async fn ordinary_webhooks_for_unlisted_repositories_open_no_alert() {
     let site = new_site(Dialect::Github).await;
     let added = site.connect(json!({ "excludes": ["excluded"] })).await;

@@ -101,6 +101,14 @@ fn a_fork_or_import_sends_only_what_it_added() {
 fn doubtful_refs_are_held() {
     check([
         row("a repository that may be new or transferred", Unclear).with(default_branch(1), Hold).with(tag(-DAY), Hold),
+        row("its branch with a push webhook", Unclear)
+            .with_push_webhook_for_branch()
+            .with(default_branch(1), Hold)
+            .with(branch(-DAY), Creation),
+        row("such a branch that may be imported", Unclear)
+            .with_push_webhook_for_branch()
+            .with(default_branch(1), Hold)
+            .with(branch(-DAY - 1), Hold),
         row("10 tags", New).with(default_branch(0), Creation).with_many(10, tag(1), Creation),
         row("11 tags, but not the default branch", New).with(default_branch(-1), Creation).with_many(11, tag(1), Hold),
         row("10 tags and old branches", New).with_many(5, tag(1), Creation).with_many(5, branch(-1), Creation),
