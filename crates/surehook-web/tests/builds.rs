@@ -1,7 +1,5 @@
 //! Build deadlines: which statuses cover a push, and the alert for a push that none covers.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 use surehook_app::deliveries::progress::ProgressResult::{self, Failure, Pending, Success};
 use surehook_app::deliveries::progress::{self, CommitQuery};
@@ -10,15 +8,11 @@ use surehook_app::{AppError, endpoints, expectations};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::{MockResponse, Receiver};
-use surehook_testkit::{DEADLINE, eventually};
 use tokio_util::sync::CancellationToken;
 
 use crate::browser::Browser;
 use crate::problems::{assert_cleared, assert_reported, observed_app};
 use crate::statuses::StatusClient;
-
-/// A query of a commit's progress gives up its read from the forge after this long, and shows the stored statuses.
-const FORGE_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Creates a repository, and the endpoint `ci`, which expects `ci/*` within an hour.
 async fn prepare<'a>(test: &'a TestApp, repository: &str, receiver: &Receiver, mut options: Value) -> Checkout<'a> {
@@ -58,13 +52,7 @@ async fn redeliver(test: &TestApp, delivery_id: &str) {
 
 /// Checks a commit's result, and that `ENDPOINT STATE DETAIL` of one of its endpoints contains `line`.
 pub(crate) async fn assert_status(test: &TestApp, sha: &str, result: ProgressResult, line: &str) {
-    let progress = eventually(DEADLINE, async || {
-        let started = Instant::now();
-        let progress = Box::pin(progress::of_commit(&test.app, sha, CommitQuery::default())).await.unwrap();
-        let may_have_timed_out = started.elapsed() >= FORGE_READ_TIMEOUT;
-        (!may_have_timed_out).then_some(progress)
-    })
-    .await;
+    let progress = Box::pin(progress::of_commit(&test.app, sha, CommitQuery::default())).await.unwrap();
     let endpoints = progress.pushes.iter().flat_map(|push| &push.endpoints);
     let lines = Vec::from_iter(endpoints.map(|at| format!("{} {} {}", at.endpoint, at.state, at.detail)));
     assert!(lines.iter().any(|shown| shown.contains(line)), "{line}: {lines:?}");

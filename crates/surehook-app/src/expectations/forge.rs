@@ -8,10 +8,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
 use surehook_core::model::build::{ExpectationState, Reports};
+use surehook_forge::Client;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forge_statuses::{self, DueRead};
-use surehook_store::status_reads::{self, ForgeSource};
+use surehook_store::status_reads::{self, ForgeSource, ReadPermit};
 use surehook_store::{build_reports, forges, installation};
 use uuid::Uuid;
 
@@ -22,17 +23,18 @@ use super::seen_by;
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
-/// A read for `surehook status` is given up after this long, because somebody is waiting for it.
-const EXTRA_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shortest time between two reads of a commit that is pending, however many webhooks and waiters it has.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The outcome of a read outside the schedule.
-enum ExtraRead {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExtraRead {
     Stored,
-    /// It was too soon, the budget is spent, or the forge failed. The scheduled reads report a failure.
-    NotStored,
-    NoToken,
+    /// The repository is not on a forge, or another read has just started.
+    Unneeded,
+    /// The forge failed, the budget is spent, the installation is paused, or this process cannot decrypt the token. The
+    /// scheduled reads report a failure of the forge.
+    Failed,
 }
 
 /// Makes the reads that are due for a storage's repositories. Connections are read concurrently.
@@ -52,38 +54,43 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
     scheduled.into_iter().chain([requested]).collect()
 }
 
-/// Reads what the forge has now about the build of an event, within the connection's budget. Returns whether it did.
+/// Reads what the forge has now about the build of an event, within the connection's budget.
 ///
 /// A result is always read again, because a rerun may have replaced it. A pending build is read only every few seconds,
 /// together with the newest commit of its ref, whose result can end it.
-pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: bool) -> Result<bool, DatabaseError> {
-    let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else { return Ok(false) };
+pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: bool) -> Result<ExtraRead, DatabaseError> {
+    let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else {
+        return Ok(ExtraRead::Unneeded);
+    };
     let push = update.target;
-    let Some(source) = status_reads::source(database, push.repository_id).await? else { return Ok(false) };
+    let Some(source) = status_reads::source(database, push.repository_id).await? else {
+        return Ok(ExtraRead::Unneeded);
+    };
     if installation::is_paused(database).await? {
-        return Ok(false);
+        return Ok(ExtraRead::Failed);
     }
-    let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
-    match read_now(database, &source, &push.commit_sha, interval, EXTRA_READ_TIMEOUT).await? {
-        ExtraRead::Stored => {}
-        ExtraRead::NotStored => return Ok(false),
+    let Some(client) = usable_client(database, &source).await? else {
         // A local command may lack the master key, which the server has.
-        ExtraRead::NoToken => {
-            status_reads::request(&database.session().await?, source.repository_id, &push.commit_sha).await?;
-            return Ok(false);
-        }
+        status_reads::request(&database.session().await?, source.repository_id, &push.commit_sha).await?;
+        return Ok(ExtraRead::Failed);
+    };
+    let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
+    let read = read_now(database, client.clone(), &source, &push.commit_sha, interval).await?;
+    if read == ExtraRead::Stored
+        && is_pending
+        && let Some(newest) = forge_statuses::later_commits(database, &push).await?.first()
+    {
+        read_now(database, client, &source, newest, interval).await?;
     }
-    if is_pending && let Some(newest) = forge_statuses::later_commits(database, &push).await?.first() {
-        read_now(database, &source, newest, interval, EXTRA_READ_TIMEOUT).await?;
-    }
-    Ok(true)
+    Ok(read)
 }
 
 async fn read_requested(database: &Database, storage_id: Uuid, started: Instant) -> Result<(), DatabaseError> {
     for (repository_id, sha) in status_reads::requested(database, storage_id).await? {
-        if let Some(source) = status_reads::source(database, repository_id).await? {
-            // Starting the read removes its request, so a read that times out is not repeated.
-            read_now(database, &source, &sha, REPEAT_INTERVAL, READ_TIME_MAX).await?;
+        if let Some(source) = status_reads::source(database, repository_id).await?
+            && let Some(client) = usable_client(database, &source).await?
+        {
+            read_now(database, client, &source, &sha, REPEAT_INTERVAL).await?;
         }
         if started.elapsed() >= READ_TIME_MAX {
             break;
@@ -92,28 +99,35 @@ async fn read_requested(database: &Database, storage_id: Uuid, started: Instant)
     Ok(())
 }
 
+/// `None` if this process cannot decrypt the connection's token.
+async fn usable_client(database: &Database, source: &ForgeSource) -> Result<Option<Client>, DatabaseError> {
+    match client_of(database, source.connection_id).await {
+        Ok(client) => Ok(Some(client)),
+        Err(ReadError::Database(error)) => Err(error),
+        Err(ReadError::Forge(_)) => Ok(None),
+    }
+}
+
+/// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
+/// the request budget and its writes, and so end reads from a forge that works.
 async fn read_now(
     database: &Database,
+    client: Client,
     source: &ForgeSource,
     sha: &str,
     interval: Duration,
-    timeout: Duration,
 ) -> Result<ExtraRead, DatabaseError> {
-    let client = match client_of(database, source.connection_id).await {
-        Ok(client) => client,
-        Err(ReadError::Database(error)) => return Err(error),
-        Err(ReadError::Forge(_)) => return Ok(ExtraRead::NoToken),
-    };
     let started = Instant::now();
-    let Some(as_of) = status_reads::start(database, source, sha, interval).await? else {
-        return Ok(ExtraRead::NotStored);
+    let as_of = match status_reads::start(database, source, sha, interval).await? {
+        ReadPermit::Granted(as_of) => as_of,
+        ReadPermit::TooSoon => return Ok(ExtraRead::Unneeded),
+        ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
     };
     let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
-    let read = tokio::time::timeout(timeout, Box::pin(reader.read_commit(source, sha))).await;
-    match read {
-        Ok(Ok(())) => status_reads::finish(database, source.repository_id, sha).await.map(|()| ExtraRead::Stored),
-        Ok(Err(ReadError::Database(error))) => Err(error),
-        Ok(Err(ReadError::Forge(_))) | Err(_) => Ok(ExtraRead::NotStored),
+    match Box::pin(reader.read_commit(source, sha)).await {
+        Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
+        Err(ReadError::Database(error)) => Err(error),
+        Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
     }
 }
 

@@ -1,8 +1,11 @@
 //! Which build a forge's result belongs to, when it is read, and what happens if it cannot be read.
 
+use std::time::Duration;
+
 use jiff::SignedDuration;
 use serde_json::{Value, json};
 use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::deliveries::progress::{self, CommitQuery};
 use surehook_app::expectations::read_forges;
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, Fault};
@@ -166,6 +169,72 @@ async fn a_hook_or_a_waiter_causes_a_read_within_the_budget() {
     test.execute("UPDATE surehook_installation SET is_paused = false").await;
     assert_status(test, &sha, Success, "ci passed").await;
     assert_eq!(check.states_after(0).await, "finished");
+}
+
+#[tokio::test]
+async fn a_query_waits_for_a_slow_read_and_says_when_a_read_has_failed() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let sha = push(&site, "main").await;
+    let query = async || {
+        let progress = Box::pin(progress::of_commit(&test.app, &sha, CommitQuery::default())).await.unwrap();
+        (progress.result, progress.statuses_may_be_outdated)
+    };
+
+    mock.add_status(APP, &sha, "ci", "success");
+    test.execute("BEGIN; LOCK TABLE commit_statuses IN SHARE MODE").await;
+    let delay_the_read = async {
+        test.until(
+            "EXISTS (SELECT FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY (pg_blocking_pids(pid)))",
+        )
+        .await;
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        test.execute("ROLLBACK").await;
+    };
+    assert_eq!(tokio::join!(query(), delay_the_read).0, (Success, false));
+
+    mock.add_status(APP, &sha, "ci", "failure");
+    mock.fail(Fault::Unavailable);
+    assert_eq!(query().await, (Success, true));
+    mock.recover();
+    test.execute("UPDATE status_read_budgets SET spent_until = now() + interval '1 hour'").await;
+    assert_eq!(query().await, (Success, true));
+    test.execute("UPDATE status_read_budgets SET spent_until = now()").await;
+    assert_eq!(query().await, (Failure, false));
+}
+
+#[tokio::test]
+async fn the_read_for_a_webhook_is_repeated_until_it_succeeds() {
+    let receiver = Receiver::accepting().await;
+    let (site, added) = prepare(Dialect::Gitea, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let listener = test.listen().await;
+    site.set_hook(&listener, &added);
+    let sha = push(&site, "main").await;
+    mock.add_status(APP, &sha, "ci", "success");
+    // No scheduled read follows a result, so only the webhook reveals the rerun.
+    assert_eq!(check.states_after(2).await, "finished");
+    mock.add_status(APP, &sha, "ci", "failure");
+    mock.send_hook("status", json!({ "sha": sha, "repository": mock.repository_json(APP) }).to_string()).await;
+    let requests_after = async |seconds: i32| {
+        let earlier = ["requested_at", "started_at"].map(|time| format!("{time} = {time} - interval '{seconds} s'"));
+        test.execute(&format!("UPDATE status_reads SET {}", earlier.join(", "))).await;
+        let before = status_reads(&site);
+        read_forges(&test.database, test.storage.storage_id).await.unwrap();
+        status_reads(&site) - before
+    };
+
+    mock.fail(Fault::Unavailable);
+    assert_eq!(requests_after(0).await, 1);
+    mock.recover();
+    assert_eq!(requests_after(5).await, 0, "a failure is not repeated at once");
+    assert_eq!(requests_after(60).await, 1);
+    assert_eq!(test.count("SELECT count(*) FROM commit_statuses WHERE state = 'failure'").await, 1);
+    assert_eq!(requests_after(60).await, 0, "the request has been served");
 }
 
 #[tokio::test]

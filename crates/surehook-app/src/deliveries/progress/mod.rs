@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 pub use self::line::{EndpointProgress, ProgressResult, ProgressState};
 use crate::diagnosis::brief::{self, Brief};
-use crate::expectations::{self, BuildView, builds_of};
+use crate::expectations::{self, BuildView, ExtraRead, builds_of};
 use crate::pushes::{PushSummary, Pushes, parse_commit};
 use crate::{App, AppError, events, filters, time};
 
@@ -50,6 +50,9 @@ pub struct CommitProgress {
     /// For each ref, the latest push that contains the commit, and the pull requests whose head it is or was. Newest first,
     /// and empty if it has not been pushed.
     pub pushes: Vec<PushProgress>,
+    /// The commit's statuses could not be read from its forge, so the builds are shown as they were last stored.
+    #[serde(default)]
+    pub statuses_may_be_outdated: bool,
     /// The database's time when this was read.
     pub as_of: Timestamp,
 }
@@ -80,15 +83,25 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
         Vec::from_iter(pushes.iter().filter(|push| push.endpoints.iter().any(EndpointProgress::is_delivered)));
     let mut commits = HashSet::new();
     let mut is_refreshed = false;
+    let mut statuses_may_be_outdated = false;
     for push in delivered {
         if commits.len() < REFRESHED_MAX && commits.insert((&push.repository, &push.push.commit)) {
-            is_refreshed |= Box::pin(expectations::refresh(&app.database, push.event_id, is_pending)).await?;
+            match Box::pin(expectations::refresh(&app.database, push.event_id, is_pending)).await? {
+                ExtraRead::Stored => is_refreshed = true,
+                ExtraRead::Unneeded => {}
+                // Each further read could wait for the same timeout.
+                ExtraRead::Failed => {
+                    statuses_may_be_outdated = true;
+                    break;
+                }
+            }
         }
     }
     if is_refreshed {
         pushes = describe(app, &found).await?;
     }
-    Ok(CommitProgress { commit, result: overall_result(&pushes), pushes, as_of: time::now(app).await? })
+    let as_of = time::now(app).await?;
+    Ok(CommitProgress { commit, result: overall_result(&pushes), pushes, statuses_may_be_outdated, as_of })
 }
 
 /// For each ref, the latest push that contains the commit, newest first.

@@ -106,6 +106,9 @@ async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitC
         let text = || progress.pushes.iter().map(|push| push_text(&progress, push)).collect::<Vec<_>>().join("\n\n");
         out.verbatim(&progress, text)?;
     }
+    if progress.statuses_may_be_outdated {
+        warn("The commit's statuses could not be read from the forge, so those shown may be outdated.");
+    }
     let (problem, advice) = match progress.result {
         ProgressResult::NotPushed => return Err(not_pushed(commit, &query)),
         ProgressResult::NotSent if args.wait => ("was sent to no endpoint", "No build will start."),
