@@ -23,7 +23,8 @@ use surehook_store::leases::Lease;
 use surehook_store::{alerts, build_times, remotes, watches};
 use uuid::Uuid;
 
-/// Probes and scrapes must not hang when the database does.
+/// Probes and scrapes must not hang when the database does. The limit applies to getting a connection and to each
+/// query, because their sum is no sign of a hang.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Anyone can call these routes, so they must not take the connections that captures need.
 const PROBE_CONNECTIONS_MAX: usize = 1;
@@ -85,7 +86,10 @@ async fn ready(State(health): State<Health>) -> Response {
     if !health.ready.load(Ordering::SeqCst) {
         return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n").into_response();
     }
-    let ping = with_timeout(async || maintenance::ping(&health.database.session().await?).await);
+    let ping = async {
+        let session = with_timeout(health.database.session()).await?;
+        with_timeout(maintenance::ping(&session)).await
+    };
     let (ping, storage) = tokio::join!(ping, check_storage(health.storage.clone()));
     let mut reasons = Vec::new();
     if let Err(reason) = ping {
@@ -133,38 +137,37 @@ async fn check_storage(storage: Option<(Uuid, PathBuf)>) -> Option<Kind> {
 }
 
 async fn metrics(State(health): State<Health>) -> Response {
-    let read = async || {
-        let session = health.database.session().await?;
-        let held = retention::count_pinned(&session).await?;
-        let lag_s = retention::read_status(&session).await?.lag_s;
-        let gauges = maintenance::gauges(&session).await?;
-        let bloat = maintenance::bloat(&session, &BUSY_TABLES).await?;
-        let starts = build_times::read(&session, builds::PERIOD_S, None).await?;
-        let sources = (watches::gauges(&session).await?, remotes::polls::gauges(&session).await?, starts);
-        let per_endpoint = endpoint_gauges::read(&session, health.endpoints_max).await?;
-        Ok((gauges, bloat, alerts::count_open(&session).await?, Retention { lag_s, held }, sources, per_endpoint))
-    };
-    let text = match with_timeout(read).await {
-        Ok((gauges, bloat, alerts, retention, (watches, remotes, starts), per_endpoint)) => {
-            let page = health.metrics.render(&gauges, &bloat, &alerts, &retention);
-            let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
-            let page = page.and_then(|page| builds::append_to(page, starts.p50_ms, starts.p95_ms));
-            let page = page.and_then(|page| problems::append_to(page, &alerts, &health.problems.all()));
-            let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
-            let page = page.and_then(|page| storage::append_to(page, is_active));
-            page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
-        }
-        Err(reason) => Err(reason),
-    };
-    match text {
+    match scrape(&health).await {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
 }
 
+async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
+    let session = with_timeout(health.database.session()).await?;
+    let held = with_timeout(retention::count_pinned(&session)).await?;
+    let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
+    let gauges = with_timeout(maintenance::gauges(&session)).await?;
+    let bloat = with_timeout(maintenance::bloat(&session, &BUSY_TABLES)).await?;
+    let starts = with_timeout(build_times::read(&session, builds::PERIOD_S, None)).await?;
+    let watches = with_timeout(watches::gauges(&session)).await?;
+    let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
+    let per_endpoint = with_timeout(endpoint_gauges::read(&session, health.endpoints_max)).await?;
+    let alerts = with_timeout(alerts::count_open(&session)).await?;
+    drop(session);
+
+    let page = health.metrics.render(&gauges, &bloat, &alerts, &Retention { lag_s, held });
+    let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
+    let page = page.and_then(|page| builds::append_to(page, starts.p50_ms, starts.p95_ms));
+    let page = page.and_then(|page| problems::append_to(page, &alerts, &health.problems.all()));
+    let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
+    let page = page.and_then(|page| storage::append_to(page, is_active));
+    page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())
+}
+
 /// Runs a query with a timeout. The error is safe to show to unauthenticated clients.
-async fn with_timeout<T>(query: impl AsyncFnOnce() -> Result<T, DatabaseError>) -> Result<T, String> {
-    match tokio::time::timeout(QUERY_TIMEOUT, query()).await {
+async fn with_timeout<T>(query: impl Future<Output = Result<T, DatabaseError>>) -> Result<T, String> {
+    match tokio::time::timeout(QUERY_TIMEOUT, query).await {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(error)) => Err(unavailable(&error)),
         Err(_) => Err(format!("the database did not respond within {QUERY_TIMEOUT:?}")),

@@ -9,5 +9,6 @@ mod health;
 mod history;
 mod pages;
 mod problems;
+mod scrapes;
 mod statuses;
 mod support;

@@ -11,7 +11,6 @@ use surehook_core::model::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::{Liveness, Loops};
 use surehook_test_app::{TestApp, view};
-use surehook_testkit::{DEADLINE, eventually};
 use surehook_web::WebState;
 use surehook_web::health::{Health, metrics_router};
 use tokio_util::sync::CancellationToken;
@@ -71,12 +70,9 @@ async fn assert_everywhere(test: &TestApp, kind: &str, is_present: bool) {
 
 async fn gauge(test: &TestApp, token: &str, kind: &str) -> u32 {
     let series = format!("surehook_problems{{kind=\"{kind}\",");
-    // On a busy machine, a scrape's query can time out.
-    let page = eventually(DEADLINE, async || {
-        let response = test.call(token, "GET", "/metrics", None).await;
-        (response.status == 200).then(|| String::from_utf8(response.body.to_vec()).unwrap())
-    })
-    .await;
+    let response = test.call(token, "GET", "/metrics", None).await;
+    let page = String::from_utf8(response.body.to_vec()).unwrap();
+    assert_eq!(response.status, 200, "{page}");
     let line = page.lines().find(|line| line.starts_with(&series)).unwrap_or_else(|| panic!("no {series}"));
     line.rsplit(' ').next().unwrap().parse().unwrap()
 }
