@@ -20,7 +20,7 @@ RECEIVERS = Path(__file__).parent.parent / "receivers"
 
 def environment(**extra: str) -> dict[str, str]:
     """Returns an environment without the caller's database, proxy and Git settings."""
-    kept = {name: os.environ[name] for name in ("PATH", "HOME", "JAVA_HOME") if name in os.environ}
+    kept = {name: os.environ[name] for name in ("PATH", "HOME", "JAVA_HOME", "TEST_TIMINGS") if name in os.environ}
     return kept | {"LANG": "C.UTF-8", "GIT_CONFIG_NOSYSTEM": "1", "SUREHOOK_CONFIG": os.devnull} | extra
 
 

@@ -6,6 +6,7 @@ use surehook_outbox::internal::endpoints;
 use surehook_store::build_checks;
 
 use super::Finding;
+use super::overdue::allow_catching_up;
 use crate::AppError;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
@@ -14,7 +15,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     let mut problems = Vec::new();
     for (storage_id, node) in build_checks::stalled(database, enabled_at).await? {
         let details = format!("build deadlines are not being checked on {node}, so missing builds go unnoticed");
-        problems.push(Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details));
+        let problem = Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details);
+        problems.push(allow_catching_up(&database.session().await?, problem).await?);
     }
     Ok(problems.into_iter().map(Finding::problem).collect())
 }

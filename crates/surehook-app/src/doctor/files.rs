@@ -20,8 +20,6 @@ use crate::{App, AppError};
 
 /// Files beyond this limit go unchecked. A push that needs them still reports its failure.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(30);
-/// The same for `doctor`, whose caller waits.
-const REPORT_SEARCH_TIME_MAX: Duration = Duration::from_secs(4);
 const READ_WRITE: Access = Access::READ_OK.union(Access::WRITE_OK);
 const MODIFY_DIRECTORY: Access = READ_WRITE.union(Access::EXEC_OK);
 
@@ -31,7 +29,8 @@ struct Denied(PathBuf, Errno);
 pub(super) async fn check(app: &App, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let storages = local_storages(app).await?;
     let is_server = app.served_storage_id().is_some();
-    let time_max = if purpose == Purpose::Report { REPORT_SEARCH_TIME_MAX } else { SEARCH_TIME_MAX };
+    // A report leaves half of its time for the rest of the check.
+    let time_max = if purpose == Purpose::Report { super::time_limit() / 2 } else { SEARCH_TIME_MAX };
     let mut findings = Vec::new();
     for (id, root) in storages {
         let path = root.clone();

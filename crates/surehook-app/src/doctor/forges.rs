@@ -7,6 +7,7 @@ use surehook_store::forge_statuses::{self, Undecided};
 use surehook_store::forges;
 
 use super::Finding;
+use super::overdue::allow_catching_up;
 use crate::AppError;
 use crate::forges::{ForgeHealth, ForgeView, expiry_notice};
 use crate::wording::{count, when};
@@ -34,12 +35,12 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
             findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
             continue;
         }
-        let problems = [
-            with_overdue_builds(listing(&forge, failure_persists), &forge, overdue),
-            skipped(&forge),
-            hooks(&forge),
-            expiry(&forge),
-        ];
+        let is_only_late = forge.last_error.is_none() && overdue.is_none_or(|builds| builds.error.is_none());
+        let reading = match with_overdue_builds(listing(&forge, failure_persists), &forge, overdue) {
+            Some(problem) if is_only_late => Some(allow_catching_up(&session, problem).await?),
+            reading => reading,
+        };
+        let problems = [reading, skipped(&forge), hooks(&forge), expiry(&forge)];
         findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
         findings.extend(problems.into_iter().flatten().map(Finding::problem));
     }

@@ -16,6 +16,7 @@ mod locks;
 mod missing_builds;
 mod missing_builds_text;
 pub mod monitor;
+mod overdue;
 mod relay;
 mod remotes;
 mod repositories;
@@ -32,6 +33,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use strum::IntoEnumIterator as _;
 use surehook_core::blocking;
+use surehook_core::config::timings::Timings;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
@@ -43,10 +45,6 @@ use tokio::time::{Instant, timeout_at};
 pub use self::finding::{DoctorReport, Finding, Level};
 use super::{App, AppError};
 
-/// A check that takes longer is left out of the report.
-const DEADLINE: Duration = Duration::from_secs(8);
-/// The further time for reading the open alerts.
-const ALERTS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A command has three connections, and a check can need two.
 const DATABASE_CHECKS_MAX: usize = 2;
 
@@ -133,12 +131,22 @@ impl Check {
 
 /// Runs every check, and adds the open alerts. A check that cannot run becomes a failed finding. Returns within 10 s.
 pub async fn check(app: &App) -> DoctorReport {
-    let deadline = Instant::now() + DEADLINE;
+    let deadline = Instant::now() + time_limit();
     let (git, mut findings) =
         tokio::join!(timeout_at(deadline, check_git()), check_installation(app, deadline).boxed());
     self_check::add_unstored(app, &mut findings);
     findings.insert(0, git.unwrap_or_else(|_| Finding::fail("git", "it does not respond", "Run: git --version")));
     DoctorReport::of(findings)
+}
+
+/// A check that takes longer is left out of the report.
+fn time_limit() -> Duration {
+    Timings::get().doctor_deadline
+}
+
+/// The further time for reading the open alerts.
+fn alerts_timeout() -> Duration {
+    time_limit() / 4
 }
 
 /// What blocks the database now, for a command that could not get as far as [`check`].
@@ -151,7 +159,7 @@ async fn check_installation(app: &App, deadline: Instant) -> Vec<Finding> {
         Ok(Ok(health)) => health,
         Ok(Err(findings)) => return findings,
         Err(_) => {
-            let found = format!("it has not responded within {} s", DEADLINE.as_secs());
+            let found = format!("it has not responded within {} s", time_limit().as_secs());
             return vec![Finding::fail("database", found, "Check PostgreSQL's machine, disk and log.")];
         }
     };
@@ -174,7 +182,7 @@ async fn check_installation(app: &App, deadline: Instant) -> Vec<Finding> {
             Err(_) => late.push(name),
         }
     }
-    match timeout_at(deadline + ALERTS_TIMEOUT, alerts::add(app, &repeated, health.now, &mut findings)).await {
+    match timeout_at(deadline + alerts_timeout(), alerts::add(app, &repeated, health.now, &mut findings)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => findings.push(Finding::of_error("database", error)),
         Err(_) => late.push("alerts"),
@@ -193,7 +201,7 @@ async fn read_health(app: &App) -> Result<Health, Vec<Finding>> {
         return lookup::health(&app.database).await.map_err(unusable);
     }
     let mut findings = Vec::new();
-    if let Ok(Ok(found)) = tokio::time::timeout(ALERTS_TIMEOUT, self_check::check(&app.database)).await {
+    if let Ok(Ok(found)) = tokio::time::timeout(alerts_timeout(), self_check::check(&app.database)).await {
         findings = found;
     }
     findings.extend(blockers);
@@ -211,7 +219,7 @@ fn explain_late(checks: &[&str]) -> Vec<Finding> {
     if checks.is_empty() {
         return Vec::new();
     }
-    let found = format!("these checks did not finish within {} s: {}", DEADLINE.as_secs(), checks.join(", "));
+    let found = format!("these checks did not finish within {} s: {}", time_limit().as_secs(), checks.join(", "));
     let mut findings = vec![Finding::warn("deadline", found, "Check the load of the database and the disks.")];
     for path in BTreeSet::from_iter(blocking::stalled_paths()) {
         let found = format!("{} does not respond", path.display());

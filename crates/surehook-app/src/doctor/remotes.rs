@@ -6,6 +6,7 @@ use surehook_outbox::Database;
 use surehook_store::remotes::{self, Remote, polls};
 
 use super::Finding;
+use super::overdue::allow_catching_up;
 use crate::AppError;
 use crate::remotes::OVERDUE_AFTER_S;
 use crate::wording::{count, span_words};
@@ -27,7 +28,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     }];
     if lag_s > OVERDUE_AFTER_S {
         let found = format!("a poll is overdue by {}", span_words(lag_s.unsigned_abs()));
-        findings.push(Finding::problem(Problem::new(Kind::PollsOverdue, "remotes", "", found)));
+        let problem = Problem::new(Kind::PollsOverdue, "remotes", "", found);
+        findings.push(Finding::problem(allow_catching_up(&session, problem).await?));
     }
     let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;
     findings.extend(failing.iter().flat_map(problems).map(Finding::problem));

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use surehook_app::doctor::{self, DoctorReport, Finding, Level};
 use surehook_app::{App, AppError};
+use surehook_core::config::timings::Timings;
 use surehook_store::postgres::Role;
 use tokio::runtime::Handle;
 
@@ -18,8 +19,8 @@ use super::output::Out;
 use super::{CliError, Globals};
 
 const CONFIGURATION: &str = "configuration";
-/// The checks have a shorter deadline of their own. This one covers connecting, and calls that block the thread.
-const DEADLINE: Duration = Duration::from_secs(11);
+/// The command gets this much longer than its checks, which covers connecting, and calls that block the thread.
+const BEYOND_CHECKS: Duration = Duration::from_secs(3);
 /// The further time for finding the cause, or for closing the connection.
 const GRACE: Duration = Duration::from_secs(2);
 
@@ -59,13 +60,17 @@ pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliErro
     result
 }
 
+fn time_limit() -> Duration {
+    Timings::get().doctor_deadline + BEYOND_CHECKS
+}
+
 /// Ends the process at the deadline, unless the result is dropped first. It is a thread, because a hung disk can block
 /// the runtime.
 fn start_alarm(globals: Globals, out: Out, printed: Printed) -> mpsc::Sender<()> {
     let (cancel, cancelled) = mpsc::channel();
     let runtime = Handle::current();
     let alarm = move || {
-        if cancelled.recv_timeout(DEADLINE) != Err(RecvTimeoutError::Timeout) {
+        if cancelled.recv_timeout(time_limit()) != Err(RecvTimeoutError::Timeout) {
             return;
         }
         let late = late_finding(&globals);
@@ -98,7 +103,7 @@ fn late_finding(globals: &Globals) -> Finding {
         (None, Some(_)) => ("database", "the database".to_owned()),
         (None, None) => ("database", format!("the database in {}", data_dir(globals).display())),
     };
-    let found = format!("{subject} has not responded within {} s", DEADLINE.as_secs());
+    let found = format!("{subject} has not responded within {} s", time_limit().as_secs());
     Finding::new(check, Level::Fail, found, Some("Check its machine, disk and log.".into()))
 }
 

@@ -19,6 +19,7 @@ use surehook_outbox::internal::periodic::{
 };
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::leases::{self, Candidate, Lease, TERM_S, Takeover};
+use surehook_store::outages;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};
@@ -72,6 +73,7 @@ impl Keeper {
             task: TaskTracker::new(),
         };
         let takeover = if is_alone { Takeover::Restart } else { Takeover::Expired };
+        let served_until = outages::served_until(&database.session().await?, storage.storage_id).await?;
         let mut epoch = keeper.lease.acquire(database, &keeper.candidate, takeover).await?;
         // The lock proves nothing if the volume was unmounted or replaced since the holder started.
         if epoch.is_none()
@@ -82,6 +84,9 @@ impl Keeper {
             epoch = keeper.lease.acquire(database, &keeper.candidate, takeover).await?;
         }
         if let Some(epoch) = epoch {
+            if let Some(served_until) = served_until {
+                outages::record_server_start(&database.session().await?, served_until).await?;
+            }
             let _ = timeout(STARTUP_CLEAN_UP_MAX, keeper.activate(epoch, &SelfCheckStatus::default())).await;
         } else {
             keeper.lease.stand_by(database, &keeper.candidate.node).await?;

@@ -21,6 +21,8 @@ async fn commands_show_why_the_server_of_another_process_is_unusable() {
     };
     let run = |arguments: &[&str]| {
         let mut command = isolated_command();
+        // The last `doctor` waits for its deadline.
+        command.env_remove("TEST_TIMINGS");
         command.env_remove("SUREHOOK_DATABASE_URL").stdin(Stdio::null()).arg("--data").arg(&data);
         let output = command.args(arguments).output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
