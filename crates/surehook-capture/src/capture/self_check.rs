@@ -31,6 +31,7 @@ const LEFTOVER_AGE: Duration = Duration::from_secs(3600);
 /// Hooks in the machine's Git configuration could reject the push, or report it to somebody.
 const NO_HOOKS: &[u8] = b"[core]\n\thooksPath = /dev/null\n";
 const OBJECT_FORMAT: ObjectFormat = ObjectFormat::Sha1;
+const DISK_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An empty hosted repository that no list contains.
 pub struct CheckRepository {
@@ -127,4 +128,19 @@ impl CheckRepository {
             }
         }
     }
+}
+
+/// Whether the storage's disk completes one small, durable write within five seconds. An error is a response too.
+pub async fn probe_disk(root: &Path, storage_id: Uuid) -> bool {
+    if blocking::stalled_paths().iter().any(|stalled| stalled == root) {
+        return false;
+    }
+    let directory = root.to_owned();
+    let write = move || -> io::Result<()> {
+        storage::check(&directory, storage_id).map_err(io::Error::other)?;
+        let mut file = tempfile::tempfile_in(&directory)?;
+        file.write_all(GROUP.as_bytes())?;
+        file.sync_all()
+    };
+    matches!(tokio::time::timeout(DISK_PROBE_TIMEOUT, blocking::probe(root, write)).await, Ok(Ok(_)))
 }

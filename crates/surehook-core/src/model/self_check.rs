@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// This many failures in a row open an alert. Rounds that fail are ten seconds apart.
+/// This many failed rounds in a row open an alert, and so does one step that is found hung this often. Both are ten
+/// seconds apart.
 const FAILURES_MIN: u32 = 3;
 /// A round that passed longer ago than this proves nothing.
 const PASS_AGE_MAX: Duration = Duration::from_secs(90);
@@ -64,9 +65,13 @@ impl Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RoundOutcome {
     Passed,
-    /// It passed after its deadline. That prevents an alert, but resolves none.
+    /// It passed after a step had hung. That prevents an alert, but resolves none.
     PassedLate,
-    /// The step failed, or is overdue.
+    /// A step is still running, and nothing shows that it is blocked.
+    Slow,
+    /// The step is still running, and is blocked.
+    Hung(Step),
+    /// The step ended with an error.
     Failed(Step),
     /// The step failed because the database is unavailable or read-only, which the watchdog reports.
     DatabaseDown(Step),
@@ -81,35 +86,66 @@ struct History {
     /// The time at which the latest round passed, or the step at which it failed.
     latest: Option<Result<Instant, Step>>,
     failures: u32,
+    /// The step of the running round that is hung, and how often in a row that was found.
+    hung: Option<(Step, u32)>,
+    /// The step that the alert names. `None` until a failure has lasted.
+    failing_step: Option<Step>,
 }
 
 impl SelfCheckStatus {
     pub fn record(&self, outcome: RoundOutcome, now: Instant) {
         let mut history = self.0.lock();
-        let is_failing = history.failures >= FAILURES_MIN;
+        let is_failing = history.failing_step.is_some();
+        let hung = history.hung.take();
+        // The time that an earlier step took is no evidence against this one.
+        let times_hung = |step| match hung {
+            Some((hung_step, times)) if hung_step == step => times,
+            _ => 0,
+        };
         match outcome {
+            RoundOutcome::Slow => {}
             RoundOutcome::PassedLate if is_failing => {}
             RoundOutcome::Passed | RoundOutcome::PassedLate => {
-                *history = History { latest: Some(Ok(now)), failures: 0 };
+                *history = History { latest: Some(Ok(now)), ..History::default() };
+            }
+            RoundOutcome::Hung(step) => {
+                let times = times_hung(step).saturating_add(1);
+                history.latest = Some(Err(step));
+                history.hung = Some((step, times));
+                if times >= FAILURES_MIN {
+                    history.failing_step = Some(step);
+                }
             }
             RoundOutcome::Failed(step) => {
-                *history = History { latest: Some(Err(step)), failures: history.failures.saturating_add(1) };
+                history.latest = Some(Err(step));
+                history.failures = history.failures.saturating_add(times_hung(step)).saturating_add(1);
+                if is_failing || history.failures >= FAILURES_MIN {
+                    history.failing_step = Some(step);
+                }
             }
             RoundOutcome::DatabaseDown(step) => {
-                let failures = if is_failing { history.failures } else { 0 };
-                *history = History { latest: Some(Err(step)), failures };
+                history.latest = Some(Err(step));
+                history.failures = 0;
+                if is_failing {
+                    history.failing_step = Some(step);
+                }
             }
         }
     }
 
-    /// Whether any round has ended or become overdue.
+    /// Whether any round has ended or hung.
     pub fn has_result(&self) -> bool {
         self.0.lock().latest.is_some()
     }
 
     /// Whether rounds have failed for long enough to open an alert.
     pub fn is_failing(&self) -> bool {
-        self.0.lock().failures >= FAILURES_MIN
+        self.failing_step().is_some()
+    }
+
+    /// The step that has failed for long enough to open an alert.
+    pub fn failing_step(&self) -> Option<Step> {
+        self.0.lock().failing_step
     }
 
     /// Whether the latest round failed because of the storage.
@@ -118,7 +154,7 @@ impl SelfCheckStatus {
     }
 
     pub fn is_storage_failing(&self) -> bool {
-        self.is_failing() && self.is_storage_suspect()
+        self.failing_step().is_some_and(|step| step.dependency() == Dependency::Storage)
     }
 
     /// Why the process is not known to work, if it is not.
@@ -133,7 +169,7 @@ impl SelfCheckStatus {
 
 #[cfg(test)]
 mod tests {
-    use super::RoundOutcome::{DatabaseDown, Failed, Passed, PassedLate};
+    use super::RoundOutcome::{DatabaseDown, Failed, Hung, Passed, PassedLate, Slow};
     use super::*;
 
     #[test]
@@ -158,6 +194,27 @@ mod tests {
             rounds.iter().for_each(|outcome| status.record(*outcome, Instant::now()));
             assert_eq!(status.is_failing(), is_failing, "{rounds:?}");
             assert_eq!(status.is_storage_failing(), is_storage_failing, "{rounds:?}");
+        }
+    }
+
+    #[test]
+    fn a_step_is_named_only_for_its_own_hang() {
+        use Step::{Commit, Locks, Push, Storage, Sync};
+        let cases: [(&[RoundOutcome], Option<Step>); 9] = [
+            (&[Slow, Slow, Slow], None),
+            (&[Hung(Storage), Hung(Storage), Hung(Storage)], Some(Storage)),
+            (&[Hung(Storage), Hung(Storage), Slow, Hung(Storage)], None),
+            (&[Hung(Storage), Hung(Push), Hung(Sync)], None),
+            (&[Hung(Storage), Hung(Storage), Hung(Locks), Hung(Locks), Hung(Locks)], Some(Locks)),
+            (&[Hung(Push), Hung(Push), Failed(Push)], Some(Push)),
+            (&[Hung(Push), Hung(Push), Failed(Commit)], None),
+            (&[Failed(Commit), Failed(Commit), Hung(Storage)], None),
+            (&[Failed(Commit), Failed(Commit), Failed(Commit), Hung(Storage)], Some(Commit)),
+        ];
+        for (outcomes, expected) in cases {
+            let status = SelfCheckStatus::default();
+            outcomes.iter().for_each(|outcome| status.record(*outcome, Instant::now()));
+            assert_eq!(status.failing_step(), expected, "{outcomes:?}");
         }
     }
 

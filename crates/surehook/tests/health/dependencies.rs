@@ -127,6 +127,7 @@ impl Installation {
         world.database_url = cluster.url("surehook");
         world.enable_loop_control();
         world.set_loop_interval("self_check", Duration::from_millis(700));
+        world.set_timing("self_check_stall", Duration::from_secs(2));
         let pager = Receiver::accepting().await;
         let monitor = Receiver::accepting().await;
         let mut this = Self { _server: None, pager, monitor, world, volume, cluster };

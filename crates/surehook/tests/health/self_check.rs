@@ -22,6 +22,13 @@ async fn stepped_world() -> World {
     world
 }
 
+/// Examines a step early. A stepped round can then return before it has ended.
+async fn stalling_world() -> World {
+    let mut world = stepped_world().await;
+    world.set_timing("self_check_stall", Duration::from_secs(2));
+    world
+}
+
 fn serve_in(world: &World, data: &Path) -> Running {
     world.start_with(&world.database_url, &["serve", "--listen=127.0.0.1:0", "--data", data.to_str().unwrap()])
 }
@@ -109,7 +116,7 @@ async fn the_third_failure_in_a_row_opens_an_alert_that_names_the_step() {
 
 #[tokio::test]
 async fn a_locked_table_that_no_push_uses_opens_an_alert() {
-    let world = stepped_world().await;
+    let world = stalling_world().await;
     let _worker = world.worker();
     let holder = world.database.client().await;
     holder.batch_execute("BEGIN; LOCK TABLE commit_statuses IN SHARE MODE").await.unwrap();
@@ -122,8 +129,31 @@ async fn a_locked_table_that_no_push_uses_opens_an_alert() {
 }
 
 #[tokio::test]
+async fn a_slow_step_is_not_reported_as_a_broken_disk_and_hides_no_lock() {
+    let mut world = stalling_world().await;
+    let slow = world.data().join("slow");
+    std::fs::write(&slow, "").unwrap();
+    let git =
+        format!("#!/bin/sh\nwhile [ $1 = init ] && [ -e '{}' ]; do sleep 0.2; done\nexec git \"$@\"\n", slow.display());
+    world.environment.push(("SUREHOOK_GIT", script(world.git.path(), "slow-git", &git)));
+    let server = world.serve();
+    for _ in 0..3 {
+        world.run_loop("self_check").await;
+    }
+    assert_eq!(server.get("/readyz").await, (200, "ready\n".into()));
+
+    let holder = world.database.client().await;
+    holder.batch_execute("BEGIN; LOCK TABLE commit_statuses IN SHARE MODE").await.unwrap();
+    std::fs::remove_file(slow).unwrap();
+    world.set_loop_interval("self_check", Duration::from_millis(500));
+    let alerts = "SELECT count(*) FROM alerts WHERE kind = 'self_check_failing'";
+    world.until("the alert", &format!("{alerts} AND subject = 'database' AND details LIKE '%locks step%'")).await;
+    assert_eq!(world.count(alerts).await, 1);
+}
+
+#[tokio::test]
 async fn a_push_that_waits_for_a_locked_row_opens_an_alert() {
-    let world = stepped_world().await;
+    let world = stalling_world().await;
     let server = world.serve();
     let work = world.checkout(&world.repository(&server, "app")).await;
     work.commit("file", "one").await;
@@ -147,7 +177,7 @@ async fn a_push_that_waits_for_a_locked_row_opens_an_alert() {
 
 #[tokio::test]
 async fn doctor_names_the_holder_of_a_lock() {
-    let world = World::new().await;
+    let mut world = World::new().await;
     let holder = world.database.client().await;
     let pid: i32 = holder.query_one("SELECT pg_backend_pid()", &[]).await.unwrap().get(0);
     holder.batch_execute("CREATE TABLE orders (); BEGIN; LOCK TABLE orders").await.unwrap();
@@ -159,6 +189,9 @@ async fn doctor_names_the_holder_of_a_lock() {
     // The second blocks the command while it connects.
     for table in ["remotes", "surehook_migrations"] {
         holder.batch_execute(&format!("LOCK TABLE {table}")).await.unwrap();
+        if table == "surehook_migrations" {
+            world.set_timing("doctor_deadline", Duration::from_secs(1));
+        }
         let finding = doctor(&world, "database").pop().unwrap();
         assert!(finding.starts_with(&format!("fail database process {pid}")), "{finding}");
         assert!(finding.contains("holds AccessExclusiveLock on") && finding.contains(table), "{finding}");
@@ -168,7 +201,7 @@ async fn doctor_names_the_holder_of_a_lock() {
 #[tokio::test]
 async fn a_server_with_a_hung_disk_gives_its_lease_to_a_standby_until_the_disk_works() {
     let Some(volume) = LoopVolume::mount() else { return };
-    let world = stepped_world().await;
+    let world = stalling_world().await;
     let first = serve_in(&world, volume.data());
     let copy = world.data().join("copy");
     std::fs::create_dir(&copy).unwrap();

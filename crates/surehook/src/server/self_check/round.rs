@@ -32,7 +32,7 @@ use uuid::Uuid;
 use super::routes::{self, CheckBackend, CheckRoute, Expected};
 
 /// A push that takes longer is killed, so that a git that hangs cannot keep the check from passing again.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const KILL_GRACE: Duration = Duration::from_secs(1);
 const LOCK_POLL_EVERY: Duration = Duration::from_millis(250);
 const BRANCH: &str = "refs/heads/main";
@@ -240,6 +240,11 @@ impl StepLog {
     /// The step that is running or has failed. Only its secret is made before the first one.
     pub(super) fn current(&self) -> Step {
         self.0.lock().last().map_or(Step::Keys, |(step, _)| *step)
+    }
+
+    /// How long the current step has been running.
+    pub(super) fn current_age(&self) -> Duration {
+        self.0.lock().last().map_or(Duration::ZERO, |(_, began)| began.elapsed())
     }
 
     /// The steps before the current one, with their times.
