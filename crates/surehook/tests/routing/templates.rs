@@ -1,21 +1,24 @@
 //! The template sandbox's limits, and the numbers that pass through it.
 
+use std::time::Duration;
+
 use super::{Site, push_message};
 
 #[tokio::test]
 async fn a_template_that_exhausts_memory_or_time_makes_a_dead_letter() {
     const MEMORY: &str = "it needs more than 128 MiB of memory";
-    let site = Site::new().await;
+    let mut site = Site::new().await;
     let repeat = |start: &str, step: &str, end: &str| {
         format!(
             "{{% set ns = namespace(t={start}) %}}{{% for c in commits %}}{{% set ns.t = {step} %}}{{% endfor %}}\
              {{\"text\": \"{{{{ {end} }}}}\"}}"
         )
     };
-    // Each is harmless for the samples, which have few commits.
+    // Each is harmless for the samples, which have few commits. None works byte by byte, because a slow processor would
+    // then reach its limit first.
     let greedy = [
         repeat("''", "ns.t ~ ns.t ~ c.message", "ns.t[:200]"),
-        repeat("'aa'", "ns.t | replace('a', 'aaa')", "ns.t | length"),
+        repeat("'aa'", "'aaa' | replace('a', ns.t)", "ns.t | length"),
         repeat("'a'", "[ns.t, ns.t, ns.t] | join", "ns.t | length"),
         repeat("1", "ns.t * 2", "'a' | indent(ns.t, true) | length"),
         repeat("1", "ns if loop.index > 10 else 1", "ns"),
@@ -34,13 +37,14 @@ async fn a_template_that_exhausts_memory_or_time_makes_a_dead_letter() {
     site.settled(1).await;
     assert_eq!(site.field("modest", "text"), ["80"]);
 
-    for (template, expected) in [
-        ("{{ [after * 2000000, after * 2000000] | length }}", MEMORY),
-        ("{{ ([1] * 99999999999) | sum }}", "it needs more than 5 s of processor time"),
-    ] {
-        let error = site.try_add("rejected", &site.receiver.url("/"), &["--template", template]).unwrap_err();
-        assert!(error.contains(expected), "{template}: {error}");
-    }
+    let rejection = |site: &Site, template: &str| {
+        site.try_add("rejected", &site.receiver.url("/"), &["--template", template]).unwrap_err()
+    };
+    let error = rejection(&site, "{{ [after * 2000000, after * 2000000] | length }}");
+    assert!(error.contains(MEMORY), "{error}");
+    site.world.set_timing("template_processor_time", Duration::from_secs(1));
+    let error = rejection(&site, "{{ ([1] * 99999999999) | sum }}");
+    assert!(error.contains("it needs more than 1 s of processor time"), "{error}");
 }
 
 #[tokio::test]

@@ -14,18 +14,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rustix::process::{DumpableBehavior, Resource, Rlimit, Signal, getrlimit, set_dumpable_behavior, setrlimit};
 use surehook_core::blocking;
+use surehook_core::config::timings::Timings;
 
 use super::engine::Job;
 
 /// Heap and stack together.
 const MEMORY_MIB_MAX: u64 = 128;
-const PROCESSOR_SECONDS_MAX: u64 = 5;
 /// Only a child that is not being scheduled takes this long.
 const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The only argument of the child.
 const ARGUMENT: &str = "template-sandbox";
 /// Without a child, the engine needs this much stack, because it recurses once per link of a chain such as `a ~ b ~ c`.
-const STACK_PER_SOURCE_BYTE: usize = if cfg!(debug_assertions) { 4096 } else { 1024 };
+const STACK_PER_SOURCE_BYTE: usize = 4096;
 const STACK_BYTES_MIN: usize = 2 * 1024 * 1024;
 
 /// Whether starting this program with [`ARGUMENT`] reaches [`enter`].
@@ -75,6 +75,10 @@ fn run_in_thread(job: &Job<'_>) -> Outcome {
     })
 }
 
+fn processor_seconds_max() -> u64 {
+    Timings::get().template_processor_time.as_secs()
+}
+
 fn cannot_start(error: impl std::fmt::Display) -> String {
     format!("cannot start the template engine: {error}")
 }
@@ -117,7 +121,7 @@ impl Sandbox {
         let status = self.child.wait().map_err(|error| format!("the template engine failed: {error}"))?;
         Err(match status.signal().and_then(Signal::from_named_raw) {
             Some(Signal::ABORT | Signal::SEGV) => format!("it needs more than {MEMORY_MIB_MAX} MiB of memory"),
-            Some(Signal::XCPU) => format!("it needs more than {PROCESSOR_SECONDS_MAX} s of processor time"),
+            Some(Signal::XCPU) => format!("it needs more than {} s of processor time", processor_seconds_max()),
             _ if exchanged.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) => {
                 "the template engine did not respond".to_owned()
             }
@@ -149,7 +153,7 @@ fn restrict() -> io::Result<()> {
     for (resource, limit) in [
         (Resource::As, (mapped_kib << 10) + (MEMORY_MIB_MAX << 20)),
         (Resource::Stack, MEMORY_MIB_MAX << 20),
-        (Resource::Cpu, PROCESSOR_SECONDS_MAX),
+        (Resource::Cpu, processor_seconds_max()),
         (Resource::Core, 0),
     ] {
         let maximum = getrlimit(resource).maximum;
