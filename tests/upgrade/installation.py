@@ -94,7 +94,6 @@ class Installation(ExitStack):
             "PATH": os.environ["PATH"],
             "HOME": str(self.root),
             "SUREHOOK_CONFIG": os.devnull,
-            **{name: os.environ[name] for name in ["TEST_TIMINGS"] if name in os.environ},
             "SUREHOOK_DATA": str(self.root / "data"),
             **{name: os.environ[name] for name in ["TEST_TIMINGS"] if name in os.environ},
             **(environment or {}),
