@@ -45,7 +45,9 @@ jobs:
       - uses: actions/upload-artifact@v5
         with:
           name: ${{ matrix.runner }}
-          path: target/dist/surehook*
+          path: |
+            target/dist/*.deb
+            target/dist/*.tar.gz
           if-no-files-found: error
 
   release:

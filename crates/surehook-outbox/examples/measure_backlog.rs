@@ -2,7 +2,7 @@
 //! pending after 10,000,000 delivered. Each claim takes 50 lanes with 500 deliveries. The databases alternate, with
 //! equal pauses between claims.
 //!
-//! `cargo run --release -p surehook-outbox --example measure_backlog` needs about ten minutes, 20 GB of disk and 16 GB
+//! `cargo run --profile dist -p surehook-outbox --example measure_backlog` needs about ten minutes, 20 GB of disk and 16 GB
 //! of memory. An optional argument replaces 10,000,000. It runs its own PostgreSQL on disk, with fsync on.
 #![expect(clippy::disallowed_methods, reason = "a measurement runs SQL")]
 

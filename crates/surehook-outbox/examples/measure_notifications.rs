@@ -2,7 +2,7 @@
 //! ([`surehook_outbox::worker::notifications`]), and with NOTIFY in each transaction. Also measures how soon another
 //! process wakes.
 //!
-//! `cargo run --release -p surehook-outbox --example measure_notifications` takes about two minutes. It runs its own PostgreSQL
+//! `cargo run --profile dist -p surehook-outbox --example measure_notifications` takes about two minutes. It runs its own PostgreSQL
 //! on disk, with fsync on.
 #![expect(clippy::disallowed_methods, reason = "a measurement starts tasks and runs SQL")]
 

@@ -1,6 +1,6 @@
 //! Measures the scan of a repository with many refs in which nothing has changed, and a mirror push of many refs.
 //!
-//!     cargo run --release -p surehook --example measure_scan
+//!     cargo run --profile dist -p surehook --example measure_scan
 //!
 //! Starts its own PostgreSQL (server programs 15 or later) and git, and prints Markdown tables.
 #![expect(clippy::unwrap_used, clippy::print_stdout, reason = "a measurement prints, and ends where it cannot go on")]
