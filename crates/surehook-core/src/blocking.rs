@@ -1,12 +1,14 @@
 //! Runs file system calls and other blocking work off the async runtime.
 #![expect(clippy::disallowed_methods, reason = "the only caller of spawn_blocking")]
 
+use std::any::Any;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::JoinHandle;
 
 /// A probe that takes longer than this is stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
@@ -19,7 +21,13 @@ static PROBES: Mutex<Vec<(PathBuf, Instant)>> = Mutex::new(Vec::new());
 /// Runs `work` on the blocking thread pool. Fails if it panics or the runtime shuts down first. Dropping the future
 /// does not stop work that has started.
 pub async fn run<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::other)
+    let result = spawn(Box::new(move || Box::new(work()))).await.map_err(io::Error::other)?;
+    Ok(*result.downcast().expect("the result of `work`"))
+}
+
+/// The types are erased, because the compiler would otherwise generate the runtime's task code again for each caller.
+fn spawn(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
+    tokio::task::spawn_blocking(work)
 }
 
 /// Runs `work` on this thread, for callers that are not async. The runtime moves its other tasks elsewhere if it can.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use command_fds::CommandFdExt as _;
+use futures_util::future::BoxFuture;
 use rustix::fs::{Access, access};
 use rustix::process::Signal;
 use tokio::io::AsyncReadExt as _;
@@ -379,8 +380,9 @@ impl Git {
         Self::finish(name, command).await
     }
 
-    async fn finish(name: &'static str, command: Command) -> Result<Vec<u8>, GitError> {
-        Self::finish_within(name, command, OUTPUT_TIME_MAX, OUTPUT_BYTES_MAX).await
+    /// Boxed, because this large future would otherwise be part of every future that runs git.
+    fn finish(name: &'static str, command: Command) -> BoxFuture<'static, Result<Vec<u8>, GitError>> {
+        Box::pin(Self::finish_within(name, command, OUTPUT_TIME_MAX, OUTPUT_BYTES_MAX))
     }
 
     /// Runs a command and returns its whole output. Reaching a limit is an error, and kills the process group.

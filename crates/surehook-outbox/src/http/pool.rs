@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -101,7 +102,7 @@ impl Pool {
             // Building it again in this rare case is cheaper than keeping a copy of every request.
             request = build().map_err(ExchangeError::Unsendable)?;
         }
-        let connected = timeout_at(deadline.into(), Box::pin(self.connect(origin))).await;
+        let connected = timeout_at(deadline.into(), self.connect(origin).boxed()).await;
         let mut connection = connected.map_err(|_| ExchangeError::ConnectTimeout)?.map_err(ExchangeError::Connect)?;
         Ok((connection.send(request, deadline).await?, connection))
     }

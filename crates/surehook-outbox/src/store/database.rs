@@ -14,7 +14,7 @@ use super::plans;
 use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
 use super::schema::set_search_path;
-use super::session::Session;
+use super::session::{DriverCall, Session};
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
 /// server behind it has failed.
@@ -224,14 +224,20 @@ impl Database {
 
     /// Takes a connection from the pool, waiting up to 10 s. May be repeated after an error.
     pub async fn session(&self) -> Result<Session, DatabaseError> {
-        let permit = match &self.quota {
-            None => None,
-            Some(quota) => match tokio::time::timeout(WAIT_TIMEOUT, Arc::clone(quota).acquire_owned()).await {
-                Ok(permit) => permit.ok(),
-                Err(_) => return Err(pool::error(PoolError::Timeout(TimeoutType::Wait))),
-            },
-        };
-        Ok(self.take(&self.pool).await?.holding(permit))
+        self.take_within_quota().await
+    }
+
+    fn take_within_quota(&self) -> DriverCall<'_, Session> {
+        Box::pin(async move {
+            let permit = match &self.quota {
+                None => None,
+                Some(quota) => match tokio::time::timeout(WAIT_TIMEOUT, Arc::clone(quota).acquire_owned()).await {
+                    Ok(permit) => permit.ok(),
+                    Err(_) => return Err(pool::error(PoolError::Timeout(TimeoutType::Wait))),
+                },
+            };
+            Ok(self.take(&self.pool).await?.holding(permit))
+        })
     }
 
     /// Takes a connection that has the worker's planner settings.
@@ -253,8 +259,8 @@ impl Database {
         self.claims.is_some()
     }
 
-    async fn take(&self, from: &Pool) -> Result<Session, DatabaseError> {
-        self.open_session(from.get().await.map_err(pool::error)?).await
+    fn take<'a>(&'a self, from: &'a Pool) -> DriverCall<'a, Session> {
+        Box::pin(async move { self.open_session(from.get().await.map_err(pool::error)?).await })
     }
 
     async fn open_session(&self, mut object: Object) -> Result<Session, DatabaseError> {

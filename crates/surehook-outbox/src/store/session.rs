@@ -1,4 +1,7 @@
 //! Connections and transactions that run SQL text, caching prepared statements where possible.
+//!
+//! Every call into the driver is boxed. Its futures are large, and the compiler would otherwise check and generate them
+//! again as part of each future that runs a statement, in every crate.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -21,6 +24,9 @@ pub use crate::compat::in_session::*;
 
 /// The values of a statement's parameters `$1`, `$2`, ….
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
+
+/// A boxed call into the driver.
+pub(super) type DriverCall<'a, T> = BoxFuture<'a, Result<T, DatabaseError>>;
 
 /// A connection's statement cache is cleared at this size, which only dynamically generated SQL can reach.
 const PREPARED_MAX: usize = 256;
@@ -122,14 +128,20 @@ impl Session {
     /// Begins a READ COMMITTED transaction that commits durably and uses no JIT compilation, whatever the database's
     /// defaults are. For another isolation level, run `SET TRANSACTION` first.
     pub async fn transaction(&mut self) -> Result<Transaction<'_>, DatabaseError> {
-        let traffic = Arc::clone(&self.object.traffic);
-        let call = traffic.call();
-        let driver = self.object.client.transaction().await?;
-        if let Some(types) = &self.types {
-            guarantees::apply_to_transaction(driver.client(), types.schema.as_ref()).await?;
-        }
-        drop(call);
-        Ok(Transaction { driver, types: self.types.as_ref(), keys: self.keys.as_ref(), traffic })
+        self.begin().await
+    }
+
+    fn begin(&mut self) -> DriverCall<'_, Transaction<'_>> {
+        Box::pin(async move {
+            let traffic = Arc::clone(&self.object.traffic);
+            let call = traffic.call();
+            let driver = self.object.client.transaction().await?;
+            if let Some(types) = &self.types {
+                guarantees::apply_to_transaction(driver.client(), types.schema.as_ref()).await?;
+            }
+            drop(call);
+            Ok(Transaction { driver, types: self.types.as_ref(), keys: self.keys.as_ref(), traffic })
+        })
     }
 }
 
@@ -137,14 +149,22 @@ impl Transaction<'_> {
     /// Commits. If the connection fails, the transaction may have committed despite the error.
     pub async fn commit(self) -> Result<(), DatabaseError> {
         let _call = self.traffic.call();
-        Ok(self.driver.commit().await?)
+        commit(self.driver).await
     }
 
     /// Rolls back.
     pub async fn rollback(self) -> Result<(), DatabaseError> {
         let _call = self.traffic.call();
-        Ok(self.driver.rollback().await?)
+        rollback(self.driver).await
     }
+}
+
+fn commit(driver: deadpool_postgres::Transaction<'_>) -> DriverCall<'_, ()> {
+    Box::pin(async move { Ok(driver.commit().await?) })
+}
+
+fn rollback(driver: deadpool_postgres::Transaction<'_>) -> DriverCall<'_, ()> {
+    Box::pin(async move { Ok(driver.rollback().await?) })
 }
 
 impl sealed::Spoken for Session {
@@ -240,9 +260,7 @@ macro_rules! statement_methods {
 
             /// Runs several statements without parameters in one message.
             pub async fn batch_execute(&self, sql: &str) -> Result<(), DatabaseError> {
-                let executor = sealed::Spoken::executor(self);
-                let _call = executor.traffic.map(Traffic::call);
-                executor.run(sql, executor.client.batch_execute(sql).boxed()).await
+                sealed::Spoken::executor(self).batch_execute(sql).await
             }
         }
     };
@@ -295,7 +313,7 @@ macro_rules! dispatch {
     }};
 }
 
-impl Executor<'_> {
+impl<'a> Executor<'a> {
     async fn run<T: Send>(
         self,
         sql: &str,
@@ -307,21 +325,32 @@ impl Executor<'_> {
         })
     }
 
-    async fn query(self, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        dispatch!(self, sql, params, query, query_typed).inspect(|rows| self.note_sizes(rows))
+    fn query(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Vec<Row>> {
+        Box::pin(async move { dispatch!(self, sql, params, query, query_typed).inspect(|rows| self.note_sizes(rows)) })
     }
 
-    async fn query_one(self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
-        dispatch!(self, sql, params, query_one, query_typed_one)
-            .inspect(|row| self.note_sizes(std::slice::from_ref(row)))
+    fn query_one(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Row> {
+        Box::pin(async move {
+            dispatch!(self, sql, params, query_one, query_typed_one)
+                .inspect(|row| self.note_sizes(std::slice::from_ref(row)))
+        })
     }
 
-    async fn query_opt(self, sql: &str, params: Params<'_>) -> Result<Option<Row>, DatabaseError> {
-        dispatch!(self, sql, params, query_opt, query_typed_opt).inspect(|row| self.note_sizes(row.as_slice()))
+    fn query_opt(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Option<Row>> {
+        Box::pin(async move {
+            dispatch!(self, sql, params, query_opt, query_typed_opt).inspect(|row| self.note_sizes(row.as_slice()))
+        })
     }
 
-    async fn execute(self, sql: &str, params: Params<'_>) -> Result<u64, DatabaseError> {
-        dispatch!(self, sql, params, execute, execute_typed)
+    fn execute(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, u64> {
+        Box::pin(async move { dispatch!(self, sql, params, execute, execute_typed) })
+    }
+
+    fn batch_execute(self, sql: &'a str) -> DriverCall<'a, ()> {
+        Box::pin(async move {
+            let _call = self.traffic.map(Traffic::call);
+            self.run(sql, self.client.batch_execute(sql).boxed()).await
+        })
     }
 
     fn note_sizes(self, rows: &[Row]) {

@@ -13,6 +13,7 @@ mod tests;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -41,7 +42,7 @@ impl Runner {
     pub fn start<T: PeriodicTask + 'static>(&self, new_task: impl Fn() -> T + Send + Sync + 'static) -> TaskHandle {
         let spec = new_task().spec();
         let handle = TaskHandle::new(spec.name);
-        self.tracker.spawn(self.clone().supervise(spec, handle.clone(), new_task));
+        self.tracker.spawn(self.clone().supervise(spec, handle.clone(), new_task).boxed());
         handle
     }
 
@@ -96,7 +97,8 @@ impl Runner {
             let record = self.records.add(&spec, progress);
             let driver = Driver { spec: spec.clone(), handle: handle.clone(), record, stop: self.stop.clone() };
             let new_task = Arc::clone(&new_task);
-            async move { driver.run(new_task()).await }
+            // Boxed, so that all tasks share the code that spawns and supervises them.
+            async move { driver.run(new_task()).await }.boxed()
         };
         let restart_after = match spec.on_stall {
             OnStall::Restart(limit) => Some(limit),
