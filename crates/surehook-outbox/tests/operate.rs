@@ -19,7 +19,7 @@ struct World {
 }
 
 async fn world() -> World {
-    let test_database = surehook_testkit::postgres::database("outbox", crate::common::install).await;
+    let test_database = crate::common::database().await;
     let pooler = crate::common::pooler().await;
     let database = crate::common::connect(&test_database, pooler.as_ref(), 4);
     let session = database.session().await.unwrap();

@@ -58,6 +58,7 @@ impl World {
             let database = Database::connect(url, "test", 2).unwrap();
             surehook_store::prepare(&database).await.unwrap();
             database.close().await;
+            postgres::shorten_partitions(url).await;
         })
         .await;
         let database = Database::connect(test_database.url(), "test", 8).unwrap();

@@ -33,6 +33,15 @@ pub fn is_pooled() -> bool {
 /// Sessions that the pooler has for all that the tests do at once.
 const SERVER_SESSIONS: u32 = 4;
 
+/// A new database with the outbox's tables.
+pub async fn database() -> TestDatabase {
+    postgres::database("outbox", async |url| {
+        install(url).await;
+        postgres::shorten_partitions(url).await;
+    })
+    .await
+}
+
 pub async fn install(url: &str) {
     let database = Database::connect(url, "template", 1).unwrap();
     migrate(&database, "outbox", OUTBOX).await.unwrap();
@@ -43,7 +52,7 @@ impl Outbox {
     pub async fn new() -> Self {
         // What the worker logs is shown with a test that fails.
         let _ = tracing_subscriber::fmt().with_test_writer().with_max_level(tracing::Level::WARN).try_init();
-        let test_database = postgres::database("outbox", install).await;
+        let test_database = database().await;
         let pooler = pooler().await;
         let database = connect(&test_database, pooler.as_ref(), 8);
         let sql = test_database.client().await;

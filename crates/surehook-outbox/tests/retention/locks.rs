@@ -128,7 +128,7 @@ async fn future_partitions_are_created_despite_an_open_reader() {
         .batch_execute("BEGIN; SELECT count(*) FROM outbox_deliveries; SELECT count(*) FROM outbox_events")
         .await
         .unwrap();
-    let made = outbox.count("SELECT outbox_ensure_partitions(12)::bigint").await;
+    let made = outbox.count("SELECT outbox_ensure_partitions(8)::bigint").await;
     assert_eq!(made, 16);
     reader.batch_execute("COMMIT").await.unwrap();
     // Made aside, they are what CREATE TABLE … PARTITION OF makes: the same indexes and constraints.
@@ -138,5 +138,5 @@ async fn future_partitions_are_created_despite_an_open_reader() {
          WHERE p.parent = 'outbox_attempts' GROUP BY p.parent, p.partition) AS shapes";
     let shapes = outbox.count(differ).await;
     assert_eq!(shapes, 1);
-    assert_eq!(outbox.count("SELECT outbox_ensure_partitions(12)::bigint").await, 0);
+    assert_eq!(outbox.count("SELECT outbox_ensure_partitions(8)::bigint").await, 0);
 }

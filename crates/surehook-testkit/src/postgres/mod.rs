@@ -4,6 +4,7 @@
 
 mod cluster;
 mod pooler;
+mod template;
 
 use std::{
     collections::HashMap,
@@ -21,6 +22,7 @@ use tokio_postgres::NoTls;
 
 pub use cluster::{Cluster, Settings};
 pub use pooler::Pgbouncer;
+pub use template::shorten_partitions;
 
 use crate::{DEADLINE, try_eventually};
 
@@ -86,6 +88,9 @@ async fn make_template(cluster: &Cluster, admin: &Client, template: &str, prepar
     run(admin, &format!("CREATE DATABASE {template} TEMPLATE template0 ENCODING 'UTF8'")).await;
     let name = template.trim_matches('"');
     prepare(&cluster.url(name)).await;
+    let client = connect(&cluster.url(name)).await;
+    self::template::compact_catalog(&client).await;
+    client.close().await;
     // From here on nobody comes back to it; those who are just leaving are waited for.
     run(admin, &format!("ALTER DATABASE {template} WITH ALLOW_CONNECTIONS false")).await;
     let quiet = try_eventually(DEADLINE, async || {
