@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use surehook_app::App;
 use surehook_capture::repository::hosted::Storage;
+use surehook_core::config::timings::Timings;
 use surehook_outbox::{Database, Wake};
 use surehook_testkit::git::Sandbox;
 use surehook_testkit::postgres::{self, Client, TestDatabase};
@@ -58,6 +59,7 @@ pub struct TestApp {
 impl TestApp {
     /// Creates an empty installation.
     pub async fn new() -> Self {
+        Timings::parse(surehook_testkit::TIMINGS).expect("valid timings").install();
         let test_database = migrated_database().await;
         let database = Database::connect(test_database.url(), "test", CONNECTIONS_MAX).expect("a valid URL");
         let data = tempfile::tempdir().expect("a data directory");
@@ -109,6 +111,7 @@ pub async fn migrated_database() -> TestDatabase {
         let database = Database::connect(url, "test", 2).expect("a valid URL");
         surehook_store::prepare(&database).await.expect("the migrations apply");
         database.close().await;
+        postgres::shorten_partitions(url).await;
     })
     .await
 }

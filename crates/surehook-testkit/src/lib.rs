@@ -18,4 +18,4 @@ pub mod sshd;
 mod wait;
 
 pub use script::script;
-pub use wait::{DEADLINE, eventually, try_eventually};
+pub use wait::{DEADLINE, TIMINGS, eventually, try_eventually};

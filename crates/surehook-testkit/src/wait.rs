@@ -6,6 +6,10 @@ use std::time::{Duration, Instant};
 /// so that a test can rule out a timeout or an expired lease as the cause of an event.
 pub const DEADLINE: Duration = Duration::from_secs(100);
 
+/// The changes to the product's `Timings` in every test. A slow machine would exceed the deadline of `doctor`, which then
+/// omits findings.
+pub const TIMINGS: &str = "doctor_deadline=60000";
+
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause that a long wait alone causes.
 const BACKOFF_MAX: Duration = Duration::from_millis(50);

@@ -2,10 +2,12 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use std::io::{BufRead, BufReader};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use surehook_outbox::Database;
 use surehook_testkit::git::{Checkout, Sandbox};
@@ -38,7 +40,7 @@ pub(crate) fn program() -> &'static str {
 /// Runs the binary under test without this machine's configuration file.
 pub(crate) fn isolated_command() -> Command {
     let mut command = Command::new(program());
-    command.env("SUREHOOK_CONFIG", "/dev/null");
+    command.env("SUREHOOK_CONFIG", "/dev/null").env("TEST_TIMINGS", surehook_testkit::TIMINGS);
     command
 }
 
@@ -53,6 +55,7 @@ pub(crate) async fn migrated_database() -> TestDatabase {
         let database = Database::connect(url, "test", 2).unwrap();
         surehook::store::prepare(&database).await.unwrap();
         database.close().await;
+        surehook_testkit::postgres::shorten_partitions(url).await;
     })
     .await
 }
@@ -100,6 +103,14 @@ impl World {
         points
     }
 
+    /// Changes a field of the product's `Timings` in the commands started from now on.
+    pub(crate) fn set_timing(&mut self, name: &str, value: Duration) {
+        let current = self.environment.iter().rfind(|(variable, _)| *variable == "TEST_TIMINGS");
+        let earlier = current.map_or(surehook_testkit::TIMINGS, |(_, changes)| changes.to_str().unwrap());
+        let changes = format!("{earlier} {name}={}", value.as_millis());
+        self.environment.push(("TEST_TIMINGS", changes.into()));
+    }
+
     /// The standard error of every long-running command so far.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(self.data().join("log")).unwrap_or_default()
@@ -126,8 +137,11 @@ impl World {
         command
     }
 
-    /// Runs a command to its end; it must succeed.
+    /// Runs a command to its end, inside the test if that is possible. It must succeed.
     pub(crate) fn run(&self, arguments: &[&str]) -> String {
+        if let Some(output) = self.run_in_process(arguments) {
+            return output;
+        }
         let output = self.command(&self.database_url, arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8(output.stdout).unwrap()
@@ -203,23 +217,10 @@ impl World {
 
     /// The status and the lowercased headers of the response to a GET with this token.
     pub(crate) fn head(&self, server: &Running, path: &str, token: Option<&str>) -> (u16, String) {
-        let mut curl = Command::new("curl");
-        curl.args([
-            "--silent",
-            "--max-time",
-            &DEADLINE.as_secs().to_string(),
-            "--output",
-            "/dev/null",
-            "--dump-header",
-            "-",
-        ]);
-        if let Some(token) = token {
-            curl.args(["--user", &format!("x:{token}")]);
-        }
-        let output = curl.arg(format!("http://{}{path}", server.address)).output().unwrap();
-        let head = String::from_utf8_lossy(&output.stdout).to_lowercase();
-        let status = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-        (status.unwrap_or_default(), head)
+        let credentials = token.map(|token| format!("Authorization: Basic {}", STANDARD.encode(format!("x:{token}"))));
+        let response =
+            crate::http::request("GET", &format!("http://{}{path}", server.address), credentials.as_slice(), b"");
+        (response.status, response.head.to_lowercase())
     }
 
     pub(crate) async fn count(&self, sql: &str) -> i64 {
@@ -277,7 +278,7 @@ impl Running {
     }
 
     pub(crate) fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([&format!("-{name}"), &self.id().to_string()]).status().unwrap();
+        let status = Command::new("sh").args(["-c", &format!("kill -{name} {}", self.id())]).status().unwrap();
         assert!(status.success());
     }
 
@@ -296,38 +297,11 @@ impl Running {
         status.code()
     }
 
-    /// The status and body of the response to a GET. Repeats a probe or a scrape whose query timed out, as it can on a
-    /// busy machine.
+    /// The status and body of the response to a GET.
     pub(crate) async fn get(&self, path: &str) -> (u16, String) {
-        let started = Instant::now();
-        loop {
-            let (status, body) = self.get_once(path).await;
-            if !body.starts_with("the database did not respond") || started.elapsed() > DEADLINE {
-                return (status, body);
-            }
-        }
-    }
-
-    async fn get_once(&self, path: &str) -> (u16, String) {
-        let (address, path) = (self.address.clone(), path.to_owned());
-        tokio::task::spawn_blocking(move || {
-            let output = Command::new("curl")
-                .args([
-                    "--silent",
-                    "--max-time",
-                    &DEADLINE.as_secs().to_string(),
-                    "--write-out",
-                    "\n%{http_code}",
-                    &format!("http://{address}{path}"),
-                ])
-                .output()
-                .unwrap();
-            let text = String::from_utf8(output.stdout).unwrap();
-            let (body, code) = text.rsplit_once('\n').unwrap();
-            (code.parse().unwrap(), body.to_owned())
-        })
-        .await
-        .unwrap()
+        let url = format!("http://{}{path}", self.address);
+        let response = tokio::task::spawn_blocking(move || crate::http::request("GET", &url, &[], b"")).await.unwrap();
+        (response.status, response.body)
     }
 }
 

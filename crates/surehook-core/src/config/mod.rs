@@ -25,6 +25,7 @@ pub mod document;
 pub mod file;
 pub mod input;
 pub mod network;
+pub mod timings;
 pub mod urls;
 pub mod validate;
 mod watchdog;
@@ -110,6 +111,11 @@ pub fn crash_points() -> Option<PathBuf> {
 /// The directory through which tests control periodic tasks. Releases ignore it.
 pub fn loop_control() -> Option<PathBuf> {
     std::env::var_os("LOOP_CONTROL").map(PathBuf::from)
+}
+
+/// A test's changes to the [`timings`]. Releases ignore it.
+pub fn timing_changes() -> Option<String> {
+    variable("TEST_TIMINGS")
 }
 
 /// The user's `PATH`, or a default.

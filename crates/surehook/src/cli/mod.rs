@@ -44,6 +44,8 @@ mod status;
 mod storage;
 mod suggestions;
 mod tail;
+#[cfg(feature = "crash-points")]
+mod test_support;
 pub mod token;
 mod values;
 mod warnings;
@@ -58,6 +60,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 pub use config::Configuration;
 pub use connect::{Connected, connect, connect_receive};
 pub use failure::CliError;
+use futures_util::future::LocalBoxFuture;
 pub use network::NetworkArgs;
 use output::Out;
 pub use receive::{ReceiveArgs, ReceiveCommand};
@@ -67,6 +70,8 @@ use surehook_capture::payload::formats::template::sandbox;
 use surehook_core::config::file::PoolerKind;
 use surehook_outbox::store::Schema;
 use surehook_receiver::runner::{self, RunnerArgs};
+#[cfg(feature = "crash-points")]
+pub use test_support::run_in_process;
 use tokio::task::JoinSet;
 pub use values::{SecretArgs, Since, parse_duration_ms};
 
@@ -264,6 +269,8 @@ pub enum Command {
 
 /// Runs the `surehook` command line with the arguments of this process, and returns its exit code.
 pub fn main() -> ExitCode {
+    #[cfg(feature = "crash-points")]
+    test_support::install_timings();
     if let Some(code) = sandbox::enter() {
         return code;
     }
@@ -372,7 +379,12 @@ async fn dispatch(mut cli: Cli, abbreviated: Option<ids::Abbreviated>) -> Result
     }
 }
 
-async fn execute(cli: Cli) -> Result<ExitCode, CliError> {
+/// The future of all commands is large, so callers get it boxed.
+fn execute(cli: Cli) -> LocalBoxFuture<'static, Result<ExitCode, CliError>> {
+    Box::pin(execute_command(cli))
+}
+
+async fn execute_command(cli: Cli) -> Result<ExitCode, CliError> {
     let Cli { globals, command } = cli;
     let out = Out::new(globals.json);
     match command {

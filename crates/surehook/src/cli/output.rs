@@ -146,6 +146,10 @@ fn print(text: &str) -> Result<(), CliError> {
 
 fn write_line(text: &str) -> Result<ControlFlow<()>, CliError> {
     let text = terminal::escape(text);
+    #[cfg(feature = "crash-points")]
+    if super::test_support::capture_line(&text) {
+        return Ok(ControlFlow::Continue(()));
+    }
     let mut stdout = io::stdout().lock();
     match stdout.write_all(text.as_bytes()).and_then(|()| stdout.write_all(b"\n")).and_then(|()| stdout.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {

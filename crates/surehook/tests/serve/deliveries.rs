@@ -2,13 +2,11 @@
 
 use std::collections::HashSet;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::{MockResponse, Receiver, reserve_port};
 use surehook_webhook::{Secret, Secrets, envelope};
-use tokio::io::AsyncWriteExt as _;
 
 use crate::world::{DEADLINE, SECRET, World, payloads, script};
 
@@ -72,23 +70,9 @@ async fn post_signed(url: &str, id: uuid::Uuid, body: &[u8]) -> u16 {
     let now_s = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     let secrets = Secrets::from(Secret::parse(SECRET).unwrap());
     let headers = envelope::headers(id, i64::try_from(now_s).unwrap(), body, &secrets);
-    let mut curl = tokio::process::Command::new("curl");
-    curl.args([
-        "--silent",
-        "--max-time",
-        &DEADLINE.as_secs().to_string(),
-        "--output",
-        "/dev/null",
-        "--write-out",
-        "%{http_code}",
-    ]);
-    for (name, value) in headers {
-        curl.arg("--header").arg(format!("{name}: {value}"));
-    }
-    let mut curl =
-        curl.args(["--data-binary", "@-", url]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    curl.stdin.take().unwrap().write_all(body).await.unwrap();
-    String::from_utf8(curl.wait_with_output().await.unwrap().stdout).unwrap().parse().unwrap()
+    let headers = Vec::from_iter(headers.into_iter().map(|(name, value)| format!("{name}: {value}")));
+    let (url, body) = (url.to_owned(), body.to_owned());
+    tokio::task::spawn_blocking(move || crate::http::request("POST", &url, &headers, &body)).await.unwrap().status
 }
 
 #[tokio::test]

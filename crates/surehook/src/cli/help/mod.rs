@@ -19,6 +19,10 @@ const GROUPED_TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\
 
 /// Parses the arguments of this process. Exits after it has printed the help or a usage error.
 pub(super) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
+    // Laying out the help takes longer than parsing, and only an error or a request for help shows it.
+    if let Ok(matches) = parser().try_get_matches() {
+        return matches;
+    }
     let arranged = || arrange(parser(), "surehook");
     arranged().try_get_matches().unwrap_or_else(|error| {
         // The parser prints the help itself only if no option is set, even in the environment.
