@@ -1,24 +1,29 @@
-# shellcheck shell=sh disable=SC2034 # ./test reads the lists of steps
+# shellcheck shell=sh disable=SC2034,SC2154 # ./test reads the lists of steps, and sets $scratch
 # The steps of ./test. Each runs in the checkout, in a subshell that exits at the first failure.
 
-# These compile nothing and spend much of their time waiting, so they run beside each other. The longest come first.
-overlapping_steps='tests interop watch-follow limits browser upgrade api drill ownership readme demo schema lint-scripts units'
-standard_steps="format clippy dependencies licences rust-api build $overlapping_steps"
-# Parts of the step `tests`.
-quick_test_steps='core-tests unit-tests'
-quick_steps="format clippy build $quick_test_steps"
+# The steps that run alone, before the others.
+build_steps='build-main build'
+# The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
+main_steps='build-main main-tests demo'
+remaining_steps='build other-tests browser interop clippy watch-follow upgrade limits drill ownership rust-api api readme schema lint-scripts doc-tests dependencies format licences units'
 long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade rolling-upgrade interop-long schemathesis timeouts first-run benches package lint-release install'
 
-prepare_steps() {
+# The main steps need none of these.
+install_test_tools() {
     apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
         say "tests whose tools are missing will be skipped"
+}
+
+prepare_steps() {
     target=$(target_dir)
     # Debian's /usr/bin/psql is a Perl wrapper that costs more than most queries.
     PATH="$(postgres_bin):$PATH"
     export SUREHOOK_BINARY="$target/debug/surehook"
     # Most tests wait for another process, so there are more threads than cores. Many more would slow the suite down,
     # because each test's server polls for as long as the test lasts.
-    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-4}"
+    export RUST_TEST_THREADS="${RUST_TEST_THREADS:-3}"
+    # The same value as TIMINGS in surehook-testkit, for the tests in Python.
+    export TEST_TIMINGS=doctor_deadline=60000
     export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 }
 
@@ -33,8 +38,9 @@ cargo_tests() {
     workspace test --quiet --no-fail-fast "$@"
 }
 
+# Builds the programs, unless the step `build` has done so.
 binaries() {
-    workspace test --quiet --no-run
+    [ -e "$scratch/build.passed" ] || workspace build --quiet --bins
 }
 
 drill() {
@@ -53,7 +59,7 @@ step_clippy() {
 
 step_lint_scripts() {
     if have shellcheck; then
-        shellcheck --external-sources test run scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
+        shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh \
             packaging/build packaging/check-units packaging/debian/post* tests/install/run \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
@@ -119,8 +125,16 @@ step_rust_api() {
     python3 tests/upgrade/rust_api.py "$target/rust-api"
 }
 
+step_build_main() {
+    # shellcheck disable=SC2046,SC2086 # lists of words
+    build_tests $(printf ' --exclude %s' $supporting_crates)
+    check_filters
+}
+
 step_build() {
-    workspace test --no-run
+    build_tests
+    check_filters
+    workspace build --quiet --bins
 }
 
 step_schema() {
@@ -128,23 +142,20 @@ step_schema() {
     python3 scripts/schema --check
 }
 
-step_tests() {
-    cargo_tests
+# step_main_tests BINARY
+step_main_tests() {
+    part_of "$1" main
 }
 
-step_unit_tests() {
-    cargo_tests --lib
+# step_other_tests BINARY
+step_other_tests() {
+    part_of "$1" other
 }
 
-# The tests that scripts/core-tests.txt selects.
-step_core_tests() {
-    workspace test --quiet --test '*' -- --list >"$target/all-tests.txt"
-    # shellcheck disable=SC2046 # one filter per word
-    set -- $(grep -v '^#' scripts/core-tests.txt)
-    for filter; do
-        grep -qF -e "$filter" "$target/all-tests.txt" || { echo "no test matches $filter" && return 1; }
-    done
-    cargo_tests --test '*' -- "$@"
+# The examples in the documentation. The programs in examples/ directories are built here too.
+step_doc_tests() {
+    cargo_tests --doc
+    workspace build --quiet --examples
 }
 
 step_upgrade() {
@@ -303,9 +314,12 @@ step_schemathesis() {
     tests/interop/run schemathesis
 }
 
-# ./run with its own build, which has the default features.
+# ./run with its own build, and then with a binary that has only the default features, as a release does.
 step_first_run() {
     unset SUREHOOK_BINARY
+    demo
+    cargo build --locked --quiet --package surehook --target-dir "$target/default-features"
+    export SUREHOOK_BINARY="$target/default-features/debug/surehook"
     demo
 }
 
