@@ -133,8 +133,9 @@ async fn future_partitions_are_created_despite_an_open_reader() {
     reader.batch_execute("COMMIT").await.unwrap();
     // Made aside, they are what CREATE TABLE … PARTITION OF makes: the same indexes and constraints.
     let differ = "SELECT count(DISTINCT shape)::bigint FROM (
-        SELECT p.parent, array_agg(regexp_replace(pg_get_indexdef(x.indexrelid), '_[0-9]{4}w[0-9]{2}', '', 'g') ORDER BY 1)::text AS shape
+        SELECT p.parent, array_agg(definition ORDER BY definition)::text AS shape
           FROM outbox_partitions AS p JOIN pg_index AS x ON x.indrelid = p.partition::regclass
+         CROSS JOIN regexp_replace(pg_get_indexdef(x.indexrelid), '_[0-9]{4}w[0-9]{2}', '', 'g') AS definition
          WHERE p.parent = 'outbox_attempts' GROUP BY p.parent, p.partition) AS shapes";
     let shapes = outbox.count(differ).await;
     assert_eq!(shapes, 1);
