@@ -57,8 +57,10 @@ async fn a_command_prints_the_same_in_the_test_and_in_the_binary() {
     let world = World::new().await;
     world.run(&["token", "create", "--admin", "--note", "ci"]);
     let arguments = ["token", "list", "--json"];
+    let without_clock =
+        |text: &str| Vec::from_iter(text.lines().filter(|line| !line.contains("\"as_of\"")).map(String::from));
     let of_binary = world.command(&world.database_url, &arguments).output().unwrap().stdout;
     let output = world.run(&arguments);
     assert!(output.contains("\"ci\""), "{output}");
-    assert_eq!(output, String::from_utf8(of_binary).unwrap());
+    assert_eq!(without_clock(&output), without_clock(&String::from_utf8(of_binary).unwrap()));
 }
