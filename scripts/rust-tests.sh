@@ -5,7 +5,7 @@
 # The crates that check the product from outside. ./test leaves them to ./test --full.
 supporting_crates='surehook-drill surehook-models'
 # The test binaries that take longest. They start first.
-longest_binaries='product web outbox app'
+longest_binaries='product web outbox app capture store'
 
 # build_tests [CARGO_OPTION]...: builds the tests, and writes a line "NAME DIRECTORY PROGRAM" for each test binary.
 build_tests() {
