@@ -10,6 +10,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+/// Paths that lead to a descriptor of the process that resolves them, which would be this one.
+const OWN_DESCRIPTORS: [&str; 3] = ["/proc/self/", "/dev/fd/", "/dev/std"];
+
 /// The other processes that use a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Presence {
@@ -106,6 +109,7 @@ impl Location {
         Ok(arguments.split(|byte| *byte == 0).chain(from_environment).any(|text| {
             let value = text.iter().position(|byte| *byte == b'=').map_or(text, |at| &text[at + 1..]);
             !value.is_empty()
+                && !OWN_DESCRIPTORS.iter().any(|prefix| value.starts_with(prefix.as_bytes()))
                 && fs::canonicalize(working.join(OsStr::from_bytes(value))).is_ok_and(|path| self.holds(&path))
         }))
     }
@@ -125,6 +129,7 @@ fn reads_only(command_line: &[u8]) -> bool {
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "the test starts processes to be found")]
 mod tests {
+    use std::os::fd::AsRawFd;
     use std::process::{Child, Command, Stdio};
 
     use super::*;
@@ -155,6 +160,23 @@ mod tests {
         while !expected.contains(&scan(path)) {
             assert!(started_at.elapsed().as_secs() < 30, "never {expected:?}, but {:?}", scan(path));
             std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_descriptor_that_another_process_names_is_not_resolved_in_this_one() {
+        let repository = tempfile::tempdir().unwrap();
+        let lock = fs::File::create(repository.path().join("lock")).unwrap();
+        let location = Location::of(repository.path()).unwrap();
+        let process = tempfile::tempdir().unwrap();
+        fs::write(process.path().join("cmdline"), "git\0fetch\0").unwrap();
+        for (value, is_named) in [
+            (format!("/proc/self/fd/{}", lock.as_raw_fd()), false),
+            (format!("/dev/fd/{}", lock.as_raw_fd()), false),
+            (repository.path().join("lock").display().to_string(), true),
+        ] {
+            fs::write(process.path().join("environ"), format!("GIT_TRACE_PACKET={value}\0")).unwrap();
+            assert_eq!(location.is_named(process.path(), process.path()).unwrap(), is_named, "{value}");
         }
     }
 
