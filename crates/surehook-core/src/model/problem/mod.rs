@@ -1,10 +1,14 @@
 //! The problems that surehook detects. [`Kind`] is the one list behind `doctor`, alerts, the dashboard and the metrics.
 
+mod cause;
 pub mod causes;
 mod kinds;
 mod local;
 pub mod paging;
 
+use jiff::Timestamp;
+
+pub use self::cause::Cause;
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
 
@@ -33,6 +37,26 @@ impl Severity {
     }
 }
 
+/// A repository or endpoint that a problem affects.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Its id, or its name or path if it has none.
+    pub id: String,
+    pub name: String,
+    /// Replaces the cause of the problem for this member, unless it is unspecified.
+    pub cause: Cause,
+    /// When it last failed, if that is known.
+    pub failed_at: Option<Timestamp>,
+    /// When it last worked, if that is known.
+    pub worked_at: Option<Timestamp>,
+}
+
+impl Member {
+    pub fn new(id: impl ToString, name: impl Into<String>) -> Self {
+        Self { id: id.to_string(), name: name.into(), cause: Cause::Unspecified, failed_at: None, worked_at: None }
+    }
+}
+
 /// A problem that exists now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
@@ -45,11 +69,32 @@ pub struct Problem {
     pub details: String,
     /// It has not lasted long enough to open an alert, or is ending. It still keeps an open alert from resolving.
     pub is_tentative: bool,
+    pub cause: Cause,
+    /// What it affects. If this is empty, the subject is its only member.
+    pub members: Vec<Member>,
 }
 
 impl Problem {
     pub fn new(kind: Kind, subject: impl ToString, name: impl Into<String>, details: impl Into<String>) -> Self {
-        Self { kind, subject: subject.to_string(), name: name.into(), details: details.into(), is_tentative: false }
+        Self {
+            kind,
+            subject: subject.to_string(),
+            name: name.into(),
+            details: details.into(),
+            is_tentative: false,
+            cause: Cause::Unspecified,
+            members: Vec::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    #[must_use]
+    pub fn with_members(self, members: impl IntoIterator<Item = Member>) -> Self {
+        Self { members: members.into_iter().collect(), ..self }
     }
 
     /// Keeps the problem from opening an alert if an outage of surehook itself can explain it.
