@@ -29,15 +29,22 @@ run_binary() (
     RUSTC_BOOTSTRAP=1 "$(echo "$line" | cut -f 3)" -Z unstable-options --report-time "$@"
 )
 
+# is_supporting NAME: whether a test binary belongs to a supporting crate.
+is_supporting() {
+    contains "$supporting_crates" "$(grep "^$1	" "$scratch/binaries" | cut -f 2 | sed 's|.*/||')"
+}
+
 # part_of NAME main|other [ARGUMENT]...: runs or lists that part of a binary's tests.
 part_of() {
     binary=$1 part=$2
     shift 2
+    if is_supporting "$binary"; then
+        [ "$part" = main ] || run_binary "$binary" "$@"
+        return
+    fi
     case $binary:$part in
     product:main) selected=$(filters_of main-tests.txt) ;;
     product:other) selected=$(filters_of main-tests.txt | sed 's/^/--skip=/') ;;
-    surehook_drill:other | drill:other | surehook_models:other | models:other) selected= ;;
-    surehook_drill:main | drill:main | surehook_models:main | models:main) return 0 ;;
     *:main) selected=$(filters_of other-tests.txt | sed 's/^/--skip=/') ;;
     *:other) selected=$(filters_of other-tests.txt) ;;
     esac
