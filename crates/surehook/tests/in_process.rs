@@ -1,4 +1,4 @@
-//! Decides which of a test's commands run inside the test, which is several times cheaper than starting the binary.
+//! Decides which of a test's commands run inside the test, instead of in a new process.
 
 use crate::world::{World, program};
 

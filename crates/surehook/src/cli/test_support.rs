@@ -13,7 +13,7 @@ use super::{Cli, CliError, config, execute};
 /// The stack of a process's main thread. A test's own thread has too little for an unoptimized command.
 const STACK_BYTES: usize = 8 * 1024 * 1024;
 
-/// Building the parser takes longer than most commands, so all tests share one.
+/// All tests share one parser, so that it is built once.
 static PARSER: LazyLock<Mutex<clap::Command>> = LazyLock::new(|| Mutex::new(Cli::command()));
 
 thread_local! {
