@@ -20,6 +20,7 @@ pub use crate::store::operate::causes::{Failure, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
+pub use crate::store::operate::outdated::mark_outdated_letters;
 pub use crate::store::worker_records::{forget_lost_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::{certificates_only, pem_section};
@@ -35,6 +36,13 @@ pub async fn send_direct_as(
     now: Timestamp,
 ) -> Sent {
     sender.send_direct_as(to, endpoint, message_id, body, now).await
+}
+
+/// The code of the first I/O, TLS, connection or database error among an error and its sources.
+pub fn error_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    crate::error::sources(error).find_map(|error| {
+        crate::store::error_code::database_code(error).or_else(|| crate::http::connection_code(error))
+    })
 }
 
 /// The correction of stored times after the database's clock was set back.
@@ -89,6 +97,7 @@ pub mod backfill {
 /// The events of deliveries that fail or wait.
 pub mod stuck {
     pub use crate::store::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
+    pub use crate::store::failures::{FailureGroup, Undelivered, groups};
     pub use crate::store::stuck::{Stuck, StuckEvent, events};
 }
 
@@ -116,8 +125,8 @@ pub mod endpoints {
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
-        BuildDeadline, FailingEndpoint, build_deadlines, failing, has_alert_endpoint, has_application_events,
-        recent_aggregates, retained_settings, with_deliveries_of, with_filters,
+        BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, failing, has_alert_endpoint,
+        has_application_events, recent_aggregates, retained_settings, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,

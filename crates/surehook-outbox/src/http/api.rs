@@ -38,10 +38,10 @@ pub struct ApiBody<'a> {
 pub enum ApiError {
     /// This host has an address that is not public.
     PrivateAddress(String),
-    /// The server's certificate is not accepted.
-    Certificate(String),
-    /// Any other failure.
-    Failed(String),
+    /// The server's certificate is not accepted: the message, and the code of its cause.
+    Certificate(String, &'static str),
+    /// Any other failure: the message, and the code of its cause.
+    Failed(String, &'static str),
 }
 
 impl ApiClient {
@@ -54,7 +54,8 @@ impl ApiClient {
     /// Sends a request for an absolute URL. It is repeated if a reused connection closes without a response.
     pub async fn send(&self, request: Request<()>) -> Result<Response<ApiBody<'_>>, ApiError> {
         let started = Instant::now();
-        let (origin, request) = self.prepare(request).ok_or_else(|| ApiError::Failed("invalid URL".into()))?;
+        let (origin, request) =
+            self.prepare(request).ok_or_else(|| ApiError::Failed("invalid URL".into(), "not_sent"))?;
         let deadline = started + self.timeout;
         let mut was_resent = false;
         self.pool.close_idle();
@@ -84,10 +85,11 @@ impl ApiClient {
         let mut details = Details::default();
         let message = failure(error, self.timeout, started, &mut details).error;
         let message = message.unwrap_or_else(|| "the response is malformed".into());
+        let code = details.code.unwrap_or_else(|| details.cause.into());
         match details.cause {
             FailureCause::PrivateAddress => ApiError::PrivateAddress(origin.uri.host().unwrap_or_default().to_owned()),
-            FailureCause::Certificate => ApiError::Certificate(message),
-            _ => ApiError::Failed(message),
+            FailureCause::Certificate => ApiError::Certificate(message, code),
+            _ => ApiError::Failed(message, code),
         }
     }
 }
@@ -96,7 +98,7 @@ impl ApiBody<'_> {
     /// The next bytes, or `None` at the end.
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
         let Some(mut connection) = self.connection.take() else { return Ok(None) };
-        let late = || ApiError::Failed(format!("no complete response within {:?}", self.client.timeout));
+        let late = || ApiError::Failed(format!("no complete response within {:?}", self.client.timeout), "timeout");
         // A timeout alone never expires while data keeps arriving.
         if Instant::now() >= self.deadline {
             return Err(late());
@@ -106,7 +108,7 @@ impl ApiBody<'_> {
             self.client.pool.give_back(&self.origin, connection).await;
             return Ok(None);
         };
-        let frame = frame.map_err(|error| ApiError::Failed(error_chain(&error)))?;
+        let frame = frame.map_err(|error| ApiError::Failed(error_chain(&error), "connection_lost"))?;
         self.connection = Some(connection);
         Ok(Some(frame.into_data().unwrap_or_default()))
     }

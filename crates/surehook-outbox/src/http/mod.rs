@@ -22,7 +22,7 @@ use hyper::body::{Body, Incoming};
 use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 
 use self::pool::{Connection, ExchangeError, Pool};
-use crate::error::error_chain;
+use crate::error::{error_chain, sources, system_code, tls_code};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::redirect;
@@ -39,9 +39,6 @@ pub const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 
 /// How long to wait for the response body once the status is known.
 const RESPONSE_BODY_WAIT_MAX: Duration = Duration::from_secs(2);
-
-/// The starts of the TLS alerts with which a server rejects a client's certificate, or the lack of one.
-const CLIENT_CERTIFICATE_ALERTS: [&str; 4] = ["Certificate", "BadCertificate", "UnsupportedCertificate", "UnknownCA"];
 
 /// The TLS configuration of [`Sender::new`], for other clients that should trust the same certificates.
 pub fn tls_config() -> rustls::ClientConfig {
@@ -106,6 +103,8 @@ pub(crate) struct Details {
     pub(crate) was_resent: bool,
     /// Why there was no response, if there was none.
     pub(crate) cause: FailureCause,
+    /// A more precise code for `cause`, if one is known.
+    pub(crate) code: Option<&'static str>,
     /// The response headers as they are stored.
     pub(crate) stored_headers: Option<Bytes>,
     headers: HeaderMap,
@@ -180,11 +179,16 @@ impl Sender {
 
 fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &mut Details) -> Sent {
     details.cause = cause(&error);
+    details.code = match &error {
+        ExchangeError::Connect(error) | ExchangeError::Broken(error) => sources(&**error).find_map(connection_code),
+        ExchangeError::ConnectTimeout | ExchangeError::Timeout { .. } => Some("timeout"),
+        ExchangeError::Unsendable(_) | ExchangeError::Malformed(_) => None,
+    };
     let (sent, message) = match error {
         ExchangeError::Unsendable(reason) => return Sent::failed(AttemptResponse::Unsendable, reason, started),
-        ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(error_chain(&*error))),
+        ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(&*error)),
         ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
-        ExchangeError::Broken(error) => (true, with_tls_advice(error_chain(&*error))),
+        ExchangeError::Broken(error) => (true, with_tls_advice(&*error)),
         ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
         ExchangeError::Timeout { is_written: true } => (true, format!("no response within {timeout:?}")),
         ExchangeError::Malformed(status) => {
@@ -219,15 +223,32 @@ fn connection_cause(error: &(dyn std::error::Error + 'static)) -> FailureCause {
     }
 }
 
-fn with_tls_advice(message: String) -> String {
-    if ["UnknownIssuer", "CaUsedAsEndEntity", "BadSignature"].iter().any(|cause| message.contains(cause)) {
-        format!("the certificate is not trusted; add it or its CA with --ca-file ({message})")
-    } else if CLIENT_CERTIFICATE_ALERTS.iter().any(|alert| message.contains(&format!("fatal alert: {alert}"))) {
-        format!("the receiver needs a client certificate that it accepts; set one with --client-cert-file ({message})")
-    } else if message.contains("InvalidContentType") {
-        format!("the server does not use TLS on this port; check the port, or use an http:// URL ({message})")
-    } else {
-        message
+/// The code of an error of a connection. Ignores its sources.
+pub(crate) fn connection_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    match (error.downcast_ref(), error.downcast_ref::<hyper::Error>()) {
+        (Some(ConnectError::NotPublic { .. }), _) => Some("private_address"),
+        (Some(ConnectError::Lookup { source, .. }), _) => system_code(source).or(Some("dns")),
+        (Some(ConnectError::NoAddress(_)), _) => Some("dns"),
+        (_, Some(error)) if error.is_parse() => Some("invalid_response"),
+        (_, Some(error)) if error.is_incomplete_message() => Some("connection_lost"),
+        _ => system_code(error),
+    }
+}
+
+fn with_tls_advice(error: &(dyn std::error::Error + 'static)) -> String {
+    let message = error_chain(error);
+    let Some(tls) = sources(error).find_map(|error| error.downcast_ref::<rustls::Error>()) else { return message };
+    match (tls_code(tls), tls) {
+        ("certificate_issuer", _) => {
+            format!("the certificate is not trusted; add it or its CA with --ca-file ({message})")
+        }
+        ("client_certificate", _) => format!(
+            "the receiver needs a client certificate that it accepts; set one with --client-cert-file ({message})"
+        ),
+        (_, rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+            format!("the server does not use TLS on this port; check the port, or use an http:// URL ({message})")
+        }
+        _ => message,
     }
 }
 

@@ -29,17 +29,18 @@ const FAILING: &str = "
     SELECT e.endpoint_id, e.name, x.is_for_alerts, e.state = 'paused' AS is_paused,
            EXISTS (SELECT FROM outbox_windows AS o WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
            extract(epoch FROM clock_timestamp() - lane.first_tried_at)::float8 AS failing_s, dead.failed_at IS NOT NULL AS is_dead,
-           coalesce(substring(lane.last_error FROM '^HTTP ([0-9]{3})')::integer, dead.last_status_code) AS status
+           coalesce((SELECT a.status_code FROM outbox_attempts AS a WHERE a.lane_id = lane.lane_id AND a.seq = lane.done_seq + 1
+                      ORDER BY a.attempt DESC LIMIT 1), dead.last_status_code) AS status
       FROM endpoints AS e LEFT JOIN endpoint_successes AS s USING (endpoint_id)
      CROSS JOIN LATERAL (SELECT e.event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts) AS x
       LEFT JOIN LATERAL (
-               SELECT first_tried_at, last_error
-                 FROM (SELECT first_tried_at, last_error FROM outbox_lanes
+               SELECT first_tried_at, lane_id, done_seq
+                 FROM (SELECT first_tried_at, last_error, lane_id, done_seq FROM outbox_lanes
                         WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
                 WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY first_tried_at LIMIT 1) AS lane ON true
       LEFT JOIN LATERAL (
                SELECT failed_at, last_status_code FROM outbox_dlq
-                WHERE endpoint_id BETWEEN e.endpoint_id AND e.endpoint_id AND state = 'dead'
+                WHERE endpoint_id BETWEEN e.endpoint_id AND e.endpoint_id AND state = 'dead' AND NOT is_outdated
                 ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
      WHERE e.state = 'active' AND (lane.first_tried_at IS NOT NULL OR dead.failed_at IS NOT NULL)
         OR e.state = 'paused' AND x.is_for_alerts
@@ -84,7 +85,7 @@ pub async fn has_application_events(client: &impl Sql, event_types: Option<&[Str
     Ok(client.query_one(sql, &[&event_types]).await?.try_get(0)?)
 }
 
-/// Those of these endpoints that have a filter. Filters apply only to pushes.
+/// Those of these endpoints that have a filter. Filters withhold only pushes.
 pub async fn with_filters(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
     let sql = "SELECT endpoint_id FROM endpoints
                 WHERE endpoint_id = ANY ($1) AND routing @? '$.filter.keyvalue().value ? (@.type() == \"string\" || @ == true)'";
@@ -118,6 +119,8 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
 pub struct BuildDeadline {
     pub endpoint_id: Uuid,
     pub name: String,
+    /// The host and port of its URL. Endpoints with the same one share a CI server.
+    pub host: String,
     /// A glob for the status's context.
     pub context: String,
     /// The deadline for the first status.
@@ -129,15 +132,48 @@ pub struct BuildDeadline {
     pub updated_at: jiff::Timestamp,
 }
 
+/// The settings that decide which builds of one aggregate an endpoint expects.
+#[derive(Clone, Debug)]
+pub struct BuildFilter {
+    /// Its id.
+    pub endpoint_id: Uuid,
+    /// Whether its scopes include the aggregate.
+    pub is_in_scope: bool,
+    /// The filter in its routing settings, as JSON.
+    pub filter: Option<String>,
+    /// `all`, `no-forks` or `none`.
+    pub pull_requests: String,
+}
+
+/// Lists the endpoints with `expect_status` whose scopes include an aggregate, or that are among `others`.
+pub async fn build_filters(
+    client: &impl Sql,
+    aggregate_id: &str,
+    aggregate_name: &str,
+    others: &[Uuid],
+) -> Result<Vec<BuildFilter>, DatabaseError> {
+    let sql = "
+        WITH scoped AS MATERIALIZED (SELECT endpoint_id FROM outbox_scoped_endpoints($1, $2))
+        SELECT endpoint_id, endpoint_id IN (SELECT endpoint_id FROM scoped) AS is_in_scope,
+               routing ->> 'filter' AS filter, expect_pull_requests AS pull_requests
+          FROM endpoints
+         WHERE endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM scoped) || $3::uuid[]) AND expect_status IS NOT NULL";
+    let rows = client.query(sql, &[&aggregate_id, &aggregate_name, &others]).await?;
+    rows.iter()
+        .map(|row| Ok(read_row!(row => BuildFilter { endpoint_id, is_in_scope, filter, pull_requests })))
+        .collect()
+}
+
 /// Lists the endpoints that have `expect_status` and are not removed.
 pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
     let sql = "SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,
-                      expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at
+                      expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at,
+                      coalesce(lower(substring(url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')), url) AS host
                  FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
     let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter()
         .map(|row| {
-            Ok(read_row!(row => BuildDeadline { endpoint_id, name, context, within_s, result_within_s, pull_requests, updated_at }))
+            Ok(read_row!(row => BuildDeadline { endpoint_id, name, host, context, within_s, result_within_s, pull_requests, updated_at }))
         })
         .collect()
 }

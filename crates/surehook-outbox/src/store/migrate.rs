@@ -71,6 +71,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261231_event_type_globs",
     "20261231_move_staged",
     "20270101_retained_settings",
+    "20270102_cause_codes",
+    "20270102_excluded_scopes",
 ];
 
 /// From this migration on, `functions.sql` applies.

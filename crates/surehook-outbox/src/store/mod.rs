@@ -23,6 +23,8 @@ pub(crate) mod endpoint_rows;
 pub mod endpoints;
 pub mod enqueue;
 mod error;
+pub(crate) mod error_code;
+pub(crate) mod failures;
 mod guarantees;
 pub mod history;
 pub mod jobs;

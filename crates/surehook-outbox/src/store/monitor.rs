@@ -139,15 +139,18 @@ macro_rules! endpoints_with {
 const PROBLEMS: &str = concat!(
     "WITH RECURSIVE ",
     endpoints_with!("busy", "outbox_lanes WHERE ready_at IS NOT NULL", "endpoint_id, ready_at"),
-    endpoints_with!("dead", "outbox_dlq WHERE state = 'dead'", "endpoint_id, cause"),
-    endpoints_with!("replaying", "outbox_dlq WHERE state = 'replaying'", "endpoint_id"),
+    endpoints_with!("dead", "outbox_dlq WHERE state = 'dead' AND NOT is_outdated", "endpoint_id, cause"),
+    endpoints_with!("replaying", "outbox_dlq WHERE state = 'replaying' AND NOT is_outdated", "endpoint_id"),
     "watched AS NOT MATERIALIZED (
         SELECT endpoint_id, name, state, state_reason, gone_reason FROM endpoints
          WHERE state <> 'removed' AND event_types IS DISTINCT FROM ARRAY['surehook.alert']
     ), responses AS NOT MATERIALIZED (
         SELECT w.endpoint_id, (
-                   SELECT '; the last response was ' || substring(last_error FROM '^HTTP [0-9]+')
-                     FROM (SELECT last_error, updated_at FROM outbox_lanes WHERE endpoint_id = w.endpoint_id AND ready_at IS NOT NULL
+                   SELECT '; the last response was HTTP ' || (
+                              SELECT a.status_code FROM outbox_attempts AS a WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1
+                               ORDER BY a.attempt DESC LIMIT 1)
+                     FROM (SELECT lane_id, done_seq, last_error, updated_at FROM outbox_lanes
+                            WHERE endpoint_id = w.endpoint_id AND ready_at IS NOT NULL
                             ORDER BY ready_at DESC LIMIT 100) AS l
                     WHERE last_error IS NOT NULL ORDER BY updated_at DESC LIMIT 1) AS last
           FROM endpoints AS w
@@ -176,7 +179,8 @@ const PROBLEMS: &str = concat!(
       FROM (SELECT endpoint_id FROM dead UNION SELECT endpoint_id FROM replaying) AS f
       JOIN watched AS w ON w.endpoint_id = f.endpoint_id CROSS JOIN LATERAL (
                SELECT count(*) AS letters, string_agg(DISTINCT reason, ', ') AS reasons, max(failed_at) AS last_at
-                 FROM (SELECT reason, failed_at FROM outbox_dlq WHERE endpoint_id = f.endpoint_id AND state = 'dead' ORDER BY failed_at DESC LIMIT 1001) AS x
+                 FROM (SELECT reason, failed_at FROM outbox_dlq WHERE endpoint_id = f.endpoint_id AND state = 'dead' AND NOT is_outdated
+                        ORDER BY failed_at DESC LIMIT 1001) AS x
            ) AS q
     UNION ALL
     SELECT 'endpoint_gone', endpoint_id::text, name, false, format('endpoint %s is paused: %s', name, state_reason)

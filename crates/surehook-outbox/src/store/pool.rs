@@ -133,7 +133,10 @@ pub(super) fn error(error: PoolError<ConnectError>) -> DatabaseError {
     DatabaseError::Session(match error {
         PoolError::Backend(error) | PoolError::PostCreateHook(HookError::Backend(error)) => match error {
             ConnectError::Rejected(error) => PoolError::Backend(error),
-            ConnectError::Failed(reason) => PoolError::PostCreateHook(HookError::message(reason)),
+            ConnectError::Failed(reason, code) => {
+                super::error_code::remember(&reason, code);
+                PoolError::PostCreateHook(HookError::message(reason))
+            }
         },
         PoolError::PostCreateHook(HookError::Message(reason)) => PoolError::PostCreateHook(HookError::Message(reason)),
         PoolError::Timeout(kind) => PoolError::Timeout(kind),

@@ -132,6 +132,8 @@ pub struct Batch {
 pub(crate) struct Extra {
     /// Why there was no response.
     pub(crate) cause: Option<FailureCause>,
+    /// A more precise code for `cause`.
+    pub(crate) code: Option<&'static str>,
     pub(crate) response_headers: Option<bytes::Bytes>,
 }
 
@@ -177,7 +179,7 @@ pub struct Written {
 }
 
 macro_rules! record {
-    ($causes:literal, $headers:literal) => { concat!("
+    ($causes:literal, $headers:literal, $codes:literal) => { concat!("
     WITH said AS (
         SELECT lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
                release, delay_ms, lease_ms
@@ -215,12 +217,13 @@ macro_rules! record {
         RETURNING l.lane_id, l.last_seq, l.leased_until, l.ready_at, s.previous_seq, s.tried
     ), attempted AS (
         INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body,
-                                     started_at, duration_ms, worker, created_at, cause, response_headers)
+                                     started_at, duration_ms, worker, created_at, cause, response_headers, cause_code)
         SELECT a.lane_id, a.seq, a.attempt, a.delivery_id, a.outcome, a.ends, a.status_code, a.error, a.response_body,
-               a.started_at, a.duration_ms, $1, clock_timestamp(), a.cause, a.response_headers
+               a.started_at, a.duration_ms, $1, clock_timestamp(), a.cause, a.response_headers, a.cause_code
           FROM unnest($13::bigint[], $14::bigint[], $15::integer[], $16::uuid[], $17::text[], $18::text[], $19::integer[], $20::text[],
-                      $21::bytea[], $22::timestamptz[], $23::integer[], ", $causes, "::text[], ", $headers, "::bytea[])
-            AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms, cause, response_headers)
+                      $21::bytea[], $22::timestamptz[], $23::integer[], ", $causes, "::text[], ", $headers, "::bytea[], ", $codes, "::text[])
+            AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms, cause, response_headers,
+                  cause_code)
           JOIN moved AS m ON m.lane_id = a.lane_id AND (a.seq > m.previous_seq + 1 OR (a.seq = m.previous_seq + 1 AND a.attempt > m.tried))
     )
     SELECT h.lane_id, h.mine, h.ended, h.done_seq, coalesce(m.ready_at <= clock_timestamp(), false) AS due,
@@ -234,9 +237,9 @@ macro_rules! record {
 /// An idle lane is released. Any other keeps its lease, and only a renewal updates the index on `ready_at`. Sequence
 /// and attempt numbers identify attempts that an earlier call already stored. Lanes are updated by ctid to save a
 /// second lookup, so nothing is written for one that changed between the snapshot and the lock.
-pub const RECORD: &str = record!("NULL", "NULL");
-/// [`RECORD`] with two more parameters, for the [`Extra`] of each attempt.
-const RECORD_WITH_EXTRAS: &str = record!("$25", "$26");
+pub const RECORD: &str = record!("NULL", "NULL", "NULL");
+/// [`RECORD`] with three more parameters, for the [`Extra`] of each attempt.
+const RECORD_WITH_EXTRAS: &str = record!("$25", "$26", "$27");
 
 /// The worker's copy of a rendered path is replaced if the stored one was encrypted while the request was in flight.
 /// A large body is not passed in, but copied inside the database.
@@ -361,6 +364,7 @@ async fn write(
                 &column(lanes, |l| i64::from(milliseconds(l.lease))),
                 &column(attempts, |a| extra(a)?.cause.map(<&str>::from)),
                 &column(attempts, |a| extra(a)?.response_headers.as_deref()),
+                &column(attempts, |a| extra(a)?.code),
             ],
         )
         .await?;

@@ -1,6 +1,6 @@
 //! The text of errors and warnings, which refers to settings as values so that each interface can spell them.
 //!
-//! No code inspects the resulting text. To act on an error or a warning, use its code and its setting.
+//! No code inspects the resulting text. To act on an error or a warning, use its code, its cause and its setting.
 
 mod reason;
 mod setting;
@@ -13,6 +13,7 @@ use std::fmt;
 pub use self::reason::ReasonCode;
 pub use self::setting::Setting;
 pub use self::warning::{Warning, WarningCode};
+use super::problem::Cause;
 
 /// Builds a [`Message`] from text, settings, parts and other messages.
 #[macro_export]
@@ -36,6 +37,7 @@ pub enum Interface {
 pub struct Message {
     parts: Vec<Part>,
     setting: Option<Setting>,
+    cause: Cause,
 }
 
 /// A piece of a message. The examples are for the command line, a manifest and the dashboard.
@@ -75,13 +77,16 @@ impl Message {
         let value = Self::command_line_only(" true");
         message![problem, format!("; the {subject} needs "), Part::Enabled(Setting::AllowPrivate), value]
             .about(Setting::Url)
+            .because(Cause::PrivateAddress)
     }
 
-    /// Appends a piece. The first piece that is about a setting determines the setting of the whole message.
+    /// Appends a piece. The first piece that is about a setting determines the setting of the whole message, and
+    /// likewise for the cause.
     pub fn then(mut self, piece: impl Into<Self>) -> Self {
         let piece = piece.into();
         self.parts.extend(piece.parts);
         self.setting = self.setting.or(piece.setting);
+        self.cause = self.cause.or(piece.cause);
         self
     }
 
@@ -93,6 +98,15 @@ impl Message {
     /// The setting that is at fault, if it is known.
     pub fn setting(&self) -> Option<Setting> {
         self.setting
+    }
+
+    /// Records the cause of the failure that the message describes.
+    pub fn because(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    pub fn cause(&self) -> Cause {
+        self.cause
     }
 
     /// Whether the message asks to turn this setting on.
@@ -150,7 +164,7 @@ impl std::error::Error for Message {}
 
 impl From<Part> for Message {
     fn from(part: Part) -> Self {
-        Self { parts: vec![part], setting: None }
+        Self { parts: vec![part], ..Self::default() }
     }
 }
 

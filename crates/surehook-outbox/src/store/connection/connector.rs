@@ -16,7 +16,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::settings::{ConnectionSettings, Server, Target};
 use super::tls::{self, Handshake, TlsMode};
-use crate::error::error_chain;
+use crate::error::{error_chain, sources, system_code, tls_code};
 
 /// After this long without a connection, all hosts are asked at once. It is shorter than every deadline of a caller.
 const ASK_ALL_AFTER: Duration = Duration::from_secs(1);
@@ -29,8 +29,8 @@ type Opened = (Client, BoxStream<'static, Result<AsyncMessage, Error>>);
 pub(in crate::store) enum ConnectError {
     /// The server rejected the login or a session setting.
     Rejected(Error),
-    /// The cause, and the remedy if one is known.
-    Failed(String),
+    /// The cause, with the remedy if one is known, and its code.
+    Failed(String, Option<&'static str>),
 }
 
 #[derive(Debug)]
@@ -96,6 +96,7 @@ impl Connector {
         };
         let mut rejection = None;
         let mut reasons = Vec::new();
+        let mut first_code = None;
         for target in passes {
             for (position, server) in self.servers(target) {
                 // Set in advance, so that a caller that gives up on a dead server starts with another one next time.
@@ -106,11 +107,14 @@ impl Connector {
                         return Ok(opened);
                     }
                     Err(ConnectError::Rejected(error)) => rejection = rejection.or(Some(error)),
-                    Err(ConnectError::Failed(reason)) => reasons.push(format!("at {server}: {reason}")),
+                    Err(ConnectError::Failed(reason, code)) => {
+                        reasons.push(format!("at {server}: {reason}"));
+                        first_code = first_code.or(code);
+                    }
                 }
             }
         }
-        Err(rejection.map_or_else(|| ConnectError::Failed(reasons.join("; ")), ConnectError::Rejected))
+        Err(rejection.map_or_else(|| ConnectError::Failed(reasons.join("; "), first_code), ConnectError::Rejected))
     }
 
     /// The servers with their positions, in the order to try them. There is only one primary, so the search for it can
@@ -148,14 +152,18 @@ impl Connector {
             }
         }
         let mut reasons = Vec::new();
+        let mut first_code = None;
         for failure in failures {
             match failure {
                 ConnectError::Rejected(_) => return Err(failure),
-                ConnectError::Failed(reason) => reasons.push(reason),
+                ConnectError::Failed(reason, code) => {
+                    reasons.push(reason);
+                    first_code = first_code.or(code);
+                }
             }
         }
         reasons.dedup();
-        Err(ConnectError::Failed(reasons.join("; at another address: ")))
+        Err(ConnectError::Failed(reasons.join("; at another address: "), first_code))
     }
 
     /// `None` stands for a Unix socket.
@@ -164,7 +172,8 @@ impl Connector {
             return Ok(vec![server.address]);
         }
         let found = tokio::net::lookup_host((server.host.as_str(), server.port)).await;
-        let found = found.map_err(|error| ConnectError::Failed(error.to_string()))?;
+        let found =
+            found.map_err(|error| ConnectError::Failed(error.to_string(), system_code(&error).or(Some("dns"))))?;
         Ok(self.ordered(found.map(|address| Some(address.ip())).collect()))
     }
 
@@ -196,7 +205,10 @@ impl Connector {
         };
         let is_set = |flag: &AtomicBool| !fell_back && flag.load(Ordering::Relaxed);
         if self.settings.tls.must_send_certificate && !is_set(&handshake.sent_certificate) {
-            return Err(ConnectError::Failed("sslcertmode=require is set, but no client certificate was used".into()));
+            return Err(ConnectError::Failed(
+                "sslcertmode=require is set, but no client certificate was used".into(),
+                Some("client_certificate"),
+            ));
         }
         if fell_back || (is_set(&handshake.received_certificate) && !is_set(&handshake.verified_certificate)) {
             self.report_unverified(server, !fell_back);
@@ -212,7 +224,10 @@ impl Connector {
         handshake: &Arc<Handshake>,
     ) -> Result<Opened, TlsAttemptError> {
         let tls = self.settings.tls.client_config(handshake);
-        let tls = tls.map_err(|reason| TlsAttemptError { error: ConnectError::Failed(reason), involved_tls: true })?;
+        let tls = tls.map_err(|reason| TlsAttemptError {
+            error: ConnectError::Failed(reason, Some("tls")),
+            involved_tls: true,
+        })?;
         open(config, mode, MakeRustlsConnect::new(tls)).await.map_err(|error| {
             // A server that is starting or full is no reason to continue without encryption.
             let is_unrelated = error.code().is_some_and(|code| !code.code().starts_with("28"));
@@ -238,11 +253,17 @@ impl Connector {
             return ConnectError::Rejected(error);
         }
         if let Some(cause) = tls_cause(&error) {
-            return ConnectError::Failed(tls::explain(cause));
+            return ConnectError::Failed(tls::explain(cause), Some(tls_code(cause)));
         }
         // The driver exposes these causes only as text.
         let cause = error.source().map_or_else(|| error.to_string(), error_chain);
-        ConnectError::Failed(match cause.as_str() {
+        let code = match cause.as_str() {
+            "password missing" => Some("database_password"),
+            _ if error.is_closed() => Some("connection_lost"),
+            // A server that is not running has no socket file.
+            _ => sources(&error).find_map(system_code).map(|code| if code == "missing" { "unreachable" } else { code }),
+        };
+        let reason = match cause.as_str() {
             "password missing" => {
                 let reason = self.settings.password(server).err().unwrap_or_default();
                 format!("a password is required (set it in the URL, PGPASSWORD or the password file: {reason})")
@@ -250,12 +271,15 @@ impl Connector {
             "server does not support TLS" => format!("{cause} (set ssl = on there, or lower sslmode)"),
             "server did not use channel binding" => format!("{cause} (it needs TLS and scram-sha-256 in pg_hba.conf)"),
             _ => cause,
-        })
+        };
+        ConnectError::Failed(reason, code)
     }
 
     async fn within_timeout<T>(&self, step: impl Future<Output = Result<T, ConnectError>>) -> Result<T, ConnectError> {
         let timeout = self.settings.timeout;
-        let expired = |_| ConnectError::Failed(format!("timed out after {} s (connect_timeout)", timeout.as_secs()));
+        let expired = |_| {
+            ConnectError::Failed(format!("timed out after {} s (connect_timeout)", timeout.as_secs()), Some("timeout"))
+        };
         tokio::time::timeout(timeout, step).await.map_err(expired)?
     }
 
@@ -307,11 +331,14 @@ async fn check_target((client, mut messages): Opened, target: Target) -> Result<
     };
     let closed = async { while let Some(Ok(_)) = messages.next().await {} };
     let rows = match futures_util::future::select(Box::pin(client.simple_query(sql)), Box::pin(closed)).await {
-        Either::Left((rows, _)) => rows.map_err(|error| ConnectError::Failed(error_chain(&error)))?,
-        Either::Right(_) => return Err(ConnectError::Failed("the server closed the connection".into())),
+        Either::Left((rows, _)) => rows.map_err(|error| ConnectError::Failed(error_chain(&error), None))?,
+        Either::Right(_) => {
+            return Err(ConnectError::Failed("the server closed the connection".into(), Some("connection_lost")));
+        }
     };
     if rows.iter().any(|row| matches!(row, SimpleQueryMessage::Row(row) if row.get(0) == Some(wanted))) {
         return Ok((client, messages));
     }
-    Err(ConnectError::Failed(format!("the server {otherwise} (target_session_attrs)")))
+    let code = matches!(target, Target::ReadWrite | Target::Primary).then_some("read_only");
+    Err(ConnectError::Failed(format!("the server {otherwise} (target_session_attrs)"), code))
 }

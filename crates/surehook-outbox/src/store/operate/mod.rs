@@ -13,7 +13,7 @@ pub(crate) mod explain;
 pub(crate) mod head;
 mod ids;
 mod lists;
-mod outdated;
+pub(crate) mod outdated;
 mod preview;
 mod redeliver;
 mod replay;

@@ -1,17 +1,19 @@
-//! Checks whether a newer event about the same subject has been delivered or is pending. Read-only.
+//! Checks whether a newer event about the same subject has been delivered or is pending.
 
 use uuid::Uuid;
 
 use super::dead_letters::DeadLetter;
 use super::replay::{Replayed, SubjectOf};
 use crate::store::bodies::is_inspected;
-use crate::store::{DatabaseError, Sql, column};
+use crate::store::{DatabaseError, Sql, column, read_row};
 
 /// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push
 /// is also compared with the newer pushes to its ref, in any lane.
 pub const COMPARED_MAX: i64 = 1_000;
 /// Payloads read per query, to bound memory use.
 const PAGE: usize = 20;
+/// The newest dead letters of an endpoint that are checked for later pushes.
+const LETTERS_CHECKED_MAX: i64 = 1_000;
 
 /// The endpoint's deliveries of the newest pushes to the ref of event `$2`, through the server's index
 /// `outbox_events_by_repository_ref`. That index cuts long names, so the subjects must still be compared.
@@ -54,6 +56,60 @@ const NEWER_PAYLOADS: &str = concat!(
     is_inspected!("e.payload", "e.event_type"),
     " ORDER BY u.nth"
 );
+
+/// The dead letters, among each endpoint's newest, after which a push to the same ref was published to that endpoint. It
+/// uses the same index as [`OF_SAME_REF`]. An endpoint with more dead letters that are not outdated keeps its alert anyway.
+const MAY_BE_OUTDATED: &str = r#"
+    WITH RECURSIVE dead AS (
+        (SELECT endpoint_id FROM outbox_dlq WHERE state = 'dead' ORDER BY endpoint_id, cause LIMIT 1)
+        UNION ALL
+        SELECT (SELECT endpoint_id FROM outbox_dlq WHERE state = 'dead' AND endpoint_id > p.endpoint_id ORDER BY endpoint_id, cause LIMIT 1)
+          FROM dead AS p WHERE p.endpoint_id IS NOT NULL)
+    SELECT q.delivery_id, q.endpoint_id, q.ordering_key, q.event_id, q.event_created_at
+      FROM dead AS f
+     CROSS JOIN LATERAL (
+               SELECT delivery_id, endpoint_id, ordering_key, event_id, event_created_at, event_type FROM outbox_dlq
+                WHERE endpoint_id BETWEEN f.endpoint_id AND f.endpoint_id AND state = 'dead' AND NOT is_outdated
+                ORDER BY endpoint_id DESC, failed_at DESC LIMIT $1) AS q
+     CROSS JOIN LATERAL (
+               SELECT aggregate_id || ' ' || surehook_push_field(payload, 'ref') AS ref, position_in_call FROM outbox_events
+                WHERE event_id = q.event_id AND created_at = q.event_created_at AND q.event_type = 'RepositoryPushed' OFFSET 0) AS own
+     CROSS JOIN LATERAL (
+               SELECT FROM (SELECT e.event_id, e.created_at FROM outbox_events AS e
+                             WHERE e.event_type = 'RepositoryPushed' AND e.created_at >= q.event_created_at
+                               AND (e.aggregate_id || ' ' || surehook_push_field(e.payload, 'ref')) COLLATE "C" = own.ref
+                               AND (e.created_at > q.event_created_at OR e.position_in_call > own.position_in_call)
+                             ORDER BY e.created_at DESC LIMIT 100) AS e
+                WHERE (SELECT true FROM outbox_status AS s
+                        WHERE s.event_id = e.event_id AND s.created_at >= e.created_at AND s.endpoint_id = q.endpoint_id
+                          AND s.status = 'published' LIMIT 1)
+                LIMIT 1) AS later
+     LIMIT 200"#;
+
+/// Sets `is_outdated` in the dead letters that a replay would refuse, if a later push has been delivered and is not only
+/// pending. It needs a surehook server's tables, and leaves the rest of a large number to the next calls.
+pub async fn mark_outdated_letters(client: &impl Sql, subject_of: SubjectOf) -> Result<(), DatabaseError> {
+    let has_letters = "SELECT EXISTS (SELECT FROM outbox_dlq WHERE state = 'dead' AND NOT is_outdated)
+                          AND to_regclass('outbox_events_by_repository_ref') IS NOT NULL";
+    if !client.query_one(has_letters, &[]).await?.try_get::<_, bool>(0)? {
+        return Ok(());
+    }
+    let mut outdated = Vec::new();
+    for row in &client.query(MAY_BE_OUTDATED, &[&LETTERS_CHECKED_MAX]).await? {
+        let letter = read_row!(row => Original { delivery_id, endpoint_id, ordering_key, event_id, event_created_at });
+        if let Some(topic) = Topic::read(client, letter, subject_of).await?
+            && topic.outdated_by(client, 0).await?.is_some()
+        {
+            outdated.push(topic.letter.delivery_id);
+        }
+    }
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    let sql = "UPDATE outbox_dlq SET is_outdated = true WHERE delivery_id = ANY (ARRAY(
+                   SELECT delivery_id FROM outbox_dlq WHERE delivery_id = ANY ($1) FOR UPDATE SKIP LOCKED))";
+    client.execute(sql, &[&outdated]).await.map(drop)
+}
 
 /// The delivery that is about to be sent again.
 #[derive(Clone)]

@@ -46,7 +46,7 @@ impl LaneRun {
         };
         let cause = (sent.status_code.is_none() && !report.succeeded).then_some(details.cause);
         if cause.is_some() || details.stored_headers.is_some() {
-            let extra = Extra { cause, response_headers: details.stored_headers };
+            let extra = Extra { cause, code: cause.and(details.code), response_headers: details.stored_headers };
             report.extras.insert((self.lane.lane_id, seq, verdict.head.attempts), extra);
         }
         if ends == Some(Ends::Published) && delivery.replay {
@@ -94,7 +94,7 @@ impl LaneRun {
             endpoint = %self.target.name, delivery_id = %delivery.delivery_id, event_id = %delivery.event_id,
             lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {message}"
         );
-        let extra = Extra { cause: Some(FailureCause::NotSent), response_headers: None };
+        let extra = Extra { cause: Some(FailureCause::NotSent), code: None, response_headers: None };
         let report = Report {
             attempts: vec![Attempt {
                 lane_id: self.lane.lane_id,
