@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::remote::{PollError, RemoteProblem};
 
 const FIRST_RETRY_MAX: Duration = Duration::from_secs(15);
-const BACKOFF_MAX: Duration = Duration::from_secs(300);
+pub const BACKOFF_MAX: Duration = Duration::from_secs(300);
 const RATE_LIMITED_WAIT_MIN: Duration = Duration::from_secs(60);
 const RATE_LIMITED_BACKOFF_MAX: Duration = Duration::from_secs(900);
 /// Each this many repositories add one interval between listings, which bounds the requests per hour at any size.

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 /// This many failed rounds in a row open an alert, and so does one step that is found hung this often. Both are ten
 /// seconds apart.
-const FAILURES_MIN: u32 = 3;
+pub const FAILURES_MIN: u32 = 3;
 /// A round that passed longer ago than this proves nothing.
 const PASS_AGE_MAX: Duration = Duration::from_secs(90);
 

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use surehook_app::App;
-use surehook_app::doctor::monitor::Monitor;
+use surehook_app::doctor::monitor::{ALERT_INTERVALS, Monitor};
 use surehook_capture::alerting::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 
-/// The checks run once in this many intervals of the alerting loop.
-const ALERT_INTERVALS: u32 = 3;
 /// The alerts of a process expire unless it renews them within three minutes.
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 

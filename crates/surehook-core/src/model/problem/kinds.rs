@@ -1,4 +1,5 @@
-//! The table of problem kinds. Each has a row in docs/guides/alerts.md, and each that alerts has a runbook section.
+//! The table of problem kinds. The rows in docs/guides/alerts.md are generated from it by the app's
+//! `doctor/kinds_table.rs`. Each kind that alerts has a runbook section.
 //!
 //! A kind opens an alert if an accepted push can go without its webhook, or if pushes fail because of the server. The
 //! others are notices. Names are stored and sent, so they never change.
@@ -33,7 +34,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => concat!($($cause),+).trim_start()),+ }
             }
 
-            /// An alert of this kind is not sent while one of these kinds, which has been sent, covers its subject.
+            /// A problem of this kind sends no page for the members that a page of one of these kinds has named. Two
+            /// kinds that explain each other are stages of one failure, and share a page if their cause is the same.
             pub fn explained_by(self) -> &'static [Self] {
                 match self { $(Self::$kind => &[$(Self::$other),*]),+ }
             }
@@ -101,11 +103,11 @@ impl Kind {
 kinds! {
     // Endpoints
 
-    /// An endpoint has dead letters that are neither delivered nor dismissed.
-    DeadLetters = "dead_letters", Some(Error), explained_by: [EndpointFailing], remedy: [
+    /// An endpoint has dead letters that are not delivered, dismissed, or outdated by a later push that it has received.
+    DeadLetters = "dead_letters", Some(Error), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the errors: surehook dlq list --endpoint {name}",
         "Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
-        "Dismiss any that a newer push has superseded. The alert resolves when all are delivered or dismissed.",
+        "Dismiss any that are not needed. The alert resolves when all are delivered, dismissed or outdated.",
     ];
     /// An endpoint is paused because it responded with 410.
     EndpointGone = "endpoint_gone", Some(Error), explained_by: [], remedy: [
@@ -113,21 +115,21 @@ kinds! {
         "If it is still in use: surehook endpoint resume {name}",
         "Otherwise: surehook endpoint remove {name}",
     ];
-    /// An endpoint has responded with errors for a minute.
+    /// A delivery to an endpoint has failed for a minute, and its circuit is closed.
     EndpointFailing = "endpoint_failing", Some(Error),
     explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [
         "Show the last error: surehook endpoint show {name}",
         "Correct the receiver, URL or secret, then check it: surehook endpoint test {name}",
     ];
-    /// An endpoint has been unreachable for a minute.
+    /// An endpoint has been unreachable or busy for a minute, and gets only probes.
     CircuitOpen = "circuit_open", Some(Warning), explained_by: [EndpointFailing, OldestPending], remedy: [
         "Show the last error: surehook endpoint show {name}",
         "Restore the receiver or correct the URL. It is probed at least once a minute, and delivery resumes in order.",
     ];
     /// A delivery has waited longer than `alerts.oldest_pending_s`.
     OldestPending = "oldest_pending", Some(Warning),
-    explained_by: [CircuitOpen, EndpointFailing, EndpointGone, WorkersAway],
+    explained_by: [CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, WorkersAway],
     remedy: [
         "Show the cause: surehook endpoint show {name}",
         "If the receiver is down, delivery resumes in order when it recovers.",
@@ -179,19 +181,21 @@ kinds! {
         "If its machine is gone for good, see: surehook storage forget-worker --help",
         "Then verify: surehook doctor",
     ];
-    /// A background loop or a health check keeps failing or is stalled.
-    LoopFailing = "loop_failing", Some(Error), explained_by: [DiskFull, DatabaseUnwritable, SelfCheckFailing], remedy: [
+    /// A background loop or a health check keeps failing or is stalled, or a periodic task has not succeeded for 10 minutes.
+    LoopFailing = "loop_failing", Some(Error),
+    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
+    remedy: [
         "Find the error in the log of the named process.",
         "If its cause is not the database, save the log and restart the process.",
     ];
-    /// A process has failed three times in a row to send a test event through its own path.
+    /// A process has failed three times in a row to send a test event through its own path, or `public_url` has not led to the installation for a minute.
     SelfCheckFailing = "self_check_failing", Some(Critical),
     explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
     remedy: [
         "Show each step, and what blocks it: surehook doctor",
         "Repair what the named step needs. The alert resolves when the check passes.",
     ];
-    /// The server failed to process the latest push to a repository.
+    /// The server failed to process the latest push to a repository, or a push token that is in use expires.
     PushesFailing = "pushes_failing", Some(Error),
     explained_by: [
         DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, RefLocked, CaptureFailing,
@@ -200,6 +204,7 @@ kinds! {
     remedy: [
         "Find the error in the server's log, then verify: surehook doctor",
         "The alert resolves when a push to the repository succeeds.",
+        "If it names a token, replace or revoke that instead: surehook token list",
     ];
 
     // Disks and the database
@@ -212,9 +217,10 @@ kinds! {
     DiskFull = "disk_full", Some(Critical), explained_by: [], remedy: [
         "Free or add space. Pushes fail until then, and accepted pushes are not lost.",
     ];
-    /// The server's account cannot write files in the data directory.
+    /// The server's account cannot write files in the data directory, or the disk of a watched directory is frozen or full.
     FilesInaccessible = "files_inaccessible", Some(Critical), explained_by: [], remedy: [
         "Run the command that the alert names, then verify: surehook doctor",
+        "If it names a disk instead, check that disk and the kernel's log. Accepted pushes are not lost.",
     ];
     /// The database responds, but does not accept writes.
     DatabaseUnwritable = "database_unwritable", Some(Critical), explained_by: [DiskFull], remedy: [
@@ -236,7 +242,7 @@ kinds! {
         "A running server or worker creates them; its log shows why it cannot.",
         "To create them by hand, run: SELECT outbox_ensure_partitions()",
     ];
-    /// Expired events have not been removed for two days.
+    /// The removal of expired events is two days late.
     RetentionFailing = "retention_failing", Some(Warning), explained_by: [], remedy: [
         "Check that a server or worker is running, and read its log.",
         "A long transaction, such as a dump, also blocks the removal.",
@@ -275,9 +281,9 @@ kinds! {
     RepositoryUnfinished = "repository_unfinished", Some(Warning), explained_by: [], remedy: [
         "Restart its server to finish it. If it was imported: surehook repo detach {name}",
     ];
-    /// The ref updates of a repository cannot be captured.
+    /// The ref updates of a repository cannot be captured, or their capture has stalled for five minutes, or for 35 s on a disk that hangs.
     CaptureFailing = "capture_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseUnwritable, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
+    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the server's log. Every scan retries, and no update is lost.",
     ];
@@ -303,7 +309,7 @@ kinds! {
         "To send each of them as created: surehook repo confirm {name}",
         "Later pushes are not held.",
     ];
-    /// A stale lock file makes pushes to a ref fail.
+    /// A lock file that is older than a minute makes pushes to an imported or watched repository fail.
     RefLocked = "ref_locked", Some(Warning), explained_by: [], remedy: [
         "Delete the lock file if no git process is using the repository.",
         "A running server does so in hosted repositories, but never in imported ones.",
@@ -313,7 +319,7 @@ kinds! {
         "The updates were captured. Find out what writes to the repository directly: surehook event list --repo {name}",
         "If the change was intended, no action is needed: the alert resolves on its own.",
     ];
-    /// A repository in a watched directory sends no webhooks.
+    /// A repository in a watched directory sends no webhooks, or the server cannot write there.
     WatchSkipped = "watch_skipped", Some(Error), explained_by: [StorageUnavailable], remedy: [
         "Fix the cause, or leave the repository out: surehook repo watch {name} --exclude GLOB",
     ];
@@ -335,12 +341,12 @@ kinds! {
         "Check the upstream repository. If the refs return, the alert resolves without any deletion.",
         "If they were deleted on purpose: surehook repo fetch {name} --prune",
     ];
-    /// Followed repositories are not polled on time.
+    /// The poll of a followed repository is two minutes late.
     PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved], remedy: [
         "Check that the server is running; workers do not poll. If it is, raise follow.polls_max.",
         "If a forge connection has used up its request budget for an hour, exclude repositories or choose its --interval.",
     ];
-    /// The latest inbound hooks of a followed repository were rejected, so its webhooks wait for a poll.
+    /// The last three inbound hooks of a followed repository were rejected, so its webhooks wait for a poll.
     HooksRejected = "hooks_rejected", Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook repo remotes {name}",
         "Create a secret, and set it in the forge's webhook: surehook repo set-remote {name} --rotate-hook-secret",
@@ -348,12 +354,12 @@ kinds! {
 
     // Forge connections
 
-    /// Two consecutive listings of a forge connection failed because of the token, organization, address or certificate, or its token expires within a week.
+    /// A connection's token, organization, address or certificate has been refused for a minute, or the token cannot read the statuses of overdue builds, or expires within a week.
     ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "Renew the token: surehook forge set {name} --token-file FILE",
     ];
-    /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue.
+    /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue, or the statuses of overdue builds cannot be read.
     ForgeUnreachable = "forge_unreachable", Some(Error),
     explained_by: [DatabaseUnwritable, StorageUnavailable, StorageUnserved],
     remedy: [
@@ -368,7 +374,7 @@ kinds! {
         "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
-    /// The inbound hooks of a forge connection are rejected or have stopped, so pushes and pull requests are late, and other events are lost.
+    /// The last three inbound hooks of a forge connection were rejected, or none has reported three changes, so pushes and pull requests are late, and other events are lost.
     ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If they have stopped, enable the webhook in the forge, and check its recent deliveries there.",
