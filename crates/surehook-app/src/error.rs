@@ -2,6 +2,7 @@
 
 use surehook_core::message;
 use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::problem::Cause;
 use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::{DatabaseError, error_chain};
 
@@ -17,6 +18,8 @@ pub struct AppError {
     pub hint: Option<Message>,
     /// The manifest key or form field that is at fault, if it is no setting or more specific, as `headers.NAME` is.
     pub key: Option<String>,
+    /// The kind of object, such as `endpoint`, whose name is unknown.
+    pub unknown_noun: Option<Box<str>>,
 }
 
 /// The classes of failure that callers treat differently.
@@ -68,7 +71,7 @@ impl AppError {
             Some(_) => ErrorCode::InvalidSetting,
             None => ErrorCode::Other,
         };
-        Self { kind, code, message, hint: None, key: None }
+        Self { kind, code, message, hint: None, key: None, unknown_noun: None }
     }
 
     pub fn not_found(message: impl Into<Message>) -> Self {
@@ -159,7 +162,8 @@ impl AppError {
             _ if names.len() <= NAMES_LISTED_MAX => format!("Available: {}.", names.join(", ")),
             _ => format!("List them with: {list_command}"),
         };
-        Self::not_found(format!("There is no {noun} named {name}.")).code(ErrorCode::UnknownName).hint(hint)
+        let error = Self::not_found(format!("There is no {noun} named {name}."));
+        Self { unknown_noun: Some(noun.into()), ..error }.code(ErrorCode::UnknownName).hint(hint)
     }
 }
 
@@ -180,7 +184,7 @@ impl From<getrandom::Error> for AppError {
 impl From<DatabaseError> for AppError {
     fn from(error: DatabaseError) -> Self {
         if let Some(remedy) = error.remedy() {
-            return Self::unavailable(error.to_string()).hint(remedy);
+            return Self::unavailable(Message::from(error.to_string()).because(Cause::of_error(&error))).hint(remedy);
         }
         if error.is_data_error() {
             return Self::invalid(error.to_string()).hint("Correct the value and try again.");

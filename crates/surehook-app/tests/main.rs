@@ -3,6 +3,7 @@
 
 mod alerts;
 mod backfills;
+mod causes;
 mod changed_world;
 mod conditions;
 mod forges;

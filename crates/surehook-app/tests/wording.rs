@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use surehook_app::{ErrorCode, forges, remotes, repositories as views, storages as storage_views};
 use surehook_core::model::message::ReasonCode;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
 use surehook_store::repositories::{self, Reason, Repository, RepositoryState};
 use surehook_store::storages;
@@ -40,7 +41,7 @@ async fn a_suspension_is_recognized_by_its_code_or_by_the_released_wording() {
     assert!(!is_suspended().await);
 
     for message in ["reworded: 5 crashes", "reworded: 6 crashes"] {
-        let reason = Some(Reason { message, code: Some(ReasonCode::CaptureSuspended) });
+        let reason = Some(Reason { message, code: Some(ReasonCode::CaptureSuspended), cause: Cause::Unspecified });
         repositories::set_observed_state(&test.database, &repository, RepositoryState::Held, reason).await.unwrap();
         assert!(is_suspended().await, "{message}");
         assert_eq!(open_kinds(&test).await, ["capture_suspended"]);

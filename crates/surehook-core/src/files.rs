@@ -6,6 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use crate::model::problem::Cause;
+
 /// A disk is low below a tenth of its capacity, unless it has this much left.
 const LOW_BYTES: u64 = 4 << 30;
 const LOW_INODES: u64 = 100_000;
@@ -90,6 +92,11 @@ impl Space {
 
     pub fn is_low(self) -> bool {
         self.is_below(10, LOW_BYTES, LOW_INODES)
+    }
+
+    /// What a full disk lacks.
+    pub fn lack(self) -> Cause {
+        if (Self { free_inodes: self.total_inodes, ..self }).is_full() { Cause::NoSpace } else { Cause::NoInodes }
     }
 
     /// Like [`Self::is_low`], with a quarter more room.

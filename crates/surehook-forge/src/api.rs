@@ -15,6 +15,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
 
@@ -38,12 +39,6 @@ const LIST_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The most items that [`Api::newest`] returns.
 const NEWEST_MAX: usize = 1000;
 const MESSAGE_CHARS_MAX: usize = 300;
-const UNAUTHORIZED: &str = "the forge rejected the token";
-
-/// Whether the forge responded with 401.
-pub fn is_unauthorized(error: &ForgeError) -> bool {
-    matches!(error, ForgeError::Rejected(message) if message.to_string().starts_with(UNAUTHORIZED))
-}
 
 /// The query parameter that sets the size of a page, and the size to request.
 #[derive(Clone, Copy)]
@@ -146,7 +141,7 @@ impl Api {
             false if bytes > LIST_BYTES_MAX => format!("{LIST_BYTES_MAX} bytes of items"),
             false => format!("{PAGES_MAX} pages"),
         };
-        Err(ForgeError::Unreachable(format!("{} has more than {excess}", path_of(route))))
+        Err(ForgeError::invalid(format!("{} has more than {excess}", path_of(route))))
     }
 
     /// The newest items of a list that any writer of a repository can flood. Unlike [`Self::list`], it ends at a limit
@@ -197,11 +192,11 @@ impl Api {
         for number in 1..=PAGES_MAX {
             let page_route = format!("{route}{separator}{parameter}={size}&page={number}");
             let (page, is_whole) = match self.fetch(&page_route, on_excess, &parse_page).await {
-                Err(ForgeError::NotFound(message)) if number > 1 => return Err(ForgeError::Unreachable(message)),
+                Err(ForgeError::NotFound(message)) if number > 1 => return Err(ForgeError::invalid(message)),
                 fetched => fetched?,
             };
             if page.body.iter().any(Option::is_some) && page.body.len() >= size && previous == page.body {
-                return Err(ForgeError::Unreachable(format!("{} ignores the page number", path_of(route))));
+                return Err(ForgeError::invalid(format!("{} ignores the page number", path_of(route))));
             }
             listed += page.body.len();
             // An ETag covers only the body, so a full page may have gained a successor since it was cached.
@@ -244,12 +239,12 @@ impl Api {
         if let Some(excess) = &content.excess
             && !(on_excess == OnExcess::KeepItems && content.shortened.end_list())
         {
-            return Err(ForgeError::Unreachable(format!("the response {excess}")));
+            return Err(ForgeError::invalid(format!("the response {excess}")));
         }
         let body = serde_json::from_slice::<Value>(&content.shortened.json).ok().and_then(|body| parse(&body));
         let body = body.ok_or_else(|| {
             let url = format!("{}{}", self.base, path_of(route));
-            ForgeError::Unreachable(format!("{url} did not return the expected JSON; check the forge's URL and kind"))
+            ForgeError::invalid(format!("{url} did not return the expected JSON; check the forge's URL and kind"))
         })?;
         let headers = &head.headers;
         let total = ["x-total-count", "x-total"].iter().find_map(|name| text(headers, name)?.parse().ok());
@@ -267,20 +262,41 @@ impl Api {
     pub(super) async fn get_once(&self, route: &str) -> Result<Value, ForgeError> {
         let content = self.send(Method::GET, route, None, RELAYED_TEXT_BYTES_MAX).await?.into_body();
         if let Some(excess) = &content.excess {
-            return Err(ForgeError::Unreachable(format!("the response {excess}")));
+            return Err(ForgeError::invalid(format!("the response {excess}")));
         }
         let body = serde_json::from_slice(&content.shortened.json).ok().filter(Value::is_object);
-        body.ok_or_else(|| ForgeError::Unreachable(format!("{} did not return a JSON object", path_of(route))))
+        body.ok_or_else(|| ForgeError::invalid(format!("{} did not return a JSON object", path_of(route))))
     }
 
     pub(super) async fn post(&self, route: &str) -> Result<(), ForgeError> {
         self.send(Method::POST, route, None, TEXT_BYTES_MAX).await.map(drop)
     }
 
+    /// The path to which the forge redirects a route, if it does. The redirect is not followed.
+    pub(super) async fn redirect_of(&self, route: &str) -> Result<Option<String>, ForgeError> {
+        let response = self.exchange(&Method::GET, route, None, TEXT_BYTES_MAX).await?;
+        if response.status().is_redirection() {
+            return Ok(text(response.headers(), "location").map(|location| path_of(location).to_owned()));
+        }
+        self.check(&Method::GET, route, false, response).await.map(|_| None)
+    }
+
     /// Succeeds for 2xx, and for 304 if there is an `etag`.
     async fn send(
         &self,
         method: Method,
+        route: &str,
+        etag: Option<&HeaderValue>,
+        text_bytes_max: usize,
+    ) -> Result<Response<Content>, ForgeError> {
+        let response = self.exchange(&method, route, etag, text_bytes_max).await?;
+        self.check(&method, route, etag.is_some(), response).await
+    }
+
+    /// Returns a response with any status.
+    async fn exchange(
+        &self,
+        method: &Method,
         route: &str,
         etag: Option<&HeaderValue>,
         text_bytes_max: usize,
@@ -292,7 +308,7 @@ impl Api {
             meter.admit().await?;
         }
         let mut request = Request::builder()
-            .method(&method)
+            .method(method)
             .uri(format!("{}{route}", self.base))
             .header(header::ACCEPT, "application/json")
             .header(header::AUTHORIZATION, format!("Bearer {}", self.token.expose_secret()));
@@ -305,9 +321,19 @@ impl Api {
         let request =
             request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}").into()))?;
         let (head, body) = self.http.send(request).await.map_err(request_failed)?.into_parts();
-        let response = Response::from_parts(head, Content::read(body, text_bytes_max).await?);
+        Ok(Response::from_parts(head, Content::read(body, text_bytes_max).await?))
+    }
+
+    /// Records the rate limit of a response, and turns a failed one into an error.
+    async fn check(
+        &self,
+        method: &Method,
+        route: &str,
+        is_conditional: bool,
+        response: Response<Content>,
+    ) -> Result<Response<Content>, ForgeError> {
         let status = response.status();
-        let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && etag.is_some());
+        let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && is_conditional);
         let message = if is_success { String::new() } else { self.message(&response) };
         let is_refusal = rate_limit::is_refusal(status, response.headers(), &message);
         self.observe(response.headers(), is_refusal);
@@ -323,18 +349,9 @@ impl Api {
         let failure = format!("{method} {}: HTTP {}{message}", path_of(route), status.as_u16());
         Err(match status.as_u16() {
             _ if is_refusal => ForgeError::RateLimited(self.remaining_wait().unwrap_or_default()),
-            401 => ForgeError::Rejected(Message::from(format!("{UNAUTHORIZED} ({failure})")).about(Setting::Token)),
-            403 => ForgeError::Rejected(
-                Message::from(format!("the token lacks a permission ({failure})")).about(Setting::Token),
-            ),
-            451 => ForgeError::Rejected(format!("the forge has blocked access ({failure})").into()),
-            300..=399 => ForgeError::Rejected(
-                format!("redirects are not followed; check the URL and the name ({failure})").into(),
-            ),
             // GitHub has no such commit, or does not let the token search this owner.
             422 if route.contains("/commits/") || route.starts_with("/search/") => ForgeError::NotFound(failure),
-            404 | 410 => ForgeError::NotFound(failure),
-            _ => ForgeError::Unreachable(failure),
+            status => status_error(status, failure),
         })
     }
 
@@ -373,7 +390,7 @@ impl Content {
         while let Some(chunk) = body.next_chunk().await.map_err(request_failed)? {
             if shortened.json.len() > UNRESERVED_BYTES_MAX && memory.is_empty() {
                 let reserved = Share::Api.reserve_in_time(KEPT_BYTES_MAX * COPIES).await;
-                memory = reserved.map_err(|busy| ForgeError::Unreachable(busy.to_string()))?;
+                memory = reserved.map_err(|busy| ForgeError::Unreachable(busy.to_string().into()))?;
                 shortened.json.reserve_exact(KEPT_BYTES_MAX + STEP_BYTES - shortened.json.len());
             }
             if let Err(excess) = shortened.push(&chunk) {
@@ -384,13 +401,28 @@ impl Content {
     }
 }
 
+/// Classifies a response that is neither a success nor a rate limit. `failure` describes it.
+fn status_error(status: u16, failure: String) -> ForgeError {
+    let rejected = |text: &str, cause| Message::from(format!("{text} ({failure})")).because(cause);
+    ForgeError::Rejected(match status {
+        401 => rejected("the forge rejected the token", Cause::CredentialsRejected).about(Setting::Token),
+        403 => rejected("the token lacks a permission", Cause::Http(status)).about(Setting::Token),
+        451 => rejected("the forge has blocked access", Cause::Http(status)),
+        300..=399 => rejected("redirects are not followed; check the URL and the name", Cause::Http(status)),
+        404 | 410 => return ForgeError::NotFound(failure),
+        _ => return ForgeError::Unreachable(Message::from(failure).because(Cause::Http(status))),
+    })
+}
+
 fn request_failed(error: ApiError) -> ForgeError {
     match error {
         ApiError::PrivateAddress(host) => {
             ForgeError::Rejected(Message::needs_allow_private(format!("{host} is not a public address"), "connection"))
         }
-        ApiError::Certificate(message) => ForgeError::Rejected(message.into()),
-        ApiError::Failed(message) => ForgeError::Unreachable(message),
+        ApiError::Certificate(message, code) => {
+            ForgeError::Rejected(Message::from(message).because(Cause::parse(code)))
+        }
+        ApiError::Failed(message, code) => ForgeError::Unreachable(Message::from(message).because(Cause::parse(code))),
     }
 }
 

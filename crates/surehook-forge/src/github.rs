@@ -77,12 +77,13 @@ impl Dialect for Github {
 }
 
 impl Client {
-    /// The latest check runs of a commit, as statuses whose context is the name of the run. Other forges have none.
+    /// The check runs of a commit, as statuses whose context is the name of the run. Other forges have none.
     pub async fn check_runs(&self, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
         if self.settings.kind != ForgeKind::Github {
             return Ok(Vec::new());
         }
-        let route = format!("/repos/{full_name}/commits/{sha}/check-runs");
+        // By default, a suite lists only one of its jobs with the same name.
+        let route = format!("/repos/{full_name}/commits/{sha}/check-runs?filter=all");
         let parse = |fields: &Value| check_run(fields, self.clock());
         let mut runs = self.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id).await?;
         if runs.iter().any(|run| run.creator.as_deref() == Some(ACTIONS)) {
@@ -130,7 +131,7 @@ impl Client {
         let page = self.api.get(&route, |body| Vec::<HookDelivery>::deserialize(body).ok()).await?;
         let cursor_in = |query: String| {
             let cursor = url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "cursor");
-            let missing = || ForgeError::Unreachable("the link to the next page of deliveries has no cursor".into());
+            let missing = || ForgeError::invalid("the link to the next page of deliveries has no cursor");
             cursor.map(|(_, cursor)| cursor.into_owned()).ok_or_else(missing)
         };
         Ok(DeliveryPage { deliveries: page.body, next: page.next_query.map(cursor_in).transpose()? })
@@ -166,6 +167,7 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
             // Another app's suite keeps the commit's first branch, also for the builds of later ones.
             branch: line(&fields["check_suite"]["head_branch"]).filter(|_| fields["app"]["slug"] == ACTIONS),
             started_at: time(&fields["started_at"]),
+            is_skipped: fields["conclusion"] == "skipped",
         },
     })
 }

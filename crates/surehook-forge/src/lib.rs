@@ -29,7 +29,6 @@ use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl};
 use uuid::Uuid;
 
-pub use self::api::is_unauthorized;
 use self::api::{Api, Paging};
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
@@ -147,6 +146,17 @@ impl Client {
     /// a token without access also gets, is [`ForgeError::NotFound`].
     pub async fn look_up(&self, id: i64) -> Result<Option<ForgeRepository>, ForgeError> {
         Ok(self.api.get(&self.dialect().repository_route(id), |fields| self.parse_repository(fields)).await?.body)
+    }
+
+    /// Whether the forge redirects a repository's former name to another owner. Gitea sends no webhook for a transfer,
+    /// and does this even if the token can no longer see the repository. GitHub and GitLab do not reveal that.
+    pub async fn redirects_to_other_owner(&self, full_name: &str) -> Result<bool, ForgeError> {
+        if self.settings.kind != ForgeKind::Gitea {
+            return Ok(false);
+        }
+        let location = self.api.redirect_of(&format!("/repos/{full_name}")).await?.unwrap_or_default();
+        let new_name = location.split_once("/api/v1/repos/").map(|(_, name)| name);
+        Ok(new_name.is_some_and(|name| surehook_core::model::forge::name_in(name, &self.settings.org).is_none()))
     }
 
     /// The newest statuses of a commit, in no particular order.

@@ -149,7 +149,10 @@ async fn one_bad_page_fails_the_listing() {
         ] {
             forge.fail(Fault::Route("&page=2", bad));
             let listed = client.repositories().await;
-            assert!(matches!(&listed, Err(ForgeError::Unreachable(text)) if text.contains(cause)), "{listed:?}");
+            assert!(
+                matches!(&listed, Err(ForgeError::Unreachable(text)) if text.to_string().contains(cause)),
+                "{listed:?}"
+            );
         }
     }
     let (forge, client) = start(Dialect::Github, &[]).await;

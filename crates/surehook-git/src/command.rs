@@ -16,6 +16,7 @@ use command_fds::CommandFdExt as _;
 use futures_util::future::BoxFuture;
 use rustix::fs::{Access, access};
 use rustix::process::Signal;
+use surehook_core::model::problem::Cause;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;
@@ -79,6 +80,16 @@ pub enum GitError {
     /// It timed out and was killed.
     #[error("git {0} timed out")]
     Late(&'static str),
+}
+
+impl GitError {
+    pub fn cause(&self) -> Cause {
+        match self {
+            Self::Run(error) => Cause::of_error(error),
+            Self::Failed { stderr, .. } => crate::stderr::cause(stderr),
+            Self::Late(_) => Cause::Timeout,
+        }
+    }
 }
 
 /// The two services of the Git protocol.

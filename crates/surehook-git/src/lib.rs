@@ -32,6 +32,7 @@ pub mod remote;
 pub mod scope;
 mod spawn;
 pub mod stale;
+mod stderr;
 pub mod working_copy;
 
 /// The largest commit, tag or tree that is read. Objects are compressed, so a small push can contain a huge one.

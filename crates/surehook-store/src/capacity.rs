@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use surehook_core::model::message::Message;
+use surehook_core::model::problem::Cause;
 use surehook_outbox::{Database, DatabaseError};
 
 /// The cluster's directory, if the connection is local and the role may see that setting.
@@ -19,24 +21,24 @@ pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
 }
 
 /// Why the database accepts no writes, if it does not. Changes nothing.
-pub async fn probe(database: &Database) -> Result<Option<&'static str>, DatabaseError> {
+pub async fn probe(database: &Database) -> Result<Option<Message>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let sql = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean,
                       has_database_privilege(current_database(), 'TEMPORARY')";
     let row = transaction.query_one(sql, &[]).await?;
-    let cause = match (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?) {
-        (true, _, _) => Some("the database is a read-only replica"),
-        (_, true, _) => Some(READ_ONLY),
+    let found = match (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?) {
+        (true, _, _) => Some(("the database is a read-only replica", Cause::ReadOnly)),
+        (_, true, _) => Some((READ_ONLY, Cause::ReadOnly)),
         // Updates of existing pages still succeed on a full disk, so this writes a new file.
         (_, _, true) => {
             let written = transaction.batch_execute("CREATE TEMPORARY TABLE space_probe AS SELECT 1").await;
-            written.err().as_ref().and_then(rejection)
+            written.err().and_then(|error| Some((rejection(&error)?, Cause::of_error(&error))))
         }
         (false, false, false) => None,
     };
     transaction.rollback().await?;
-    Ok(cause)
+    Ok(found.map(|(text, cause)| Message::from(text).because(cause)))
 }
 
 const READ_ONLY: &str = "the database is read-only";

@@ -4,6 +4,7 @@
 //! repository is pushed to again, and no other endpoint has taken it on.
 
 use jiff::Timestamp;
+use surehook_core::model::forge::name_in;
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
@@ -23,7 +24,7 @@ pub struct Departure {
 
 /// Records the endpoints that have deliveries from this repository, and do not cover its new name.
 pub(super) async fn record(client: &impl Sql, repository: &Repository, new_name: &str) -> Result<(), DatabaseError> {
-    if repository.last_pushed_at.is_none() {
+    if repository.last_pushed_at.is_none() || is_transfer(client, repository, new_name).await? {
         return Ok(());
     }
     let former = covering(client, repository, &repository.name).await?;
@@ -34,6 +35,13 @@ pub(super) async fn record(client: &impl Sql, repository: &Repository, new_name:
     }
     let lost = endpoints::with_deliveries_of(client, &lost, &repository.repository_id.to_string()).await?;
     insert(client, repository, &lost, &former).await
+}
+
+/// Whether the repository leaves the organization of its forge connection. Its former owner then expects no pushes.
+async fn is_transfer(client: &impl Sql, repository: &Repository, new_name: &str) -> Result<bool, DatabaseError> {
+    let sql = "SELECT f.org FROM remotes AS m JOIN forges AS f USING (connection_id) WHERE m.repository_id = $1";
+    let Some(row) = client.query_opt(sql, &[&repository.repository_id]).await? else { return Ok(false) };
+    Ok(name_in(new_name, row.try_get(0)?).is_none())
 }
 
 /// Records the endpoints that follow this repository to its new name, in case a new repository takes the old one.

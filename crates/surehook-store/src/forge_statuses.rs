@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::build::BuildTarget;
 use surehook_core::model::forge::ForgeError;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
@@ -50,6 +51,9 @@ pub struct Undecided {
     pub repository: String,
     pub is_rejected: bool,
     pub error: Option<String>,
+    pub cause: Cause,
+    /// The repositories whose statuses the forge refuses to show.
+    pub rejected_repositories: Vec<String>,
 }
 
 /// A status from a forge, dated by the database's clock.
@@ -108,7 +112,9 @@ pub async fn undecided(
     let sql = format!(
         "SELECT f.connection_id, count(*) AS builds, min(r.name) AS repository,
                 coalesce(bool_or(b.forge_problem = 'rejected'), false) AS is_rejected,
-                (array_agg(b.forge_error ORDER BY b.forge_tried_at DESC) FILTER (WHERE b.forge_problem IS NOT NULL))[1] AS error
+                (array_agg(b.forge_error ORDER BY b.forge_tried_at DESC) FILTER (WHERE b.forge_problem IS NOT NULL))[1] AS error,
+                (array_agg(b.forge_error_cause ORDER BY b.forge_tried_at DESC) FILTER (WHERE b.forge_problem IS NOT NULL))[1] AS cause,
+                coalesce(array_agg(DISTINCT r.name) FILTER (WHERE b.forge_problem = 'rejected'), '{{}}') AS rejected_repositories
            FROM {ON_FORGES}, forges AS f
           WHERE {IS_OPEN} AND {IS_UNDECIDED} AND f.connection_id = m.connection_id
             AND (f.paused OR m.stopped IS NULL AND (f.missing = 0 OR b.forge_problem IS DISTINCT FROM 'rejected'))
@@ -118,7 +124,10 @@ pub async fn undecided(
           GROUP BY f.connection_id"
     );
     let read = |row: &Row| -> Result<Undecided, DatabaseError> {
-        Ok(read_row!(row => Undecided { connection_id, builds, repository, is_rejected, error }))
+        Ok(read_row!(row => Undecided {
+            connection_id, builds, repository, is_rejected, error, rejected_repositories;
+            cause: row.try_get::<_, Option<&str>>("cause")?.map(Cause::parse).unwrap_or_default(),
+        }))
     };
     query(database, &sql, &grace_s, deadlines).await?.iter().map(read).collect()
 }
@@ -147,10 +156,11 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
         return Ok(());
     }
     let sql = "
-        INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator, forge_key, created_at)
-        SELECT $1::uuid, sha, state, context, description, target_url, creator, forge_key, least(created_at, clock_timestamp())
-          FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::timestamptz[])
-               WITH ORDINALITY AS n (sha, state, context, description, target_url, creator, forge_key, created_at, rank)
+        INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator, forge_key, created_at, is_skipped)
+        SELECT $1::uuid, sha, state, context, description, target_url, creator, forge_key, least(created_at, clock_timestamp()),
+               is_skipped
+          FROM unnest($2::text[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::timestamptz[], $10::boolean[])
+               WITH ORDINALITY AS n (sha, state, context, description, target_url, creator, forge_key, created_at, is_skipped, rank)
          WHERE NOT EXISTS (SELECT FROM commit_statuses AS s
                             WHERE s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context
                               AND (s.forge_key = n.forge_key
@@ -165,8 +175,9 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
     let creators = Vec::from_iter(new.iter().map(|new| new.status.creator));
     let keys = Vec::from_iter(new.iter().map(|new| new.key));
     let times = Vec::from_iter(new.iter().map(|new| new.created_at));
+    let skipped = Vec::from_iter(new.iter().map(|new| new.origin.is_skipped));
     let params: Params<'_> =
-        &[&repository_id, &shas, &states, &contexts, &descriptions, &urls, &creators, &keys, &times];
+        &[&repository_id, &shas, &states, &contexts, &descriptions, &urls, &creators, &keys, &times, &skipped];
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     // Otherwise two concurrent reads would both find a status new.
@@ -226,7 +237,7 @@ pub async fn record_read(
 
 /// Records failed reads, unless the connection was changed after they started.
 pub async fn record_failure(database: &Database, reads: &[DueRead], error: &ForgeError) -> Result<(), DatabaseError> {
-    let sql = "UPDATE expected_builds SET forge_tried_at = clock_timestamp(), forge_problem = $3, forge_error = $4
+    let sql = "UPDATE expected_builds SET forge_tried_at = clock_timestamp(), forge_problem = $3, forge_error = $4, forge_error_cause = $6
                 WHERE (event_id, endpoint_id) IN (
                       SELECT n.event_id, n.endpoint_id FROM unnest($1::uuid[], $2::uuid[]) AS n (event_id, endpoint_id))
                   AND coalesce(forge_tried_at <= $5, true)";
@@ -238,8 +249,9 @@ pub async fn record_failure(database: &Database, reads: &[DueRead], error: &Forg
     let events = Vec::from_iter(reads.iter().map(|read| read.build.push.event_id));
     let endpoints = Vec::from_iter(reads.iter().map(|read| read.build.endpoint_id));
     let message = error.to_string();
+    let cause = error.cause().to_string();
     let as_of = reads.first().map(|read| read.as_of);
-    database.session().await?.execute(sql, &[&events, &endpoints, &problem, &message, &as_of]).await.map(drop)
+    database.session().await?.execute(sql, &[&events, &endpoints, &problem, &message, &as_of, &cause]).await.map(drop)
 }
 
 /// Forgets the failed reads of a connection whose settings have changed, and requests them again.

@@ -7,14 +7,16 @@
 #![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
 pub mod access;
-pub mod alert_causes;
 pub mod alert_changes;
+pub mod alert_pages;
+pub mod alert_scopes;
 pub mod alerts;
 pub mod audit;
 pub mod blockers;
 pub mod branches;
-pub mod build_alerts;
 pub mod build_checks;
+pub mod build_queues;
+pub mod build_demands;
 pub mod build_reports;
 pub mod build_times;
 pub mod capacity;
@@ -38,10 +40,12 @@ pub mod links;
 pub mod lookup;
 pub mod manifest;
 pub mod manifest_lock;
+pub mod missing_builds;
 pub mod outages;
 mod poll_periods;
 pub mod postgres;
 pub mod privileges;
+pub mod public_urls;
 pub mod pull_request_changes;
 pub mod push_search;
 pub mod pushes;
@@ -56,9 +60,11 @@ pub mod scopes;
 pub mod self_checks;
 pub mod sequence;
 pub mod sessions;
+mod shared_pushes;
 pub mod status_reads;
 pub mod statuses;
 pub mod storages;
+pub mod token_expiry;
 pub mod tokens;
 pub mod unknown_statuses;
 pub mod watches;
@@ -108,6 +114,11 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20261231_poll_notifications",
     "20270101_retained_clone_urls",
     "20270101_status_read_requests",
+    "20270102_error_causes",
+    "20270102_alert_pages",
+    "20270102_outcome_checks",
+    "20270102_build_queues",
+    "20270102_build_filters",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::alert::kind_names;
 use surehook_core::model::message::ReasonCode;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::{Row, error::SqlState};
@@ -128,6 +128,7 @@ impl Repository {
 pub struct Reason<'a> {
     pub message: &'a str,
     pub code: Option<ReasonCode>,
+    pub cause: Cause,
 }
 
 /// A repository to register.
@@ -254,7 +255,7 @@ pub async fn set_followed_state(
     state: RepositoryState,
     reason: Option<&str>,
 ) -> Result<StateChange, DatabaseError> {
-    let reason = reason.map(|message| Reason { message, code: None });
+    let reason = reason.map(|message| Reason { message, code: None, cause: Cause::Unspecified });
     set_state(database, repository_id, &["active", "unavailable", "held"], state, reason, None).await
 }
 
@@ -321,7 +322,9 @@ async fn set_state(
         }
         RepositoryState::Unavailable => {
             alerts::resolve(&transaction, &[held], &subject).await?;
-            alerts::open(&transaction, unavailable, &subject, name, &details).await?;
+            let problem = Problem::new(Kind::RepositoryUnavailable, &subject, name, &details);
+            alerts::raise(&transaction, &problem.with_cause(reason.map(|reason| reason.cause).unwrap_or_default()))
+                .await?;
         }
         RepositoryState::Held => {
             alerts::resolve(&transaction, &[unavailable], &subject).await?;

@@ -1,6 +1,6 @@
 //! Checks that every running server checks its build deadlines.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::build_checks;
@@ -15,7 +15,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     let mut problems = Vec::new();
     for (storage_id, node) in build_checks::stalled(database, enabled_at).await? {
         let details = format!("build deadlines are not being checked on {node}, so missing builds go unnoticed");
-        let problem = Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details);
+        let problem =
+            Problem::new(Kind::LoopFailing, format!("builds:{storage_id}"), node, details).with_cause(Cause::Stalled);
         problems.push(allow_catching_up(&database.session().await?, problem).await?);
     }
     Ok(problems.into_iter().map(Finding::problem).collect())

@@ -1,6 +1,6 @@
 //! Checks for database conditions that block delivery or weaken its guarantees.
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Problem};
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
@@ -44,15 +44,18 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
 async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {
     let mut revokes = diagnostics::unsafe_public_grants(database).await?;
     let mut found = Vec::new();
+    let mut members = Vec::new();
     if !revokes.is_empty() {
+        members.push(Member::new("PUBLIC", "PUBLIC"));
         found.push("PUBLIC can call or influence functions that run as the owner of the outbox".to_owned());
     }
     let (roles, statements): (Vec<_>, Vec<_>) = privileges::exposed_roles(database).await?.into_iter().unzip();
     if !roles.is_empty() {
         found.push(format!("other roles have privileges on surehook's tables: {}", roles.join(", ")));
     }
+    members.extend(roles.iter().map(|role| Member::new(role, role)));
     revokes.extend(statements);
-    let problem = Problem::new(Kind::DatabasePrivileges, DATABASE_SUBJECT, "", found.join("; "));
+    let problem = Problem::new(Kind::DatabasePrivileges, DATABASE_SUBJECT, "", found.join("; ")).with_members(members);
     let advice = format!("Run: {}\nA producer needs only EXECUTE on outbox_publish.", revokes.join(" "));
     Ok((!found.is_empty()).then(|| Finding::problem(problem).with_advice(advice)))
 }

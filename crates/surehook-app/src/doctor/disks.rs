@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use surehook_core::files::Space;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_store::{capacity, lookup};
 use uuid::Uuid;
 
@@ -59,7 +59,8 @@ fn evaluate(directory: &Directory) -> Vec<Finding> {
     let Ok(space) = Space::of(path) else { return vec![Finding::unchecked(KINDS)] };
     let disk = format!("the disk of {contents} on {}", surehook_core::config::node_name());
     let finding = |kind: Kind, state: &str, is_tentative: bool| {
-        let problem = Problem::new(kind, subject, "", format!("{disk} is {state}: {space}"));
+        let cause = if kind == Kind::DiskFull { space.lack() } else { Cause::Unspecified };
+        let problem = Problem::new(kind, subject, "", format!("{disk} is {state}: {space}")).with_cause(cause);
         let advice = format!("{}\nIt contains {}", kind.advice("").join("\n"), path.display());
         Finding::problem(Problem { is_tentative, ..problem }).with_advice(advice).with_check("disk")
     };

@@ -1,15 +1,17 @@
 //! Checks for endpoints that fail, are paused, are invalid, match nothing or have an expiring certificate, and that alerts can reach somebody.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::alerting::affected;
+use surehook_capture::alerting::members::{self, FAILING_MAX_S};
 use surehook_capture::payload::formats::template::SafeText;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::filter::PushFilter;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{self, CertificateSummary, FailingEndpoint, StoredEndpoint};
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
@@ -24,8 +26,6 @@ use crate::AppError;
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
 
-/// Shorter failures are left to the retries.
-const FAILING_MAX_S: f64 = 60.0;
 /// How long before its expiry a client certificate is reported.
 const CERTIFICATE_NOTICE: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// The number of recent deliveries that are searched for a match of a suspect pattern.
@@ -55,6 +55,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     let session = database.session().await?;
     let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
     affected::name_deliveries(&session, &mut problems).await?;
+    members::add(&session, &mut problems, Duration::MAX).await?;
     for name in &health.endpoints_paused {
         problems.push(Problem::new(Kind::EndpointPaused, name, name, format!("{name} is paused")));
     }
@@ -135,10 +136,11 @@ fn renamed(departure: &Departure, endpoints: &[StoredEndpoint]) -> Option<Findin
 fn expiring_certificate(endpoint: &StoredEndpoint, now: Timestamp) -> Option<Problem> {
     let expires_at = CertificateSummary::of(&endpoint.settings.client_identity.as_ref()?.certificate)?.expires_at;
     let name = endpoint.name.as_str();
-    let verb = if expires_at < now { "expired" } else { "expires" };
+    let (verb, cause) =
+        if expires_at < now { ("expired", Cause::CertificateExpired) } else { ("expires", Cause::Unspecified) };
     let details = format!("the client certificate of endpoint {name} {verb} at {expires_at}");
     (expires_at < now + CERTIFICATE_NOTICE)
-        .then(|| Problem::new(Kind::ClientCertificateExpiring, endpoint.endpoint_id, name, details))
+        .then(|| Problem::new(Kind::ClientCertificateExpiring, endpoint.endpoint_id, name, details).with_cause(cause))
 }
 
 /// Finds the filters that cannot be read, and those that no longer select the pushes that they used to.
@@ -246,18 +248,22 @@ fn unmatched(endpoints: Vec<UnmatchedEndpoint>) -> Vec<Finding> {
     let mut by_scope = BTreeMap::new();
     for endpoint in endpoints {
         if endpoint.expects_pushes {
-            by_scope.entry(endpoint.scope.clone()).or_insert((endpoint, -1)).1 += 1_i64;
+            let member = Member::new(endpoint.endpoint_id, &endpoint.name);
+            by_scope.entry(endpoint.scope.clone()).or_insert((endpoint, Vec::new())).1.push(member);
         } else {
             let problem = Problem::new(Kind::EndpointUnused, endpoint.endpoint_id, endpoint.name, endpoint.problem);
             findings.push(Finding::problem(problem).with_advice(endpoint.advice));
         }
     }
-    findings.extend(by_scope.into_iter().map(|(scope, (first, others))| {
-        let details = match others {
+    findings.extend(by_scope.into_iter().map(|(scope, (first, members))| {
+        let details = match members.len() - 1 {
             0 => first.problem,
-            _ => format!("{}; this also affects {}", first.problem, count(others, "other endpoint", "other endpoints")),
+            others => {
+                format!("{}; this also affects {}", first.problem, count(others, "other endpoint", "other endpoints"))
+            }
         };
-        Finding::problem(Problem::new(Kind::EndpointUnmatched, scope, first.name, details)).with_advice(first.advice)
+        let problem = Problem::new(Kind::EndpointUnmatched, scope, first.name, details).with_members(members);
+        Finding::problem(problem).with_advice(first.advice)
     }));
     findings
 }

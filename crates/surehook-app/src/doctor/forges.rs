@@ -1,6 +1,6 @@
 //! Checks that forge connections are listed on time, follow all their repositories, and receive their inbound hooks.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forge_statuses::{self, Undecided};
@@ -8,12 +8,13 @@ use surehook_store::forges;
 
 use super::Finding;
 use super::overdue::allow_catching_up;
+use super::parts::{about, combine};
 use crate::AppError;
-use crate::forges::{ForgeHealth, ForgeView, expiry_notice};
+use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice};
 use crate::wording::{count, when};
 
 /// A forge may fail for this long after a build's deadline before that is a problem.
-const STATUS_GRACE_S: i32 = 60;
+pub(super) const STATUS_GRACE_S: i32 = 60;
 const NAMED_MAX: usize = 3;
 const SILENT_NAMED_MAX: usize = 10;
 
@@ -40,7 +41,9 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
             Some(problem) if is_only_late => Some(allow_catching_up(&session, problem).await?),
             reading => reading,
         };
-        let problems = [reading, skipped(&forge), hooks(&forge), expiry(&forge)];
+        let (rejected, unreachable): (Vec<_>, Vec<_>) =
+            reading.into_iter().chain(expiry(&forge)).partition(|problem| problem.kind == Kind::ForgeRejected);
+        let problems = [combine(unreachable), combine(rejected), skipped(&forge), hooks(&forge)];
         findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
         findings.extend(problems.into_iter().flatten().map(Finding::problem));
     }
@@ -55,22 +58,26 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     if forge.status == ForgeHealth::Overdue {
         let details =
             format!("its listing is overdue; the last one finished {}", when(forge.last_listing_at, forge.as_of));
-        return Some(problem(Kind::ForgeUnreachable, forge, &details));
+        return Some(problem(Kind::ForgeUnreachable, forge, &details).with_cause(Cause::Overdue));
     }
     let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
-    Some(Problem { is_tentative: !failure_persists, ..problem(kind, forge, forge.last_error.as_ref()?) })
+    let failure = problem(kind, forge, forge.last_error.as_ref()?).with_cause(forge.last_error_cause);
+    Some(Problem { is_tentative: !failure_persists, ..failure })
 }
 
-/// It has a subject of its own, so that its open alert does not hide a rejection.
+/// Once the token has expired, the rejected listing names the cause.
 fn expiry(forge: &ForgeView) -> Option<Problem> {
     let notice = expiry_notice(forge.token_expires_at, forge.as_of)?;
-    let subject = format!("{}/token", forge.connection_id);
-    Some(Problem { subject, ..problem(Kind::ForgeRejected, forge, &notice) })
+    let cause =
+        if forge.token_expires_at > Some(forge.as_of) { Cause::CredentialsExpiring } else { Cause::Unspecified };
+    Some(about(problem(Kind::ForgeRejected, forge, &notice).with_cause(cause), "token"))
 }
 
 /// Builds that cannot be decided share the alert of a failing listing, and open it at once.
 fn with_overdue_builds(listing: Option<Problem>, forge: &ForgeView, overdue: Option<&Undecided>) -> Option<Problem> {
-    let Some(Undecided { builds, repository, is_rejected, error, .. }) = overdue else { return listing };
+    let Some(Undecided { builds, repository, is_rejected, error, cause, rejected_repositories, .. }) = overdue else {
+        return listing;
+    };
     let unknown = format!(
         "the state of {} is unknown, such as one of {repository}",
         count(*builds, "overdue build", "overdue builds")
@@ -81,6 +88,8 @@ fn with_overdue_builds(listing: Option<Problem>, forge: &ForgeView, overdue: Opt
             let kind = if *is_rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
             let error = error.as_deref().unwrap_or("the reads are behind schedule");
             problem(kind, forge, &format!("cannot read commit statuses, so {unknown}: {error}"))
+                .with_cause(*cause)
+                .with_members(rejected_repositories.iter().map(|name| Member::new(name, name)))
         }
     })
 }
@@ -91,13 +100,23 @@ fn skipped(forge: &ForgeView) -> Option<Problem> {
         Vec::from_iter(forge.skipped.iter().filter(|skipped| skipped.is_persistent || forge.failures == 0));
     skipped.sort_by_key(|skipped| !skipped.is_persistent);
     let mut parts = Vec::new();
+    let mut members = Vec::from_iter(skipped.iter().map(|skipped| skipped_member(forge, skipped)));
     if forge.missing > 0 {
         parts.push(format!("the forge no longer lists {} of the followed repositories", forge.missing));
+        members.push(Member { cause: Cause::NotVisible, ..Member::new(forge.connection_id, &forge.name) });
     }
     parts.extend(skipped.iter().take(NAMED_MAX).map(|skipped| format!("{} ({})", skipped.name, skipped.reason)));
     parts.extend((skipped.len() > NAMED_MAX).then(|| format!("and {} more", skipped.len() - NAMED_MAX)));
     let is_tentative = forge.missing == 0 && !skipped.iter().any(|skipped| skipped.is_persistent);
-    (!parts.is_empty()).then(|| Problem { is_tentative, ..problem(Kind::ForgeIncomplete, forge, &parts.join("; ")) })
+    let incomplete = problem(Kind::ForgeIncomplete, forge, &parts.join("; ")).with_members(members);
+    (!parts.is_empty()).then_some(Problem { is_tentative, ..incomplete })
+}
+
+/// It is identified by its name, because a repository that cannot be followed has no id.
+fn skipped_member(forge: &ForgeView, skipped: &SkippedRepository) -> Member {
+    let SkippedRepository { name, reason, is_persistent, cause } = skipped;
+    let details = Some(format!("{}: {name} ({reason})", forge.name));
+    Member { cause: *cause, is_tentative: !is_persistent, details, ..Member::new(name, name) }
 }
 
 fn hooks(forge: &ForgeView) -> Option<Problem> {
@@ -111,5 +130,12 @@ fn hooks(forge: &ForgeView) -> Option<Problem> {
             format!("the forge's webhook is silent: it has not reported the latest changes in {}", names.join(", "))
         }
     };
-    Some(problem(Kind::ForgeHooksRejected, forge, &details))
+    // Rejected webhooks make repositories silent too. They have no cause of their own, so a repair does not page.
+    let mut members = Vec::from_iter(forge.silent.iter().map(|name| Member::new(name, name)));
+    let mut cause = Cause::Unspecified;
+    if forge.hook_error.is_some() {
+        members.insert(0, Member::new(forge.connection_id, &forge.name));
+        cause = Cause::CredentialsRejected;
+    }
+    Some(problem(Kind::ForgeHooksRejected, forge, &details).with_cause(cause).with_members(members))
 }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_git::stale;
 use surehook_store::repositories::{Origin, Repository};
 
 use super::Finding;
 
 /// A lock younger than this may belong to a running git process.
-const AGE: Duration = Duration::from_secs(60);
+pub(super) const AGE: Duration = Duration::from_secs(60);
 const NAMED_MAX: usize = 10;
 
 pub(super) fn check(repository: &Repository, git_dir: &Path) -> Option<Finding> {
@@ -18,7 +18,7 @@ pub(super) fn check(repository: &Repository, git_dir: &Path) -> Option<Finding> 
     let name = &repository.name;
     let paths = Vec::from_iter(locks.iter().take(NAMED_MAX).map(|lock| lock.display().to_string())).join(", ");
     let details = format!("pushes to {name} are blocked by a lock that is older than a minute: {paths}");
-    let problem = Problem::new(Kind::RefLocked, repository.repository_id, name, details);
+    let problem = Problem::new(Kind::RefLocked, repository.repository_id, name, details).with_cause(Cause::Locked);
     // The server removes the stale locks of a hosted repository before each push.
     let problem = Problem { is_tentative: repository.origin == Origin::Hosted, ..problem };
     (!locks.is_empty()).then(|| Finding::problem(problem))

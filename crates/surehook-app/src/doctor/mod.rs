@@ -12,11 +12,15 @@ mod finding;
 mod forges;
 mod imported;
 mod jobs;
+#[cfg(test)]
+mod kinds_table;
 mod locks;
 mod missing_builds;
 mod missing_builds_text;
 pub mod monitor;
 mod overdue;
+mod parts;
+mod public_urls;
 mod relay;
 mod remotes;
 mod repositories;
@@ -24,7 +28,10 @@ mod retention;
 mod secrets;
 mod self_check;
 mod storage;
+mod tokens;
+mod watch_tests;
 mod watches;
+mod without_ci;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,7 +44,9 @@ use surehook_core::config::timings::Timings;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
-use surehook_store::conditions::{HAS_FORGES, HAS_MISSING_BUILDS, HAS_REMOTES};
+use surehook_store::conditions::{
+    HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_WATCHES,
+};
 use surehook_store::lookup::{self, Health};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -64,11 +73,15 @@ enum Check {
     Disks,
     Files,
     Database,
+    WatchTests,
+    PublicUrls,
+    Tokens,
     Secrets,
     Deliveries,
     Endpoints,
-    Builds,
+    // It takes over the alerts that release 0.3.0 opened under the name of the next check.
     MissingBuilds,
+    Builds,
     Jobs,
     Retention,
     Repositories,
@@ -84,11 +97,14 @@ impl Check {
             Self::Disks => disks::check(app).await,
             Self::Files => files::check(app, purpose).await,
             Self::Database => database::check(&app.database, health, purpose).await,
+            Self::WatchTests => watch_tests::check(&app.database).await,
+            Self::PublicUrls => public_urls::check(&app.database).await,
+            Self::Tokens => tokens::check(&app.database).await,
             Self::Secrets => secrets::check(app).await,
             Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
             Self::Endpoints => endpoints::check(&app.database, health).await,
             Self::Builds => builds::check(&app.database).await,
-            Self::MissingBuilds => missing_builds::check(&app.database, purpose).await,
+            Self::MissingBuilds => missing_builds::check(&app.database).await,
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,
@@ -102,6 +118,9 @@ impl Check {
     /// The SQL condition without which the check finds no problem.
     fn precondition(self) -> Option<&'static str> {
         match self {
+            Self::WatchTests => Some(HAS_WATCHES),
+            Self::PublicUrls => Some(HAS_PUBLIC_URLS),
+            Self::Tokens => Some(HAS_EXPIRING_TOKENS),
             Self::Builds => Some(HAS_BUILD_DEADLINES),
             Self::MissingBuilds => Some(HAS_MISSING_BUILDS),
             Self::Jobs => Some(HAS_JOBS),

@@ -19,7 +19,9 @@ use crate::{App, AppError};
 const REST_FACTOR: u32 = 20;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(120);
 /// A check is reported after this many consecutive failures.
-const FAILURES_MAX: u32 = 3;
+pub(super) const FAILURES_MAX: u32 = 3;
+/// The checks run once in this many intervals of the alerting loop.
+pub const ALERT_INTERVALS: u32 = 3;
 
 /// The schedule of the checks in one process.
 pub struct Monitor {

@@ -2,7 +2,8 @@
 
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::forge::ForgeKind;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::message::Message;
+use surehook_core::model::problem::{Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons;
@@ -10,6 +11,7 @@ use surehook_store::forges::pull_requests::{self, UnsentPull};
 use surehook_store::relay::{self, RelayHealth};
 
 use super::Finding;
+use super::parts::{about, combine};
 use crate::AppError;
 use crate::wording::count;
 
@@ -28,13 +30,15 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     // Without such an endpoint, a missed webhook only delays a poll.
     for connection in connections.iter().filter(|connection| kinds.contains(&connection.kind.as_str())) {
         let failure = failures.get(&connection.connection_id);
-        findings.extend(failure.map(|error| Finding::problem(comparison_failure(connection, error))));
-        findings.extend(unsent_pull_requests(connection, &unsent).map(Finding::problem));
+        let mut found = Vec::from_iter(failure.map(|error| comparison_failure(connection, error)));
+        found.extend(unsent_pull_requests(connection, &unsent));
         if connection.kind == ForgeKind::Github.as_str() {
-            findings.extend(problems(connection).map(Finding::problem));
+            found.extend(problems(connection));
         } else if connection.has_received_hooks {
-            findings.extend(outage(connection).map(Finding::problem));
+            found.extend(outage(connection));
         }
+        let (lost, failing): (Vec<_>, Vec<_>) = found.into_iter().partition(|problem| problem.kind == Kind::HooksLost);
+        findings.extend([failing, lost].into_iter().filter_map(combine).map(Finding::problem));
         if !connection.has_received_hooks {
             let name = &connection.name;
             let found = format!(
@@ -50,10 +54,10 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     Ok(findings)
 }
 
-fn comparison_failure(connection: &RelayHealth, error: &str) -> Problem {
+fn comparison_failure(connection: &RelayHealth, error: &Message) -> Problem {
     let RelayHealth { connection_id, name, .. } = connection;
     let details = format!("forge {name}: missed pull requests cannot be found, because these cannot be read: {error}");
-    Problem::new(Kind::RecoveryFailing, format!("{connection_id}/pull_requests"), name, details)
+    about(Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(error.cause()), "pull_requests")
 }
 
 fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<Problem> {
@@ -63,17 +67,16 @@ fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<
     let mut parts = Vec::from_iter(unsent.iter().take(NAMED_MAX).map(describe));
     parts.extend((unsent.len() > NAMED_MAX).then(|| format!("and {} more", unsent.len() - NAMED_MAX)));
     let details = format!("forge {name}: a missed webhook cannot be reconstructed for {}", parts.join("; "));
-    // The newest is part of the subject, so that an open alert does not hide it.
-    let newest = unsent.first()?;
-    Some(Problem::new(
-        Kind::HooksLost,
-        format!("{connection_id}/{}#{}", newest.repository, newest.number),
-        name,
-        details,
-    ))
+    let member = |pull: &&UnsentPull| {
+        let label = format!("{}#{}", pull.repository, pull.number);
+        let details = format!("forge {name}: a missed webhook cannot be reconstructed for {}", describe(pull));
+        Member { details: Some(details), ..Member::new(&label, &label) }
+    };
+    let problem = Problem::new(Kind::HooksLost, connection_id, name, details).with_members(unsent.iter().map(member));
+    (!unsent.is_empty()).then_some(problem)
 }
 
-/// Each outage is a subject of its own, so that a second one within the day is not hidden by the first one's alert.
+/// Each outage is a member of its own, so that a second one within the day pages too.
 fn outage(connection: &RelayHealth) -> Option<Problem> {
     let RelayHealth { connection_id, name, gap_since, gap_found_at, .. } = connection;
     let (since, until) = gap_since.zip(*gap_found_at)?;
@@ -81,7 +84,7 @@ fn outage(connection: &RelayHealth) -> Option<Problem> {
         "forge {name}: comments, releases and other events that it sent between {since:.0} and {until:.0} may be lost, \
          because no server was available or the database was restored; pushes and the heads of pull requests are not"
     );
-    Some(Problem::new(Kind::HooksLost, format!("{connection_id}/{}", until.as_second()), name, details))
+    Some(about(Problem::new(Kind::HooksLost, connection_id, name, details), &until.as_second().to_string()))
 }
 
 fn problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> {
@@ -95,9 +98,9 @@ fn problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> {
             "deliveries were not listed for more than three days after {since:.0}, and GitHub has discarded the oldest"
         )
     });
-    let lost =
-        gap.or_else(|| (*lost > 0).then(|| format!("{} did not arrive within GitHub's three days", webhooks(*lost))));
-    [(Kind::RecoveryFailing, failing), (Kind::HooksLost, lost)].into_iter().filter_map(move |(kind, details)| {
-        Some(Problem::new(kind, connection_id, name, format!("forge {name}: {}", details?)))
-    })
+    let lost = (*lost > 0).then(|| format!("{} did not arrive within GitHub's three days", webhooks(*lost)));
+    let problem = |kind, details: String| Problem::new(kind, connection_id, name, format!("forge {name}: {details}"));
+    let failing = failing.map(|details| problem(Kind::RecoveryFailing, details));
+    let gap = gap.map(|details| about(problem(Kind::HooksLost, details), "gap"));
+    [failing, gap, lost.map(|details| problem(Kind::HooksLost, details))].into_iter().flatten()
 }

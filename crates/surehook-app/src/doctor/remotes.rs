@@ -1,6 +1,6 @@
 //! Checks that followed repositories are polled on time and without errors, and that their inbound hooks are accepted.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::Database;
 use surehook_store::remotes::{self, Remote, polls};
@@ -28,7 +28,9 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     }];
     if lag_s > OVERDUE_AFTER_S {
         let found = format!("a poll is overdue by {}", span_words(lag_s.unsigned_abs()));
-        let problem = Problem::new(Kind::PollsOverdue, "remotes", "", found);
+        let problem = Problem::new(Kind::PollsOverdue, "remotes", "", found)
+            .with_cause(Cause::Overdue)
+            .with_members(polls::overdue(&session, OVERDUE_AFTER_S).await?);
         findings.push(Finding::problem(allow_catching_up(&session, problem).await?));
     }
     let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;
@@ -47,7 +49,7 @@ fn problems(remote: &Remote) -> impl Iterator<Item = Problem> {
     let name = &remote.repository.name;
     let hooks = remote.hook_error.as_ref().map(|error| {
         let details = format!("{name}: inbound webhooks are rejected, so pushes wait for a poll: {error}");
-        Problem::new(Kind::HooksRejected, id, name, details)
+        Problem::new(Kind::HooksRejected, id, name, details).with_cause(Cause::CredentialsRejected)
     });
     // Capture opens and resolves the alert of this kind whose subject is the repository's id.
     let subject = format!("{id}:remote");

@@ -1,6 +1,6 @@
 //! Checks what the database knows about repositories that send no webhooks.
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Problem};
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_core::text::text;
 use surehook_outbox::Database;
 use surehook_store::evidence::{self, HeldRefs};
@@ -55,7 +55,10 @@ fn rewound(missing: &[RecordedRepository]) -> Problem {
     if !named.is_empty() {
         details += &format!("; it no longer knows these repositories, which send no webhooks: {}", named.join(", "));
     }
+    let members = missing.iter().map(|repository| Member::new(&repository.name, &repository.name));
+    let database = Member::new(DATABASE_SUBJECT, DATABASE_SUBJECT);
     Problem::new(Kind::DatabaseRewound, DATABASE_SUBJECT, "", details)
+        .with_members([database].into_iter().chain(members))
 }
 
 fn standby(Standby { node, active_node }: Standby) -> Finding {
@@ -86,11 +89,15 @@ fn unserved(UnservedStorage { storage_id, node, example, repositories }: Unserve
 /// One cause often affects many repositories of a forge, so a watch has one alert.
 fn skipped(watch: &Watch) -> Option<Problem> {
     let skipped = &watch.status.skipped;
-    let named = skipped.iter().take(SKIPPED_NAMED_MAX);
-    let mut lines = Vec::from_iter(named.map(|(path, reason)| format!("{path} sends no webhooks: {reason}")));
+    let members = Vec::from_iter(skipped.iter().map(|(path, reason)| Member {
+        details: Some(format!("{path} sends no webhooks: {reason}")),
+        ..Member::new(path, path)
+    }));
+    let mut lines = Vec::from_iter(members.iter().take(SKIPPED_NAMED_MAX).filter_map(|member| member.details.clone()));
     if skipped.len() > lines.len() {
         lines.push(format!("and {} more", skipped.len() - lines.len()));
     }
     let name = shell_quote(&watch.path);
-    (!lines.is_empty()).then(|| Problem::new(Kind::WatchSkipped, watch.watch_id, name, lines.join("; ")))
+    (!lines.is_empty())
+        .then(|| Problem::new(Kind::WatchSkipped, watch.watch_id, name, lines.join("; ")).with_members(members))
 }

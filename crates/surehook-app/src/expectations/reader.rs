@@ -52,7 +52,7 @@ pub(super) struct Reader<'a> {
 pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Result<Client, ReadError> {
     let forge = forges::find(&database.session().await?, connection_id).await?;
     let forge = forge.ok_or_else(|| ForgeError::NotFound("the connection was removed".into()))?;
-    Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error)))??)
+    Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error).into()))??)
 }
 
 impl<'a> Reader<'a> {

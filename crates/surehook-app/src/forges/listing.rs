@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, ForgeRepository};
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
-use surehook_forge::{Client, is_unauthorized};
+use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
 use surehook_store::forges::{self, Forge, budgets};
@@ -89,12 +90,12 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
         Err(ReconcileError::Local(error)) => (PollError::unreachable(error.message.clone()), None, error),
         Err(ReconcileError::Forge(error)) => match &error {
             ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
-                (PollError::rejected(error.to_string()), None, listing_error(&error))
+                (PollError::rejected(error.to_string()).because(error.cause()), None, listing_error(&error))
             }
             ForgeError::RateLimited(wait) => {
-                (PollError::unreachable(error.to_string()), Some(*wait), listing_error(&error))
+                (PollError::unreachable(error.to_string()).because(error.cause()), Some(*wait), listing_error(&error))
             }
-            ForgeError::Unreachable(message) => (PollError::unreachable(message), None, listing_error(&error)),
+            ForgeError::Unreachable(message) => (PollError::unreachable(message.clone()), None, listing_error(&error)),
         },
     };
     let retry_after = forge.schedule().after_failed_listing(&recorded, wait);
@@ -107,7 +108,7 @@ async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, Reconcile
     let client = forge.client(&app.database).await??;
     let listing = Listing::read(&client, forge.as_of).await;
     // Only the listing decides this, because a 401 for another route may concern one repository.
-    let is_rejected = listing.as_ref().is_err_and(is_unauthorized);
+    let is_rejected = listing.as_ref().is_err_and(|error| error.cause() == Cause::CredentialsRejected);
     budgets::set_token_rejected(&app.database.session().await?, forge.connection_id, is_rejected).await?;
     let listing = listing?;
     Reconciler::new(app, forge, client).await?.run(listing, prune).await

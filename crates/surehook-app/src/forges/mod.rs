@@ -37,6 +37,7 @@ pub use self::budget::{AUTOMATIC_INTERVAL, ForgeBudget};
 pub(crate) use self::coverage::Coverage;
 use self::listing::Listing;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
+pub(crate) use self::views::SkippedRepository;
 pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
 use super::remotes::hook::generate_secret;
 use super::repositories::lifecycle::{self, DeleteRepository};

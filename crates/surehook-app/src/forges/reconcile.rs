@@ -11,6 +11,8 @@ use surehook_capture::repository::hosted::Storage;
 use surehook_core::model::first_fetch::{FirstFetch, Provenance};
 use surehook_core::model::forge::{ForgeError, ForgeRepository, name_in};
 use surehook_core::model::forge_identity::ForgeIdentity;
+use surehook_core::model::message::Message;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::RemoteUrl;
 use surehook_forge::Client;
 use surehook_git::backend::ObjectFormat;
@@ -124,7 +126,8 @@ impl<'a> Reconciler<'a> {
                 if !matches!(self.forge.unfollowed.get(&found.id), Some(Unfollowed::Failed { .. })) {
                     tracing::warn!(forge = self.forge.name, repository = name, reason, "cannot follow a repository");
                 }
-                unfollowed.insert(found.id, Unfollowed::Failed { name, reason, first_fetch });
+                let cause = error.message.cause().to_string();
+                unfollowed.insert(found.id, Unfollowed::Failed { name, reason, cause, first_fetch });
             }
         }
         self.schedule_polls(listed).await?;
@@ -198,11 +201,13 @@ impl<'a> Reconciler<'a> {
         }
         absent.retain(|member| member.stopped.is_none());
         let total = absent.len();
+        let mut unconfirmed = Vec::new();
         if !prune && ((listed.is_empty() && total > 1) || (total > GONE_AT_ONCE_MAX && total * 2 > followed)) {
             // One whose name another repository has taken must not be polled.
-            absent.retain(|member| member.is_removed || names.contains(&member.name));
+            (absent, unconfirmed) =
+                absent.into_iter().partition(|member| member.is_removed || names.contains(&member.name));
         }
-        let unconfirmed = total - absent.len();
+        let unconfirmed = unconfirmed.len() - self.confirm_transfers(&unconfirmed).await?;
         for member in absent {
             match self.client.look_up(member.upstream_id).await {
                 Ok(Some(found)) if self.is_other(member, &found) => self.release_id(member, &found, prune).await?,
@@ -217,9 +222,12 @@ impl<'a> Reconciler<'a> {
                     tracing::warn!(
                         forge = self.forge.name,
                         repository = member.name,
-                        error,
+                        %error,
                         "cannot look up a repository"
                     );
+                }
+                Err(ForgeError::NotFound(_)) if self.is_redirected(member).await => {
+                    self.stop(member, Stopped::Gone).await?;
                 }
                 // The listing has just succeeded, so a rejection concerns this repository alone.
                 Err(ForgeError::NotFound(_) | ForgeError::Rejected(_) | ForgeError::Unreachable(_)) => {
@@ -228,6 +236,29 @@ impl<'a> Reconciler<'a> {
             }
         }
         Ok(unconfirmed)
+    }
+
+    /// Stops polling those that the forge shows under another owner, and returns their number. It ends at the first
+    /// other one, so a token that has lost its access costs few requests.
+    async fn confirm_transfers(&self, absent: &[&Member]) -> Result<usize, AppError> {
+        for (confirmed, member) in absent.iter().enumerate() {
+            match self.client.look_up(member.upstream_id).await {
+                Ok(Some(found))
+                    if !self.is_other(member, &found) && found.name_in(&self.forge.settings.org).is_none() =>
+                {
+                    self.transfer(member, &found).await?;
+                }
+                Err(ForgeError::NotFound(_)) if self.is_redirected(member).await => {
+                    self.stop(member, Stopped::Gone).await?
+                }
+                _ => return Ok(confirmed),
+            }
+        }
+        Ok(absent.len())
+    }
+
+    async fn is_redirected(&self, member: &Member) -> bool {
+        self.client.redirects_to_other_owner(&member.name).await.unwrap_or(false)
     }
 
     /// A forge answers the same for a deleted repository as for one that the token may not see.
@@ -450,13 +481,16 @@ fn has_url(remote: &Remote, found: &ForgeRepository) -> bool {
 }
 
 fn parse_name(name: &str) -> Result<RepoName, AppError> {
-    match RepoName::parse(name) {
-        Ok(parsed) if parsed.as_str() == name => Ok(parsed),
-        Ok(_) => Err(AppError::invalid("a repository name must not end with .git")),
-        Err(error) => Err(AppError::invalid(error.to_string())),
-    }
+    let problem = match RepoName::parse(name) {
+        Ok(parsed) if parsed.as_str() == name => return Ok(parsed),
+        Ok(_) => Message::from("a repository name must not end with .git"),
+        Err(error) => error.to_string().into(),
+    };
+    Err(AppError::invalid(problem.because(Cause::InvalidName)))
 }
 
 fn name_taken() -> AppError {
-    AppError::conflict("another repository has this name; rename or delete it")
+    AppError::conflict(
+        Message::from("another repository has this name; rename or delete it").because(Cause::NameConflict),
+    )
 }

@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
-use surehook_core::model::remote::RemoteProblem;
+use surehook_core::model::problem::Cause;
+use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
@@ -100,6 +101,8 @@ pub struct ForgeView {
     pub failures: i32,
     /// Null after a successful listing.
     pub last_error: Option<String>,
+    #[serde(skip)]
+    pub(crate) last_error_cause: Cause,
     pub(crate) created_at: Timestamp,
     /// The database's time when this was read.
     pub as_of: Timestamp,
@@ -112,6 +115,8 @@ pub struct SkippedRepository {
     pub reason: String,
     /// False while a failed fetch may be transient, the forge itself may be at fault, or a webhook may yet report a deletion.
     pub is_persistent: bool,
+    #[serde(skip)]
+    pub(crate) cause: Cause,
 }
 
 /// A new or changed connection.
@@ -198,6 +203,7 @@ impl ForgeView {
             last_success_at: forge.last_success_at,
             next_listing_at: (!settings.paused).then_some(next_listing_at),
             failures: forge.failures,
+            last_error_cause: forge.last_error.as_ref().map(PollError::cause).unwrap_or_default(),
             last_error: forge.last_error.map(|error| error.to_string()),
             created_at: forge.created_at,
             as_of,
@@ -211,14 +217,22 @@ fn skipped<'a>(
     invisible: Vec<InvisibleRepository>,
 ) -> Vec<SkippedRepository> {
     let unregistered = unfollowed.filter_map(|state| match state {
-        Unfollowed::Failed { name, reason, .. } => {
-            Some(SkippedRepository { name: name.clone(), reason: reason.clone(), is_persistent: true })
-        }
+        Unfollowed::Failed { name, reason, cause, .. } => Some(SkippedRepository {
+            name: name.clone(),
+            reason: reason.clone(),
+            is_persistent: true,
+            cause: Cause::parse(cause),
+        }),
         Unfollowed::Excluded | Unfollowed::Elsewhere | Unfollowed::Waiting(_) => None,
     });
     let unfetched = members.iter().filter_map(|member| {
         let reason = format!("cannot fetch it: {}", member.last_error.as_ref()?);
-        Some(SkippedRepository { name: member.name.clone(), reason, is_persistent: member.failure_persists })
+        Some(SkippedRepository {
+            name: member.name.clone(),
+            reason,
+            is_persistent: member.failure_persists,
+            cause: member.last_error_cause,
+        })
     });
     let hidden = members.iter().filter(|member| member.stopped == Some(Stopped::Hidden));
     let hidden = hidden.map(|member| SkippedRepository {
@@ -229,11 +243,13 @@ fn skipped<'a>(
             "the token no longer sees it; restore its access, or confirm that it was deleted".into()
         },
         is_persistent: !member.awaits_hook,
+        cause: if member.upstream_id < 0 { Cause::Replaced } else { Cause::NotVisible },
     });
     let invisible = invisible.into_iter().map(|repository| SkippedRepository {
         name: repository.name,
         reason: "webhooks name it, but the token does not see it; approve the token, or give it access".into(),
         is_persistent: !repository.awaits_hook,
+        cause: Cause::NotVisible,
     });
     unregistered.chain(unfetched).chain(hidden).chain(invisible).collect()
 }

@@ -7,6 +7,7 @@ mod identities;
 mod lifecycle;
 mod listings;
 mod statuses;
+mod transfers;
 
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;

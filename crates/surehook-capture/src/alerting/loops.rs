@@ -64,13 +64,20 @@ impl LoopHealth {
     /// Describes each loop or health check that is down, stalled or failing. Errors are left to the log, because they can name hosts
     /// and files.
     pub(crate) fn faults(&self) -> Vec<String> {
-        let down = self.loops.down().into_iter().map(|(name, _)| format!("the {name} loop is down"));
+        self.faults_by_loop().into_iter().map(|(_, fault)| fault).collect()
+    }
+
+    /// Like [`Self::faults`], each with the name of its loop or health check.
+    pub(crate) fn faults_by_loop(&self) -> Vec<(String, String)> {
+        let fault =
+            |name: &str, noun: &str, state: &str| (format!("the {name} {noun}"), format!("the {name} {noun} {state}"));
+        let down = self.loops.down().into_iter().map(|(name, _)| fault(name, "loop", "is down"));
         let stalled =
-            self.stalled().into_iter().chain(self.runner.overdue()).map(|name| format!("the {name} loop is stalled"));
+            self.stalled().into_iter().chain(self.runner.overdue()).map(|name| fault(name, "loop", "is stalled"));
         let failing = self.liveness.failures().into_iter().map(|failure| failure.name).chain(self.runner.failing());
-        let failing = failing.map(|name| format!("the {name} loop keeps failing"));
+        let failing = failing.map(|name| fault(name, "loop", "keeps failing"));
         let checks = self.failing_checks.lock().clone().into_iter();
-        let checks = checks.map(|name| format!("the {name} health check keeps failing"));
+        let checks = checks.map(|name| fault(name, "health check", "keeps failing"));
         down.chain(stalled).chain(failing).chain(checks).collect()
     }
 }

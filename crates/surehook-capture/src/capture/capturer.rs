@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use surehook_core::blocking;
 use surehook_core::model::cursor::HighWater;
 use surehook_core::model::message::ReasonCode;
+use surehook_core::model::problem::Cause;
 use surehook_git::owner::Owner;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use surehook_store::alerts::{self, AlertKind};
@@ -16,7 +17,7 @@ use surehook_store::cursors as store;
 use surehook_store::leases::Lease;
 use surehook_store::repositories::{self, Reason, Repository, RepositoryState};
 use surehook_store::sequence::{self, LockedRepository};
-use surehook_store::{remotes, storages, watches};
+use surehook_store::{storages, watches};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -26,8 +27,9 @@ use super::crashes::{Marker, SUSPECT_DELAY, Suspicion};
 use super::prepare::{PrepareError, PrepareRequest, baseline as read_baseline};
 use super::queue::CaptureQueue;
 use super::run::{Confirmed, Run, interrupted, owner_error};
-use super::snapshot;
-use super::unchanged::{self, Unchanged};
+use super::unchanged::Unchanged;
+use super::waits::CaptureWaits;
+use super::{directory, scan, snapshot};
 use crate::payload::facts::Limits;
 
 /// The most large batches that are rendered and written at once.
@@ -108,7 +110,8 @@ pub struct Capturer {
     pub(super) limits: Limits,
     pub(super) wake: Arc<dyn Fn() + Send + Sync>,
     queue: CaptureQueue<Result<Captured, CaptureError>>,
-    unchanged: Unchanged,
+    pub(super) unchanged: Unchanged,
+    pub(super) waits: CaptureWaits,
     checkpoints: Mutex<Checkpoints>,
     pub(super) budgets: Budgets,
     pub(super) large_batches: Semaphore,
@@ -141,6 +144,7 @@ impl Capturer {
             wake,
             queue: CaptureQueue::default(),
             unchanged: Unchanged::default(),
+            waits: CaptureWaits::default(),
             checkpoints: Mutex::default(),
             budgets: Budgets::default(),
             large_batches: Semaphore::new(LARGE_BATCHES_MAX),
@@ -250,38 +254,10 @@ impl Capturer {
     /// Mirrors are left to their polls.
     pub async fn scan(&self, storage_id: Uuid) -> Result<Vec<(Uuid, Result<Captured, CaptureError>)>, CaptureError> {
         let mut outcomes = Vec::new();
-        let all = repositories::list_of_storage(&self.database, storage_id).await?;
-        let ids = Vec::from_iter(all.iter().map(|repository| repository.repository_id));
-        let mirrors = remotes::mirrors_among(&self.database.session().await?, &ids).await?;
-        for repository in all {
-            if repository.state.is_followed() && !mirrors.contains(&repository.repository_id) {
-                outcomes.push((repository.repository_id, self.capture_if_changed(&repository).await));
-            }
+        for repository in scan::list(self, storage_id).await? {
+            outcomes.push((repository.repository_id, scan::capture_if_changed(self, &repository).await));
         }
         Ok(outcomes)
-    }
-
-    /// Captures a repository unless its fingerprint matches that of a capture that found nothing.
-    async fn capture_if_changed(&self, repository: &Repository) -> Result<Captured, CaptureError> {
-        let id = repository.repository_id;
-        let row = (repository.last_sequence, repository.sequence_epoch);
-        let git_dir = repository.git_dir(&self.storage_root);
-        // Taken first, so that a change during the capture invalidates it.
-        let fingerprint = blocking::run(move || unchanged::fingerprint(&git_dir)).await.map_err(interrupted)?.ok();
-        if let Some(fingerprint) = &fingerprint
-            && repository.state == RepositoryState::Active
-            && self.unchanged.spares(id, fingerprint, row)
-        {
-            return Ok(Captured::default());
-        }
-        let outcome = self.capture(id).await;
-        match (&outcome, fingerprint) {
-            (Ok(result), Some(fingerprint)) if *result == Captured::default() => {
-                self.unchanged.remember(id, fingerprint, row);
-            }
-            _ => self.unchanged.forget(id),
-        }
-        outcome
     }
 
     pub(super) async fn repository(&self, repository_id: Uuid) -> Result<Repository, CaptureError> {
@@ -290,6 +266,15 @@ impl Capturer {
     }
 
     async fn run(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Captured, CaptureError> {
+        let _wait = self.waits.begin(repository_id);
+        let outcome = self.run_and_save_state(repository_id, confirmed).await;
+        if let Err(CaptureError::Database(_) | CaptureError::Broken(_)) = outcome {
+            self.waits.note_failure();
+        }
+        outcome
+    }
+
+    async fn run_and_save_state(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Captured, CaptureError> {
         if self.lease.as_ref().is_some_and(|lease| !lease.is_active()) {
             return Err(not_active());
         }
@@ -318,8 +303,15 @@ impl Capturer {
             {
                 return outcome;
             }
-            Err(CaptureError::Unavailable(message)) => (RepositoryState::Unavailable, Some(Reason { message, code })),
-            Err(CaptureError::Held(message)) => (RepositoryState::Held, Some(Reason { message, code })),
+            Err(CaptureError::Unavailable(message)) => {
+                let git_dir = run.git_dir.clone();
+                let cause =
+                    blocking::run(move || directory::diagnose(&git_dir, repository_id)).await.unwrap_or_default();
+                (RepositoryState::Unavailable, Some(Reason { message, code, cause }))
+            }
+            Err(CaptureError::Held(message)) => {
+                (RepositoryState::Held, Some(Reason { message, code, cause: Cause::Unspecified }))
+            }
             Err(_) => return outcome,
         };
         // The state of a deposed server's directory says nothing about the active one's.

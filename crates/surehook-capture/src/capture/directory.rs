@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 use surehook_core::files::Version;
 pub use surehook_core::model::cursor::HighWater;
+use surehook_core::model::problem::Cause;
 use uuid::Uuid;
 
 use super::refs::{open_file, ref_path};
@@ -72,6 +73,26 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
         )),
         None => Err(format!("{shown} has no surehook.repositoryId in its config")),
     }
+}
+
+/// Why the repository at `git_dir` is unavailable. Unspecified if it can be opened.
+pub(super) fn diagnose(git_dir: &Path, repository_id: Uuid) -> Cause {
+    if let Err(error) = std::fs::read_dir(git_dir) {
+        return Cause::of_error(&error);
+    }
+    for name in ["HEAD", "config", "refs", "objects"] {
+        if let Err(error) = rustix::fs::access(git_dir.join(name), rustix::fs::Access::READ_OK) {
+            return if error == rustix::io::Errno::NOENT {
+                Cause::Corrupt
+            } else {
+                Cause::of_error(&io::Error::from(error))
+            };
+        }
+    }
+    let opened = check_file_types(git_dir).ok().and_then(|()| surehook_git::open_options().open(git_dir).ok());
+    let Some(repository) = opened else { return Cause::Corrupt };
+    let id = repository.config_snapshot().string("surehook.repositoryId").map(|id| id.to_string());
+    if id.and_then(|id| id.parse().ok()) == Some(repository_id) { Cause::Unspecified } else { Cause::Replaced }
 }
 
 /// Checks what [`open`] checks, but does not parse files that have not changed since they last passed.

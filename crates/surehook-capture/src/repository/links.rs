@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_core::{blocking, config};
 use surehook_outbox::DatabaseError;
 use surehook_store::lifecycle::Relocated;
@@ -101,8 +101,9 @@ fn conflict(linked: &Linked, target: &Path) -> Problem {
         linked.path.display()
     );
     let subject = format!("{}:link", linked.id);
-    match &linked.repository {
+    let problem = match &linked.repository {
         Some(name) => Problem::new(Kind::RepositoryUnavailable, subject, name, details),
         None => Problem::new(Kind::StorageUnavailable, subject, linked.path.to_string_lossy(), details),
-    }
+    };
+    problem.with_cause(Cause::Replaced)
 }

@@ -9,6 +9,7 @@ use url::Url;
 use utoipa::ToSchema;
 
 use super::message::Message;
+use super::problem::Cause;
 use super::remote::RemoteUrl;
 use super::status::{StatusOrigin, StatusState};
 
@@ -275,7 +276,22 @@ pub enum ForgeError {
     RateLimited(Duration),
     /// No response, a server error or an invalid response. It may be transient.
     #[error("{0}")]
-    Unreachable(String),
+    Unreachable(Message),
+}
+
+impl ForgeError {
+    /// A response that cannot be used.
+    pub fn invalid(message: impl Into<Message>) -> Self {
+        Self::Unreachable(message.into().because(Cause::InvalidResponse))
+    }
+
+    pub fn cause(&self) -> Cause {
+        match self {
+            Self::Rejected(message) | Self::Unreachable(message) => message.cause(),
+            Self::NotFound(_) => Cause::NotFound,
+            Self::RateLimited(_) => Cause::RateLimited,
+        }
+    }
 }
 
 #[cfg(test)]

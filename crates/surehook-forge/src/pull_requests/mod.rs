@@ -91,7 +91,7 @@ impl Client {
             listed => listed?,
         };
         let too_many = || format!("{full_name} has more than {REPOSITORY_PAGES_MAX} pages of pull requests");
-        let listed = listed.ok_or_else(|| ForgeError::Unreachable(too_many()))?;
+        let listed = listed.ok_or_else(|| ForgeError::invalid(too_many()))?;
         Ok(listed.into_iter().map(|pull| ListedPull { repository_id: Some(id), ..pull }).collect())
     }
 
@@ -99,7 +99,7 @@ impl Client {
     pub async fn pull_request(&self, id: i64, full_name: &str, number: i64) -> Result<Option<PullDetails>, ForgeError> {
         let route = format!("{}/{number}", self.pulls_route(id, full_name));
         let Some(fields) = self.read_object(&route).await? else { return Ok(None) };
-        let invalid = || ForgeError::Unreachable("the forge's response lacks its head, its state or a time".into());
+        let invalid = || ForgeError::invalid("the forge's response lacks its head, its state or a time");
         let state = state_of(self.settings.kind, &fields).ok_or_else(invalid)?;
         let created_at = whole_seconds(&fields["created_at"]).ok_or_else(invalid)?;
         Ok(Some(PullDetails { number, state, created_at, fields }))

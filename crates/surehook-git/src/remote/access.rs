@@ -16,6 +16,7 @@ use command_fds::CommandFdExt as _;
 use rustix::fs::{MemfdFlags, memfd_create};
 use secrecy::{ExposeSecret as _, SecretString};
 use surehook_core::model::message::Message;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::{PollError, RemoteSettings, Transport};
 use surehook_outbox::http::ConnectError;
 use surehook_outbox::internal::resolve_public;
@@ -65,7 +66,7 @@ impl<'a> Access<'a> {
     /// Must run alongside every command. Returns at once if the remote needs no proxy.
     pub(super) async fn serve_relay(&self) -> Result<(), PollError> {
         let Some(relay) = &self.relay else { return Ok(()) };
-        relay.serve().await.map_err(|error| PollError::unreachable(error.to_string()))
+        relay.serve().await.map_err(|error| PollError::unreachable(error.to_string()).because(Cause::of_error(&error)))
     }
 
     pub(super) fn url(&self) -> &str {
@@ -147,14 +148,16 @@ pub(super) fn memory_file(content: &[u8]) -> io::Result<File> {
 }
 
 fn poll_error(error: ConnectError) -> PollError {
-    match error {
+    let cause = Cause::of_error(&error);
+    let error = match error {
         ConnectError::NotPublic { host, address } => {
             let problem = format!("{host} resolves to {address}, which is not a public address");
             PollError::rejected(Message::needs_allow_private(problem, "remote"))
         }
         ConnectError::Lookup { host, source } => PollError::unreachable(format!("cannot resolve {host}: {source}")),
         error => PollError::unreachable(error.to_string()),
-    }
+    };
+    error.because(cause)
 }
 
 #[cfg(test)]

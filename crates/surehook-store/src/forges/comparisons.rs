@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::message::Message;
+use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -126,18 +128,20 @@ pub async fn postpone(client: &impl Sql, connection_id: Uuid, wait: Duration) ->
 pub async fn record_failure(
     client: &impl Sql,
     connection_id: Uuid,
-    error: &str,
+    error: &Message,
     alert_after: Duration,
 ) -> Result<bool, DatabaseError> {
     let sql = "
         UPDATE forge_comparisons AS c
-           SET last_error = $2, failing_since = CASE WHEN f.failures = 0 THEN coalesce(c.failing_since, now()) ELSE now() END,
+           SET last_error = $2, last_error_cause = $4,
+               failing_since = CASE WHEN f.failures = 0 THEN coalesce(c.failing_since, now()) ELSE now() END,
                failure_persists = c.failure_persists OR coalesce(
                    f.failures = 0 AND c.failing_since < least(f.last_success_at, now() - make_interval(secs => $3)), false)
           FROM forges AS f
          WHERE c.connection_id = $1 AND f.connection_id = $1
         RETURNING c.failing_since = now() AND f.failures = 0";
-    let row = client.query_opt(sql, &[&connection_id, &error, &alert_after.as_secs_f64()]).await?;
+    let cause = error.cause().to_string();
+    let row = client.query_opt(sql, &[&connection_id, &error.to_string(), &alert_after.as_secs_f64(), &cause]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?.unwrap_or(false))
 }
 
@@ -148,8 +152,13 @@ pub async fn forget_failure(client: &impl Sql, connection_id: Uuid) -> Result<()
 }
 
 /// The error of each connection whose comparisons keep failing.
-pub async fn failures(client: &impl Sql) -> Result<BTreeMap<Uuid, String>, DatabaseError> {
-    let sql = "SELECT connection_id, c.last_error FROM forge_comparisons AS c JOIN forges AS f USING (connection_id)
+pub async fn failures(client: &impl Sql) -> Result<BTreeMap<Uuid, Message>, DatabaseError> {
+    let sql = "SELECT connection_id, c.last_error, c.last_error_cause
+                 FROM forge_comparisons AS c JOIN forges AS f USING (connection_id)
                 WHERE c.failure_persists AND NOT f.paused";
-    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    let read = |row: &tokio_postgres::Row| {
+        let error = Message::from(row.try_get::<_, String>(1)?).because(Cause::parse(row.try_get(2)?));
+        Ok((row.try_get(0)?, error))
+    };
+    client.query(sql, &[]).await?.iter().map(read).collect()
 }

@@ -50,7 +50,7 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
         RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
                f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
                  WHERE s.public_url IS NOT NULL
@@ -103,17 +103,22 @@ impl Claim {
         let sql = "
             UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
                    failures = failures + 1, failing_since = coalesce(failing_since, now()), problem = $3::text, last_error = $4,
+                   last_error_cause = $7,
                    failure_persists = failure_persists
                                       OR (problem IS NOT DISTINCT FROM $3 AND $3 = 'rejected' AND failing_since <= now() - interval '1 minute')
                                       OR extract(epoch FROM now() - coalesce(failing_since, now()))::float8 >= $6,
                    next_listing_at = now() + make_interval(secs => $5)
              WHERE claim_id = $1";
         let problem = error.problem.as_str();
+        let cause = error.cause().to_string();
         let retry_s = retry_after.as_secs_f64();
         let alert_s = alert_after.as_secs_f64();
         let session = database.session().await?;
         session
-            .execute(sql, &[&self.claim_id, &self.forge.signals, &problem, &error.to_string(), &retry_s, &alert_s])
+            .execute(
+                sql,
+                &[&self.claim_id, &self.forge.signals, &problem, &error.to_string(), &retry_s, &alert_s, &cause],
+            )
             .await
             .map(drop)
     }

@@ -2,6 +2,7 @@
 
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::ForgeRepository;
+use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
@@ -44,6 +45,7 @@ pub struct Member {
     pub is_pending: bool,
     /// Why its last poll failed. Missing refs have an alert of their own.
     pub last_error: Option<String>,
+    pub last_error_cause: Cause,
     /// Its polls have failed for long enough, although a listing has succeeded since the first failure.
     pub failure_persists: bool,
 }
@@ -55,7 +57,7 @@ pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member
                coalesce(m.removal_hook_at + interval '5 minutes' > f.last_success_at, false) AS is_removed,
                coalesce(m.stopped_at > now() - interval '1 minute', false) AND f.last_hook_at IS NOT NULL AS awaits_hook,
                NOT (m.is_cloned OR m.paused OR m.failures > 0) AS is_pending,
-               CASE WHEN m.problem <> 'refs_missing' AND NOT m.paused THEN m.last_error END AS last_error,
+               CASE WHEN m.problem <> 'refs_missing' AND NOT m.paused THEN m.last_error END AS last_error, m.last_error_cause,
                coalesce(m.failure_persists AND m.failing_since < f.last_success_at, false) AS failure_persists
           FROM forges AS f, remotes AS m
           JOIN repositories AS r USING (repository_id)
@@ -66,6 +68,7 @@ pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member
         Ok(read_row!(row => Member {
             repository_id, connection_id, upstream_id, name, url, web_url, ssh_url, is_removed, awaits_hook, is_pending,
             last_error, failure_persists;
+            last_error_cause: Cause::parse(row.try_get("last_error_cause")?),
             stopped: row.try_get::<_, Option<&str>>("stopped")?.and_then(|name| name.parse().ok()),
         }))
     };

@@ -20,6 +20,7 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
 use surehook_core::model::schedule::PollSchedule;
 use surehook_forge::Client;
@@ -82,6 +83,9 @@ pub enum Unfollowed {
     Failed {
         name: String,
         reason: String,
+        /// The code of a [`Cause`].
+        #[serde(default)]
+        cause: String,
         first_fetch: Option<FirstFetch>,
     },
 }
@@ -111,7 +115,7 @@ pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, Database
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
                  WHERE s.public_url IS NOT NULL
@@ -126,7 +130,7 @@ pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
                  WHERE s.public_url IS NOT NULL
@@ -148,7 +152,7 @@ pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
                  WHERE s.public_url IS NOT NULL
@@ -290,7 +294,7 @@ pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Opt
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.hooks_rejected, f.last_hook_error, f.last_hook_at,
+               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
                (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
                  WHERE s.public_url IS NOT NULL
@@ -321,6 +325,7 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
 fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
     let invalid = |column: &str| DatabaseError::Unsuitable(format!("invalid {column} in the table forges"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());
+    let cause = Cause::parse(row.try_get("last_error_cause")?);
     let are_hooks_rejected = row.try_get::<_, i32>("hooks_rejected")? >= HOOKS_REJECTED_MAX;
     Ok(read_row!(row => Forge {
         connection_id, name, signals, failures, failure_persists, first_listed_at, listed_at, missing, hooks_rejected,
@@ -333,7 +338,7 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
         unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,
-        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError::recorded(problem, message)),
+        last_error: problem.zip(row.try_get("last_error")?).map(|(problem, message)| PollError::recorded(problem, message).because(cause)),
         hook_error: if are_hooks_rejected { row.try_get("last_hook_error")? } else { None },
     }))
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use surehook_core::model::budget::Priority;
+use surehook_core::model::problem::{Member, Problem};
 use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_core::model::schedule::{Jitter, PollSchedule};
 use surehook_core::telemetry::remotes::RemoteGauges;
@@ -33,6 +34,7 @@ const URGENT_RETRIES_MAX: i32 = 3;
 const RECORD: &str = "
     UPDATE remotes AS m
        SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4, rate_limited = $6,
+           last_error_cause = $8,
            failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
            is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
            deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
@@ -191,8 +193,12 @@ pub async fn record(
         }
     }
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
+    let cause = error.map(PollError::cause).unwrap_or_default();
     let row = transaction
-        .query_opt(RECORD, &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id])
+        .query_opt(
+            RECORD,
+            &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &cause.to_string()],
+        )
         .await?;
     let Some(row) = row else { return Ok(()) };
     if let Some(error) = error {
@@ -208,8 +214,8 @@ pub async fn record(
                     .execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id])
                     .await?;
             } else {
-                let details = format!("{name}: {error}");
-                alerts::open_named(&transaction, error.problem.alert_kind(), &id.to_string(), name, &details).await?;
+                let problem = Problem::new(error.problem.kind(), id, name, format!("{name}: {error}"));
+                alerts::raise(&transaction, &problem.with_cause(cause)).await?;
             }
             resolve_alerts(&transaction, id, Some(error.problem)).await?;
         }
@@ -224,27 +230,41 @@ pub async fn record(
     }
 }
 
-/// The lag leaves out first fetches, which queue up, and the polls of a forge whose failure has its own alert.
+/// When the poll of a remote became late. This leaves out first fetches, which queue up, and the polls of a forge whose
+/// failure has its own alert.
 ///
 /// A poll that waits for its connection's budget is late only after a whole sweep, and at least an hour.
+const LATE_SINCE: &str = "
+    SELECT repository_id, r.name, paused, failures,
+           CASE WHEN paused OR NOT is_cloned
+                  OR EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0) THEN NULL
+                WHEN b.deferred_at > next_poll_at
+                THEN least(b.deferred_at, next_poll_at + make_interval(secs => greatest(b.sweep_s, 3600)))
+                ELSE next_poll_at END AS late_since
+      FROM remotes AS m
+      JOIN repositories AS r USING (repository_id)
+      LEFT JOIN forge_budgets AS b ON b.connection_id = m.connection_id
+     WHERE r.state IN ('active', 'unavailable', 'held')
+       AND stopped IS NULL";
+
 pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
-    let sql = "
-        SELECT count(*) AS followed,
-               count(*) FILTER (WHERE paused) AS paused,
-               count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
-               greatest(extract(epoch FROM now() - min(
-                   CASE WHEN b.deferred_at > next_poll_at
-                        THEN least(b.deferred_at, next_poll_at + make_interval(secs => greatest(b.sweep_s, 3600)))
-                        ELSE next_poll_at END
-               ) FILTER (
-                   WHERE NOT paused AND is_cloned
-                     AND NOT EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0)
-               )), 0)::bigint AS lag_s
-          FROM remotes AS m
-          JOIN repositories AS r USING (repository_id)
-          LEFT JOIN forge_budgets AS b ON b.connection_id = m.connection_id
-         WHERE r.state IN ('active', 'unavailable', 'held')
-           AND stopped IS NULL";
-    let row = client.query_one(sql, &[]).await?;
+    let sql = format!(
+        "SELECT count(*) AS followed,
+                count(*) FILTER (WHERE paused) AS paused,
+                count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
+                greatest(extract(epoch FROM now() - min(late_since)), 0)::bigint AS lag_s
+           FROM ({LATE_SINCE}) AS polled"
+    );
+    let row = client.query_one(&sql, &[]).await?;
     Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
+}
+
+/// The repositories whose poll is late by more than `lag_s`, by name.
+pub async fn overdue(client: &impl Sql, lag_s: i64) -> Result<Vec<Member>, DatabaseError> {
+    let sql = format!(
+        "SELECT repository_id, name FROM ({LATE_SINCE}) AS polled
+          WHERE late_since < now() - $1::bigint * interval '1 second' ORDER BY name"
+    );
+    let read = |row: &Row| Ok(Member::new(row.try_get::<_, Uuid>(0)?, row.try_get::<_, String>(1)?));
+    client.query(&sql, &[&lag_s]).await?.iter().map(read).collect()
 }

@@ -127,14 +127,8 @@ impl Visit {
 
     /// Assigns the error about an unknown name to the filter that has this name.
     fn at_filter(&self, error: AppError) -> AppError {
-        let message = error.to_string();
-        let is_named =
-            |filter: &&str| self.params().optional(filter).is_some_and(|name| message.contains(&format!(" {name}")));
-        match ["repository", "endpoint"]
-            .into_iter()
-            .filter(is_named)
-            .max_by_key(|filter| self.params().text(filter).len())
-        {
+        let is_named = |filter: &&str| error.unknown_noun.as_deref() == Some(*filter) && self.params().has(filter);
+        match ["repository", "endpoint"].into_iter().find(is_named) {
             Some(filter) => error.at(filter),
             None => error,
         }

@@ -1,26 +1,33 @@
 //! Captures every repository at startup and then periodically, to find ref updates that no push reported: after a
 //! crash, `git update-ref`, or a push that bypassed the hook.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
+use surehook_capture::capture::scan;
+use surehook_capture::capture::waits::CaptureWaits;
 use surehook_capture::repository::hosted::Storage;
-use surehook_core::model::problem::{Kind, LocalProblems, Problem};
+use surehook_core::model::problem::{Cause, Kind, LocalProblems, Problem};
 use surehook_core::model::self_check::SelfCheckStatus;
-use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec, resume_panic};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::alerts::{self, AlertChange, AlertKind};
-use surehook_store::repositories::{self, Origin};
+use surehook_store::repositories::{self, Origin, Repository};
+use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
+use super::capture_delays::is_stalled;
+use super::disks::{Disks, POLL_EVERY};
 use super::drift::Drift;
 use super::loops::{RETRY_AFTER, StorageContext};
 
 /// The longest wait for the scan that shows whether a new failure persists.
 const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+/// The longest time for which the updates of a failed capture wait for a scan.
+const RETRY_CAPTURE_AFTER: Duration = Duration::from_secs(60);
 const SELF_CHECK_POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The scan of one storage. It is safe to cancel, because the next scan finds any uncommitted updates.
@@ -38,6 +45,10 @@ pub(super) struct Scan {
     is_first: bool,
     /// The repositories whose capture failed in the previous scan.
     failing: HashSet<Uuid>,
+    waits: CaptureWaits,
+    disks: Disks,
+    /// The captures that earlier scans have stopped waiting for. Cancelling one would not end its thread.
+    stalled: HashMap<Uuid, AbortOnDropHandle<Result<Captured, CaptureError>>>,
 }
 
 type ScanResults = Vec<(Uuid, Result<Captured, CaptureError>)>;
@@ -55,6 +66,7 @@ impl PeriodicTask for Scan {
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, CaptureError> {
         let started = Instant::now();
+        self.waits.note_scan();
         let outcomes = self.scan_once().await?;
         self.report(&outcomes, (!self.is_first).then_some(started)).await;
         self.is_first = false;
@@ -65,8 +77,12 @@ impl PeriodicTask for Scan {
     }
 
     /// Scans when the storage starts or stops failing the self-check, so that a missing volume gets its own alert first.
+    /// Also scans after a failed capture, so that a long interval does not hide it.
     async fn wake_up(&mut self) {
         while self.self_check.is_storage_suspect() == self.was_storage_suspect {
+            if self.waits.failed_at().is_some_and(|at| at.elapsed() >= RETRY_CAPTURE_AFTER) {
+                return;
+            }
             tokio::time::sleep(SELF_CHECK_POLL_EVERY).await;
         }
         self.was_storage_suspect = !self.was_storage_suspect;
@@ -87,11 +103,14 @@ impl Scan {
             every: Duration::from_secs(context.config.scan.every_s),
             is_first: true,
             failing: HashSet::new(),
+            waits: CaptureWaits::of(&context.capturer),
+            disks: context.disks.clone(),
+            stalled: HashMap::new(),
         }
     }
 
     /// An unavailable storage raises one alert, not one per repository.
-    async fn scan_once(&self) -> Result<ScanResults, CaptureError> {
+    async fn scan_once(&mut self) -> Result<ScanResults, CaptureError> {
         let storage_id = self.storage.storage_id;
         if let Err(reason) = self.storage.check() {
             if repositories::mark_storage_unavailable(&self.database, storage_id, &reason).await? == AlertChange::Opened
@@ -103,7 +122,34 @@ impl Scan {
         if repositories::mark_storage_available(&self.database, storage_id).await? == AlertChange::Resolved {
             tracing::info!(%storage_id, "the storage is available again");
         }
-        self.capturer.scan(storage_id).await
+        self.stalled.retain(|_, capture| !capture.is_finished());
+        let mut outcomes = ScanResults::new();
+        for repository in scan::list(&self.capturer, storage_id).await? {
+            let id = repository.repository_id;
+            outcomes.extend(self.capture(repository).await.map(|outcome| (id, outcome)));
+        }
+        Ok(outcomes)
+    }
+
+    /// Returns `None` if the repository's disk or capture is stalled, so that the other repositories do not wait for it.
+    async fn capture(&mut self, repository: Repository) -> Option<Result<Captured, CaptureError>> {
+        let id = repository.repository_id;
+        let git_dir = repository.git_dir(&self.storage.root);
+        if self.stalled.contains_key(&id) || self.disks.is_hung(&git_dir) {
+            return None;
+        }
+        let capturer = Arc::clone(&self.capturer);
+        let capture = async move { scan::capture_if_changed(&capturer, &repository).await };
+        let mut capture = AbortOnDropHandle::new(tokio::spawn(capture));
+        loop {
+            if let Ok(joined) = tokio::time::timeout(POLL_EVERY, &mut capture).await {
+                return resume_panic(joined);
+            }
+            if self.disks.is_hung(&git_dir) || is_stalled(&self.problems, id) {
+                self.stalled.insert(id, capture);
+                return None;
+            }
+        }
     }
 
     /// Logs the outcomes. With `scanned_at`, the start of the scan, its findings are candidates for drift.
@@ -137,17 +183,19 @@ impl Scan {
     async fn report_failures(&self, outcomes: &ScanResults, earlier: &HashSet<Uuid>) -> HashSet<Uuid> {
         let mut failing = HashSet::new();
         for (id, outcome) in outcomes {
-            let Some(cause) = failure(outcome) else { continue };
+            let Some((reason, cause)) = failure(outcome) else { continue };
             failing.insert(*id);
             if earlier.contains(id) {
                 let found = repositories::find_by_id(&self.database, *id).await.ok().flatten();
                 let name = found.map_or_else(|| id.to_string(), |repository| repository.name);
-                let details = format!("{name}: its ref updates send no webhooks: {cause}");
-                self.problems.report(Problem::new(Kind::CaptureFailing, id, name, details));
+                let details = format!("{name}: its ref updates send no webhooks: {reason}");
+                self.problems.report(Problem::new(Kind::CaptureFailing, id, name, details).with_cause(cause));
             }
         }
+        // A capture that is still running is no evidence of a repair.
+        let running = self.waits.running();
         for problem in self.problems.reported().iter().filter(|problem| problem.kind == Kind::CaptureFailing) {
-            if !problem.subject.parse::<Uuid>().is_ok_and(|id| failing.contains(&id)) {
+            if !problem.subject.parse::<Uuid>().is_ok_and(|id| failing.contains(&id) || running.contains_key(&id)) {
                 self.problems.clear(problem.kind, &problem.subject);
             }
         }
@@ -173,10 +221,14 @@ impl Scan {
 }
 
 /// Why a capture left updates behind, unless that has an alert of its own.
-fn failure(outcome: &Result<Captured, CaptureError>) -> Option<String> {
+fn failure(outcome: &Result<Captured, CaptureError>) -> Option<(String, Cause)> {
     match outcome {
-        Ok(Captured { events: 0, unsettled: 1.., .. }) => Some("some refs change whenever they are read".into()),
-        Err(error @ (CaptureError::Database(_) | CaptureError::Broken(_))) => Some(error_chain(error)),
+        Ok(Captured { events: 0, unsettled: 1.., .. }) => {
+            Some(("some refs change whenever they are read".into(), Cause::Unspecified))
+        }
+        Err(error @ (CaptureError::Database(_) | CaptureError::Broken(_))) => {
+            Some((error_chain(error), Cause::of_error(error)))
+        }
         Ok(_) | Err(_) => None,
     }
 }

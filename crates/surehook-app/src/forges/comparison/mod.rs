@@ -12,6 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::forge::{ForgeError, ForgeKind};
+use surehook_core::model::message::Message;
 use surehook_forge::{Client, ListedPull};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints;
@@ -100,7 +101,8 @@ pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError>
         Err(ref failure @ ComparisonError::Forge(_, ref cause)) => {
             tracing::warn!(forge = forge.name, error = %failure, "cannot compare pull requests; will retry");
             let alert_after = if matches!(cause, ForgeError::Rejected(_)) { Duration::ZERO } else { ALERT_AFTER };
-            if comparisons::record_failure(&session, id, &failure.to_string(), alert_after).await? {
+            let error = Message::from(failure.to_string()).because(cause.cause());
+            if comparisons::record_failure(&session, id, &error, alert_after).await? {
                 // A listing shows whether the whole forge or token has failed.
                 forges::signal(&session, id).await?;
             }

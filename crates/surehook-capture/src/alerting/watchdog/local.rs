@@ -1,8 +1,9 @@
 //! Keeps the problems of this process current: reports failing loops, and drops the effects of a repaired cause.
 
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Problem};
+use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Member, Problem};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::{capacity, repositories};
 
@@ -16,12 +17,20 @@ const RECOVERY: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
 pub(super) struct LocalState {
-    /// The first and the latest check of the current run of faulty loops.
-    faulty: Option<(Instant, Instant)>,
+    /// The loops that were faulty lately, by name.
+    faulty: BTreeMap<String, LoopFault>,
     /// The previous check found a problem that makes every push fail.
     had_push_cause: bool,
+    /// The repositories whose files were inaccessible at the previous check.
+    inaccessible: HashSet<String>,
     /// The latest check at which the database was unavailable, unwritable or blocked.
     database_failed_at: Option<Instant>,
+}
+
+struct LoopFault {
+    first_seen: Instant,
+    last_seen: Instant,
+    details: String,
 }
 
 impl LocalState {
@@ -33,12 +42,13 @@ impl LocalState {
         situation: &Situation,
         is_outage: bool,
     ) {
-        let is_unwritable = situation.known.values().any(|known| known.kind == Kind::DatabaseUnwritable);
+        let is_unwritable = situation.known.iter().any(|known| known.kind == Kind::DatabaseUnwritable);
         let has_push_cause = is_outage
-            || situation.known.values().any(|known| {
+            || situation.known.iter().any(|known| {
                 known.kind.covers_other_subjects()
                     && Kind::PushesFailing.explained_by().contains(&known.kind)
-                    && !situation.causes.is_watch(&known.alert.subject)
+                    && !situation.stored.scopes.is_watch(&known.open.problem.subject)
+                    && !is_partial(&known.open.problem)
             });
         // Stored after the repair, it would be a second alert for the same cause. The next failure reports it again.
         let was_repaired = std::mem::replace(&mut self.had_push_cause, has_push_cause) && !has_push_cause;
@@ -47,42 +57,65 @@ impl LocalState {
                 problems.clear(problem.kind, &problem.subject);
             }
         }
+        self.drop_repaired_repositories(problems, situation);
         let process = surehook_core::config::process_name();
         let is_stuck =
-            situation.known.values().any(|known| known.kind == Kind::WorkerStuck && known.alert.name == process);
+            situation.known.iter().any(|known| known.kind == Kind::WorkerStuck && known.open.problem.name == process);
         // Loops wait for a lock or a stalled commit too. Their alert could be stored only after the repair.
         let is_blocked = situation
             .known
-            .values()
-            .any(|known| known.kind == Kind::SelfCheckFailing && known.alert.subject == DATABASE_SUBJECT);
+            .iter()
+            .any(|known| known.kind == Kind::SelfCheckFailing && known.open.problem.subject == DATABASE_SUBJECT);
         if is_outage || is_unwritable || is_blocked {
             self.database_failed_at = Some(situation.ended);
         }
         let is_recovering = self.database_failed_at.is_some_and(|at| situation.ended - at < RECOVERY);
         let is_explained = !situation.is_database_reachable || is_recovering || is_stuck;
-        let faults = if is_explained { Vec::new() } else { loops.faults() };
-        self.faulty = self.faulty.filter(|_| !is_explained);
-        self.report_loops(problems, &faults, situation.ended, situation.alerting_delay);
+        if is_explained {
+            loops.runner.excuse_failures();
+        }
+        let faults = if is_explained { Vec::new() } else { loops.faults_by_loop() };
+        self.faulty.retain(|_, _| !is_explained);
+        self.report_loops(problems, faults, situation.ended, situation.alerting_delay);
+    }
+
+    /// Drops the failed pushes of each repository whose own files have become accessible.
+    fn drop_repaired_repositories(&mut self, problems: &LocalProblems, situation: &Situation) {
+        let files = situation.known.iter().filter(|known| known.kind == Kind::FilesInaccessible);
+        let current = files.flat_map(|known| &known.open.problem.members).map(|member| member.id.clone()).collect();
+        for repaired in self.inaccessible.difference(&current) {
+            problems.clear(Kind::PushesFailing, repaired);
+        }
+        self.inaccessible = current;
     }
 
     /// A loop that is restarted is only faulty at times, so both opening and resolving take `hold`.
-    fn report_loops(&mut self, problems: &LocalProblems, faults: &[String], now: Instant, hold: Duration) {
+    fn report_loops(&mut self, problems: &LocalProblems, faults: Vec<(String, String)>, now: Instant, hold: Duration) {
         let node = surehook_core::config::node_name();
         let subject = format!("{node}:loops");
-        if faults.is_empty() {
-            self.faulty = self.faulty.filter(|(_, latest)| now - *latest < hold);
-            if self.faulty.is_none() {
-                problems.clear(Kind::LoopFailing, &subject);
-            }
+        for (name, details) in faults {
+            let first_seen = self.faulty.get(&name).map_or(now, |known| known.first_seen);
+            self.faulty.insert(name, LoopFault { first_seen, last_seen: now, details });
+        }
+        self.faulty.retain(|_, fault| now - fault.last_seen < hold);
+        let lasting =
+            Vec::from_iter(self.faulty.iter().filter(|(_, fault)| fault.last_seen - fault.first_seen >= hold));
+        if lasting.is_empty() {
+            problems.clear(Kind::LoopFailing, &subject);
             return;
         }
-        let first = self.faulty.map_or(now, |(first, _)| first);
-        self.faulty = Some((first, now));
-        let details = format!("on {node}, {}", faults.join(", "));
-        if now - first >= hold && problems.report(Problem::new(Kind::LoopFailing, subject, node, &*details)) {
+        let details =
+            format!("on {node}, {}", Vec::from_iter(lasting.iter().map(|(_, fault)| &*fault.details)).join(", "));
+        let members = lasting.iter().map(|(name, _)| Member::new(name, *name));
+        if problems.report(Problem::new(Kind::LoopFailing, subject, node, &*details).with_members(members)) {
             tracing::error!(details, "a background loop is not making progress");
         }
     }
+}
+
+/// Whether the problem concerns only some repositories, or only the public URL.
+fn is_partial(problem: &Problem) -> bool {
+    matches!(problem.kind, Kind::FilesInaccessible | Kind::SelfCheckFailing) && !problem.members.is_empty()
 }
 
 /// Tests writes while anything fails, so that an unwritable database is known as early as its effects.

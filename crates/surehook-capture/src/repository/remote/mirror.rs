@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gix::hash::Kind;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
 use surehook_git::command::{Git, GitError};
 use surehook_git::lock::{self, Locked};
@@ -20,8 +21,8 @@ use crate::capture::refs::{RefState, Refs};
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(15);
 const DOWNLOAD_RETRIES: usize = 2;
 /// Errors of the disk, for which no ref is to blame.
-const DISK_ERRORS: [&str; 6] =
-    ["No space left", "quota exceeded", "Read-only file system", "Permission denied", "Input/output", "File exists"];
+const DISK_ERRORS: [Cause; 5] =
+    [Cause::NoSpace, Cause::ReadOnly, Cause::PermissionDenied, Cause::InputOutput, Cause::Locked];
 const REASON_CHARS_MAX: usize = 100;
 
 /// The numbers of refs that a poll changed.
@@ -102,8 +103,8 @@ impl Mirror {
             in_directory(&self.path, move |path| head::follow(path, &target)).await?;
         }
         // Git cannot replace `a` with `a/b` in one transaction.
-        remote::update_refs(git, &self.path, &plan.deletions, &self.lock).await.map_err(PollError::local)?;
-        let rejected = self.update(git, plan.updates.clone()).await.map_err(PollError::local)?;
+        remote::update_refs(git, &self.path, &plan.deletions, &self.lock).await.map_err(git_failed)?;
+        let rejected = self.update(git, plan.updates.clone()).await.map_err(git_failed)?;
         let updated = plan.updates.len() - rejected.len();
         let deleted = plan.deletions.len();
         let mut set_aside = plan.set_aside.clone();
@@ -118,11 +119,8 @@ impl Mirror {
         while let Some(mut batch) = batches.pop() {
             let stderr = match remote::update_refs(git, &self.path, &batch, &self.lock).await {
                 Ok(()) => continue,
-                Err(GitError::Failed { stderr, status, .. })
-                    if status.code().is_some() && !DISK_ERRORS.iter().any(|error| stderr.contains(error)) =>
-                {
-                    stderr
-                }
+                Err(error) if DISK_ERRORS.contains(&error.cause()) => return Err(error),
+                Err(GitError::Failed { stderr, status, .. }) if status.code().is_some() => stderr,
                 Err(error) => return Err(error),
             };
             let Some(middle) = batch.keys().nth(batch.len() / 2).cloned() else { continue };
@@ -135,6 +133,11 @@ impl Mirror {
         }
         Ok(rejected)
     }
+}
+
+fn git_failed(error: GitError) -> PollError {
+    let cause = error.cause();
+    PollError::local(error).because(cause)
 }
 
 /// Reads the branches and tags of a mirror without starting a process.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 use surehook_core::model::budget::GIT_REFUSAL_HOLD;
+use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
@@ -25,9 +26,6 @@ use crate::capture::capturer::Capturer;
 use crate::capture::directory;
 use crate::repository::hosted::Storage;
 use crate::repository::maintenance::Preemption;
-
-/// Lowercase phrases with which Git reports damaged objects.
-const DAMAGE: [&str; 6] = ["corrupt", "bad object", "inflate:", "unresolved delta", "necessary objects", "is empty"];
 
 /// How much a poll does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -223,7 +221,7 @@ impl Poller {
                 self.note_unreported(remote, &plan).await?;
                 Ok(Some(synced))
             }
-            Err(error) if is_damage(&error) => Ok(None),
+            Err(error) if error.cause() == Cause::Corrupt => Ok(None),
             Err(error) => Err(error),
         }
     }
@@ -282,10 +280,4 @@ impl Poller {
             _ => Err(PollError::unreachable("the remote was changed, moved or removed during the poll")),
         }
     }
-}
-
-/// Whether Git failed because of damaged objects in the mirror. It marks the errors of the other side with `remote:`.
-fn is_damage(error: &PollError) -> bool {
-    let message = error.to_string().to_lowercase();
-    !message.contains("remote:") && DAMAGE.iter().any(|phrase| message.contains(phrase))
 }

@@ -1,12 +1,16 @@
 //! The problems that surehook detects. [`Kind`] is the one list behind `doctor`, alerts, the dashboard and the metrics.
 
 mod cause;
-pub mod causes;
+mod codes;
 mod kinds;
 mod local;
-pub mod paging;
+pub mod page;
+pub mod planner;
+pub mod scopes;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
 
 pub use self::cause::Cause;
 pub use self::kinds::Kind;
@@ -14,6 +18,14 @@ pub use self::local::LocalProblems;
 
 /// The subject of the database's problems. All processes use it, so that a pager opens one incident.
 pub const DATABASE_SUBJECT: &str = "database";
+
+/// The most members that are stored for a problem, and listed in a page.
+pub const MEMBERS_MAX: usize = 1_000;
+
+/// The id with which a subject begins.
+pub fn subject_id(subject: &str) -> Option<Uuid> {
+    subject.get(..36)?.parse().ok()
+}
 
 /// The urgency of an alert, in PagerDuty's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,23 +49,34 @@ impl Severity {
     }
 }
 
-/// A repository or endpoint that a problem affects.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A repository or endpoint that a problem affects. A problem can list it once for each cause.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Member {
     /// Its id, or its name or path if it has none.
     pub id: String,
     pub name: String,
     /// Replaces the cause of the problem for this member, unless it is unspecified.
+    #[serde(with = "codes::cause")]
     pub cause: Cause,
     /// When it last failed, if that is known.
     pub failed_at: Option<Timestamp>,
-    /// When it last worked, if that is known.
+    /// When it last worked before that failure, if that is known.
     pub worked_at: Option<Timestamp>,
+    /// Its failure has not lasted long enough for a page, or is ending. It still keeps a page from resolving.
+    pub is_tentative: bool,
+    /// Replaces the details of the problem in a page about this member.
+    pub details: Option<String>,
 }
 
 impl Member {
     pub fn new(id: impl ToString, name: impl Into<String>) -> Self {
-        Self { id: id.to_string(), name: name.into(), cause: Cause::Unspecified, failed_at: None, worked_at: None }
+        Self { id: id.to_string(), name: name.into(), ..Self::default() }
+    }
+
+    /// Stands for the members of a problem that are not listed. It sends no page, and keeps those of the problem open.
+    pub fn unlisted(subject: impl ToString) -> Self {
+        Self { is_tentative: true, ..Self::new(subject, "") }
     }
 }
 
@@ -123,9 +146,10 @@ impl Problem {
         );
     }
 
-    pub fn database_unwritable(cause: &str) -> Self {
-        let details = format!("{cause}; pushes are refused, deliveries wait");
-        Self::new(Kind::DatabaseUnwritable, DATABASE_SUBJECT, "", details)
+    pub fn database_unwritable(reason: impl Into<super::message::Message>) -> Self {
+        let reason = reason.into();
+        let details = format!("{reason}; pushes are refused, deliveries wait");
+        Self::new(Kind::DatabaseUnwritable, DATABASE_SUBJECT, "", details).with_cause(reason.cause())
     }
 }
 

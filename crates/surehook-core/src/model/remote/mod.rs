@@ -4,6 +4,7 @@ mod location;
 
 pub use self::location::{RemoteUrl, Transport};
 use super::message::{Message, ReasonCode};
+use super::problem::{Cause, Kind};
 
 /// The settings of a remote, except for its secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +37,16 @@ impl RemoteProblem {
         self.into()
     }
 
-    pub fn alert_kind(self) -> &'static str {
+    pub fn kind(self) -> Kind {
         match self {
-            Self::Unreachable => "remote_unreachable",
-            Self::Rejected => "remote_rejected",
-            Self::RefsMissing => "remote_refs_missing",
+            Self::Unreachable => Kind::RemoteUnreachable,
+            Self::Rejected => Kind::RemoteRejected,
+            Self::RefsMissing => Kind::RemoteRefsMissing,
         }
+    }
+
+    pub fn alert_kind(self) -> &'static str {
+        self.kind().name()
     }
 }
 
@@ -79,5 +84,14 @@ impl PollError {
     /// A failure on this side, such as a full disk.
     pub fn local(error: impl std::error::Error + 'static) -> Self {
         Self::unreachable(format!("cannot update the mirror: {}", surehook_outbox::error_chain(&error)))
+            .because(Cause::of_error(&error))
+    }
+
+    pub fn because(self, cause: Cause) -> Self {
+        Self { message: self.message.because(cause), ..self }
+    }
+
+    pub fn cause(&self) -> Cause {
+        self.message.cause()
     }
 }
