@@ -8,14 +8,16 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+
+use super::failure_run::FailureRun;
 
 /// How often a loop is checked.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -35,11 +37,12 @@ pub struct LoopProgress {
     began: Arc<AtomicU64>,
     /// Whether an iteration has ended.
     has_advanced: Arc<AtomicBool>,
+    failures: Arc<Mutex<FailureRun>>,
 }
 
 impl Default for LoopProgress {
     fn default() -> Self {
-        Self { created: Instant::now(), began: Arc::default(), has_advanced: Arc::default() }
+        Self { created: Instant::now(), began: Arc::default(), has_advanced: Arc::default(), failures: Arc::default() }
     }
 }
 
@@ -53,6 +56,10 @@ impl LoopProgress {
     /// Marks the loop as idle, which has no time limit.
     pub fn mark_idle(&self) {
         self.set_began(0);
+    }
+
+    pub(super) fn record_result(&self, has_succeeded: bool, now: Instant) {
+        self.failures.lock().record(has_succeeded, now);
     }
 
     fn set_began(&self, began: u64) {
@@ -100,6 +107,8 @@ pub struct Loops {
     observer: Option<LoopObserver>,
     /// The parts that are currently down, with the cause.
     down: Arc<Mutex<BTreeMap<LoopPart, String>>>,
+    /// The failures of each running part.
+    failures: Arc<Mutex<BTreeMap<LoopPart, Weak<Mutex<FailureRun>>>>>,
     /// The task for which this clone reports. Empty if it reports for whole loops.
     task: &'static str,
 }
@@ -128,6 +137,18 @@ impl Loops {
         let mut down: Vec<_> = self.down.lock().iter().map(|(part, fault)| (part.name, fault.clone())).collect();
         down.dedup_by_key(|(name, _)| *name);
         down
+    }
+
+    /// The loops that have had no successful iteration for a long time.
+    pub(super) fn unsuccessful(&self) -> Vec<&'static str> {
+        let has_lasted = |run: &Weak<Mutex<FailureRun>>| run.upgrade().is_some_and(|run| run.lock().has_lasted());
+        self.failures.lock().iter().filter(|(_, run)| has_lasted(run)).map(|(part, _)| part.name).collect()
+    }
+
+    pub(super) fn forget_failures(&self) {
+        for run in self.failures.lock().values().filter_map(Weak::upgrade) {
+            *run.lock() = FailureRun::default();
+        }
     }
 
     /// A clone for one task, which does not mark the other tasks of its loop as running.
@@ -170,6 +191,7 @@ impl Loops {
         let mut has_stalled = false;
         while !stop.is_cancelled() {
             let progress = LoopProgress::default();
+            self.failures.lock().insert(LoopPart { name, task: self.task }, Arc::downgrade(&progress.failures));
             let mut task = JoinSet::new();
             task.spawn(caught(begin(progress.clone())));
             backoff.mark_started();

@@ -1,5 +1,6 @@
 //! Runs periodic tasks, restarts background loops that fail, and reports those that stall.
 
+mod failure_run;
 pub mod liveness;
 pub(crate) mod log_throttle;
 pub mod loops;

@@ -37,6 +37,10 @@ use uuid::Uuid;
 use crate::capture::directory;
 use crate::capture::trim::{self, Removable, Trimmed};
 
+/// A full repack of a very large repository takes hours.
+const TASKS_TIME_MAX: Duration = Duration::from_hours(12);
+const PROGRESS_EVERY: Duration = Duration::from_mins(1);
+
 /// Called after each maintenance task.
 pub type Observer = Arc<dyn Fn(Task, Ended) + Send + Sync>;
 
@@ -84,13 +88,13 @@ impl Maintenance {
         for repository in repositories::list_of_storage(&self.database, self.storage_id).await? {
             if repository.origin == Origin::Hosted && repository.state == RepositoryState::Active {
                 progress.mark_busy();
-                self.maintain(&repository).await;
+                self.maintain(&repository, progress).await;
             }
         }
         Ok(())
     }
 
-    async fn maintain(&self, repository: &Repository) {
+    async fn maintain(&self, repository: &Repository, progress: &LoopProgress) {
         let git_dir = repository.git_dir(&self.storage_root);
         let id = repository.repository_id;
         let path = git_dir.clone();
@@ -114,7 +118,12 @@ impl Maintenance {
             return;
         }
         match lock::exclusive_now(&git_dir) {
-            Ok(Locked::Held(exclusive_lock)) => self.work(repository, &git_dir, &tasks, &exclusive_lock).await,
+            Ok(Locked::Held(exclusive_lock)) => {
+                tokio::select! {
+                    () = self.work(repository, &git_dir, &tasks, &exclusive_lock) => {}
+                    () = allow_long_tasks(progress) => {}
+                }
+            }
             // A push is running. The next pass retries.
             Ok(Locked::Busy) => {}
             Err(error) => {
@@ -227,4 +236,14 @@ impl Maintenance {
         }
         Ok(ended)
     }
+}
+
+/// Keeps the loop from counting as stalled during the tasks of one repository. Never completes.
+async fn allow_long_tasks(progress: &LoopProgress) {
+    let started_at = Instant::now();
+    while started_at.elapsed() < TASKS_TIME_MAX {
+        progress.mark_busy();
+        tokio::time::sleep(PROGRESS_EVERY).await;
+    }
+    std::future::pending().await
 }

@@ -8,8 +8,8 @@ use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnSt
 
 use super::Maintenance;
 
-/// The limit for one repository. A full repack of a very large one takes hours, so it is never aborted.
-const OVERDUE_AFTER: Duration = Duration::from_secs(12 * 3600);
+/// The limit for one repository, apart from its maintenance tasks. It is never aborted.
+const OVERDUE_AFTER: Duration = Duration::from_mins(10);
 
 /// Runs a pass of an owned or borrowed [`Maintenance`] at intervals. A pass is safe to cancel at any point.
 pub struct MaintenanceService<M> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Instant;
 
 use parking_lot::Mutex;
 
@@ -64,6 +65,7 @@ impl HealthRecord {
 
     pub(super) fn end_iteration(&self, has_succeeded: bool) {
         self.has_failed.store(!has_succeeded, Ordering::Relaxed);
+        self.progress.record_result(has_succeeded, Instant::now());
         self.progress.mark_idle();
         if let OnStall::ExportIterationAge(age) = &self.spec.on_stall {
             age.mark_idle();

@@ -75,9 +75,19 @@ impl Runner {
         self.tracker.wait().await;
     }
 
-    /// The loops that have a task with [`OnFailure::Report`] whose latest iteration has failed, sorted by name.
+    /// The loops that have a task with [`OnFailure::Report`] whose latest iteration has failed, or any task that has
+    /// only failed for ten minutes. Sorted by name.
     pub fn failing(&self) -> Vec<&'static str> {
-        self.records.failing()
+        let mut names = self.records.failing();
+        names.extend(self.loops.unsuccessful());
+        names.sort_unstable();
+        names.dedup();
+        names
+    }
+
+    /// Starts those ten minutes anew, because an outage of the database explains the failures so far.
+    pub fn excuse_failures(&self) {
+        self.loops.forget_failures();
     }
 
     /// The loops that have a task whose iteration has exceeded its [`OnStall::Report`] limit, sorted by name.

@@ -99,7 +99,8 @@ pub enum OnFailure {
     /// Lists the loop as failing until an iteration succeeds. This needs a [`TaskSpec::retry_after`] of a few seconds,
     /// or one transient failure opens an alert.
     Report,
-    /// Does nothing else, because another check reports the cause or the effect.
+    /// Leaves it to the check that reports the usual cause or the effect. The loop is still listed as failing once it
+    /// has had no success for ten minutes.
     LogOnly,
 }
 

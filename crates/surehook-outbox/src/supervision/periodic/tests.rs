@@ -209,6 +209,25 @@ async fn a_failure_is_reported_until_the_task_succeeds_or_stops() {
     assert_eq!(sibling.step(IDLE).await, Some(StepOutcome::Succeeded));
 }
 
+#[tokio::test]
+async fn any_loop_without_a_success_for_ten_minutes_is_reported_unless_an_outage_explains_it() {
+    let runner = Runner::default();
+    let stop = CancellationToken::new();
+    let begin = |progress: LoopProgress| {
+        let (runner, stop) = (runner.clone(), stop.clone());
+        let start = std::time::Instant::now();
+        for minute in [0, 5, 10] {
+            assert!(runner.failing().is_empty());
+            progress.record_result(false, start + Duration::from_mins(minute));
+        }
+        assert_eq!(runner.failing(), ["sweep"]);
+        runner.excuse_failures();
+        assert!(runner.failing().is_empty());
+        async move { stop.cancel() }
+    };
+    runner.loops.keep("sweep", None, stop.clone(), begin).await;
+}
+
 #[derive(Clone, Default)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 
