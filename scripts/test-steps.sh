@@ -23,7 +23,7 @@ prepare_steps() {
     # because each test's server polls for as long as the test lasts.
     export RUST_TEST_THREADS="${RUST_TEST_THREADS:-3}"
     # The same value as TIMINGS in surehook-testkit, for the tests in Python.
-    export TEST_TIMINGS=doctor_deadline=60000
+    export TEST_TIMINGS="doctor_deadline=60000 public_url_delay=86400000"
     export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
 }
 

@@ -22,6 +22,8 @@ PATIENCE_S = 120
 # The caller's database, proxy and Git settings must not apply.
 ENVIRONMENT = {
     "PATH": os.environ["PATH"],
+    # No server contacts its public_url, which names a host outside the drill.
+    "TEST_TIMINGS": "public_url_delay=86400000",
     "LANG": "C.UTF-8",
     "SUREHOOK_CONFIG": os.devnull,
     "GIT_CONFIG_NOSYSTEM": "1",

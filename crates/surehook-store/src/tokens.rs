@@ -239,17 +239,25 @@ pub async fn authorize(
     }
     let session = database.session().await?;
     let sql = format!(
-        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use,
+        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use, {IS_VALID} AS is_valid,
+                $3 = 'push' AND {IS_PUSH_OUTDATED} AS note_push,
                 t.is_admin OR EXISTS (
                     SELECT FROM token_grants AS g, (SELECT $2::text AS name) AS r
                      WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
                        AND {GRANT_COVERS_REPOSITORY}) AS granted
-           FROM tokens AS t WHERE t.token_hash = $1 AND {IS_VALID}"
+           FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL"
     );
     let row = session.query_opt(&sql, &[&hash(text), &repository, &access.as_str()]).await?;
     let Some(row) = row else { return Ok(Verdict::Unknown) };
     let token_id: Uuid = row.try_get("token_id")?;
-    if !row.try_get::<_, bool>("granted")? {
+    let is_granted: bool = row.try_get("granted")?;
+    if is_granted && row.try_get("note_push")? {
+        session.execute("UPDATE tokens SET last_push_at = clock_timestamp() WHERE token_id = $1", &[&token_id]).await?;
+    }
+    if !row.try_get::<_, bool>("is_valid")? {
+        return Ok(Verdict::Unknown);
+    }
+    if !is_granted {
         return Ok(Verdict::Forbidden);
     }
     if row.try_get("note_use")? {
@@ -266,6 +274,10 @@ pub(super) const IS_VALID: &str =
 /// A condition on a token `t`.
 pub(super) const IS_USE_OUTDATED: &str =
     "(t.last_used_at IS NULL OR t.last_used_at < clock_timestamp() - interval '1 minute')";
+/// A condition on a token `t`. The first push after its expiry is always recorded.
+const IS_PUSH_OUTDATED: &str = "(t.expires_at IS NOT NULL AND (t.last_push_at IS NULL
+    OR t.last_push_at < clock_timestamp() - interval '1 minute'
+    OR t.last_push_at < t.expires_at AND t.expires_at <= clock_timestamp()))";
 pub(super) const RECORD_USE: &str = "UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1";
 
 /// Lets secret scanners recognize a leaked token.

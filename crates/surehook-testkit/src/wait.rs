@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 pub const DEADLINE: Duration = Duration::from_secs(100);
 
 /// The changes to the product's `Timings` in every test. A slow machine would exceed the deadline of `doctor`, which then
-/// omits findings.
-pub const TIMINGS: &str = "doctor_deadline=60000";
+/// omits findings. No server contacts its `public_url`, which can name a host outside the test.
+pub const TIMINGS: &str = "doctor_deadline=60000 public_url_delay=86400000";
 
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 /// The longest pause that a long wait alone causes.

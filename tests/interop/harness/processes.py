@@ -21,6 +21,8 @@ RECEIVERS = Path(__file__).parent.parent / "receivers"
 def environment(**extra: str) -> dict[str, str]:
     """Returns an environment without the caller's database, proxy and Git settings."""
     kept = {name: os.environ[name] for name in ("PATH", "HOME", "JAVA_HOME", "TEST_TIMINGS") if name in os.environ}
+    # No server contacts its public_url, which can name a host outside the test.
+    kept.setdefault("TEST_TIMINGS", "public_url_delay=86400000")
     return kept | {"LANG": "C.UTF-8", "GIT_CONFIG_NOSYSTEM": "1", "SUREHOOK_CONFIG": os.devnull} | extra
 
 
@@ -37,7 +39,7 @@ def run(command: Command, status: int = 0, **options: Any) -> str:
     return done.stdout.strip()
 
 
-def wait_for(description: str, poll: Callable[[], T | None]) -> T:
+def wait_for(description: str, poll: Callable[[], T | None], pause_s: float = 0.1) -> T:
     """Returns the first true value of `poll`."""
     deadline = time.monotonic() + TIMEOUT_S
     while True:
@@ -46,7 +48,7 @@ def wait_for(description: str, poll: Callable[[], T | None]) -> T:
             return value
         assert time.monotonic() < deadline, f"timed out waiting for {description}"
         # Most polls start a process. Expensive ones run less often, to leave the CPU to the awaited work.
-        time.sleep(min(max(2 * (time.monotonic() - started), 0.1), 1))
+        time.sleep(min(max(2 * (time.monotonic() - started), pause_s), 1))
 
 
 def free_port() -> int:

@@ -30,12 +30,20 @@ macro_rules! timings {
 }
 
 timings! {
+    /// A capture that has committed nothing for this long is reported, even if its disk responds.
+    capture_stall = Duration::from_mins(5),
+    /// A test write to the disk of watched or imported repositories is reported after this long.
+    disk_stall = Duration::from_secs(30),
     /// The time that the checks of `doctor` may take together.
     doctor_deadline = Duration::from_secs(8),
+    /// The wait before a server first sends a request to its `public_url`.
+    public_url_delay = Duration::from_secs(2),
     /// A step of the self-check is examined after this long. It is also the time between two failures.
     self_check_stall = Duration::from_secs(10),
     /// The processor time that a template may use, in whole seconds.
     template_processor_time = Duration::from_secs(5),
+    /// How long `repo watch` waits for a running server to test the directory.
+    watch_test_wait = Duration::from_secs(5),
 }
 
 impl Timings {

@@ -3,6 +3,7 @@
 //! A round is never abandoned, because its threads, processes and statements would go on waiting. While one is stalled,
 //! no other starts, and each iteration examines whether its step is hung or the machine is only slow.
 
+mod public_url;
 mod report;
 mod round;
 mod routes;
@@ -14,7 +15,7 @@ use std::time::{Duration, Instant};
 use surehook_capture::capture::self_check::probe_disk;
 use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::problem::{Cause, LocalProblems};
 use surehook_core::model::self_check::{Dependency, RoundOutcome, SelfCheckStatus, Step};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStop, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::self_checks;
@@ -22,9 +23,10 @@ use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
+pub(super) use self::public_url::{PublicUrlCheck, public_url_router};
 use self::report::{DatabaseState, Reporter};
-use self::round::{Cause, StepLog};
 pub(super) use self::round::{CheckedProcess, CheckedStorage};
+use self::round::{StepError, StepLog};
 pub(super) use self::routes::CheckRoute;
 
 const EVERY: Duration = Duration::from_secs(20);
@@ -49,14 +51,14 @@ pub(super) struct SelfCheck {
 }
 
 struct RunningRound {
-    task: AbortOnDropHandle<Result<(), Cause>>,
+    task: AbortOnDropHandle<Result<(), StepError>>,
     log: StepLog,
     has_hung: bool,
 }
 
 impl RunningRound {
     /// Waits for the end of the round. Returns `None` once a step has stalled.
-    async fn end(&mut self) -> Option<Result<Result<(), Cause>, JoinError>> {
+    async fn end(&mut self) -> Option<Result<Result<(), StepError>, JoinError>> {
         let stall_after = Timings::get().self_check_stall;
         loop {
             let left = stall_after.saturating_sub(self.log.current_age());
@@ -112,9 +114,9 @@ impl SelfCheck {
         let step = round.log.current();
         match self.diagnose_stall(step, round.log.current_age()).await {
             // The step can have ended during the diagnosis.
-            Some(cause) if round.log.current() == step && !round.task.is_finished() => {
+            Some(text) if round.log.current() == step && !round.task.is_finished() => {
                 round.has_hung = true;
-                self.record_failure(&round.log, RoundOutcome::Hung, cause).await;
+                self.record_failure(&round.log, RoundOutcome::Hung, StepError { text, cause: Cause::Stalled }).await;
             }
             _ => {
                 tracing::debug!(%step, "the self-check is slow");
@@ -124,7 +126,8 @@ impl SelfCheck {
     }
 
     /// `outcome` is that of the current step, unless the database is down.
-    async fn record_failure(&mut self, log: &StepLog, outcome: fn(Step) -> RoundOutcome, mut cause: String) {
+    async fn record_failure(&mut self, log: &StepLog, outcome: fn(Step) -> RoundOutcome, error: StepError) {
+        let StepError { text: mut cause, cause: code } = error;
         let failed_at = Instant::now();
         let step = log.current();
         if !needs_database(step) {
@@ -138,13 +141,13 @@ impl SelfCheck {
                 self.status.record(RoundOutcome::DatabaseDown(step), failed_at);
             }
             // The embedded database can share the hung disk. A write would open the alert only after the repair.
-            DatabaseState::Down => self.reporter.report(step, &cause, self.status.failing_step() == Some(step)),
+            DatabaseState::Down => self.reporter.report(step, &cause, code, self.status.failing_step() == Some(step)),
             DatabaseState::Up { blockers } => {
                 if needs_database(step) {
                     self.status.record(outcome(step), failed_at);
                     blockers.iter().for_each(|blocker| cause += &format!("; {blocker}"));
                 }
-                self.reporter.report(step, &cause, self.status.failing_step() == Some(step));
+                self.reporter.report(step, &cause, code, self.status.failing_step() == Some(step));
                 // A round that hung with the database needs a moment to finish, and that outage has had its page.
                 if !(was_down && self.status.is_failing()) {
                     self.reporter.store(log, &cause);
@@ -192,7 +195,7 @@ impl PeriodicTask for SelfCheck {
                 self.reporter.resolve();
                 return Ok(NextRun::AfterInterval);
             }
-            Some(Some(Err(Cause(cause)))) => self.record_failure(&round.log, RoundOutcome::Failed, cause).await,
+            Some(Some(Err(error))) => self.record_failure(&round.log, RoundOutcome::Failed, error).await,
         }
         Ok(NextRun::After(Timings::get().self_check_stall.saturating_sub(waited_until.elapsed())))
     }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use surehook_core::config::{node_name, process_name};
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Problem};
+use surehook_core::model::problem::{Cause, DATABASE_SUBJECT, Kind, LocalProblems, Problem};
 use surehook_core::model::self_check::{Dependency, Step};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
@@ -73,7 +73,7 @@ impl Reporter {
     }
 
     /// Logs a failure. If it has lasted, it becomes a problem of this process, which the watchdog can send.
-    pub(super) fn report(&mut self, step: Step, cause: &str, has_lasted: bool) {
+    pub(super) fn report(&mut self, step: Step, cause: &str, code: Cause, has_lasted: bool) {
         if !std::mem::replace(&mut self.has_failed, true) {
             tracing::warn!(%step, cause, "the self-check failed; retrying");
         }
@@ -84,7 +84,7 @@ impl Reporter {
             // One incident keeps its subject, even if another step fails later.
             let subject = self.problem.take().map_or_else(|| self.subject(step), |problem| problem.subject);
             let details = format!("the self-check of {} fails at its {step} step: {cause}", process_name());
-            let problem = Problem::new(Kind::SelfCheckFailing, subject, node_name(), details);
+            let problem = Problem::new(Kind::SelfCheckFailing, subject, node_name(), details).with_cause(code);
             self.problems.replace(SOURCE, vec![problem.clone()]);
             self.problem = Some(problem);
         }

@@ -12,7 +12,7 @@ use surehook_capture::capture::prepare::PreparedUpdate;
 use surehook_capture::capture::self_check::{self, CheckRepository};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::listener::LoopbackClient;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::problem::{Cause, LocalProblems};
 use surehook_core::model::self_check::Step;
 use surehook_git::command::Git;
 use surehook_git::{pktline, ref_lock};
@@ -65,7 +65,10 @@ pub(in crate::server) struct CheckedStorage {
 }
 
 /// Why a step failed. Alerts send it to third parties.
-pub(super) struct Cause(pub(super) String);
+pub(super) struct StepError {
+    pub(super) text: String,
+    pub(super) cause: Cause,
+}
 
 /// The steps that a round has begun. Clones share them, so they can be read while the round hangs.
 #[derive(Clone, Default)]
@@ -79,8 +82,8 @@ struct Round<'a> {
 }
 
 /// Runs every step, and stores their times if all pass. It may never return.
-pub(super) async fn run(process: Arc<CheckedProcess>, log: StepLog) -> Result<(), Cause> {
-    let secret = generate_secret().map_err(|error| Cause(format!("cannot generate a secret: {error}")))?;
+pub(super) async fn run(process: Arc<CheckedProcess>, log: StepLog) -> Result<(), StepError> {
+    let secret = generate_secret().map_err(|error| StepError::new(format!("cannot generate a secret: {error}")))?;
     let round = Round { process: &process, log: &log, secret };
     let pushed = match &process.storage {
         Some(storage) => Some(Box::pin(round.push_and_read(storage)).await?),
@@ -99,7 +102,7 @@ pub(super) async fn run(process: Arc<CheckedProcess>, log: StepLog) -> Result<()
 }
 
 impl Round<'_> {
-    async fn push_and_read(&self, checked: &CheckedStorage) -> Result<(CheckRepository, PreparedUpdate), Cause> {
+    async fn push_and_read(&self, checked: &CheckedStorage) -> Result<(CheckRepository, PreparedUpdate), StepError> {
         let Storage { root, storage_id, .. } = &checked.storage;
         self.log.begin(Step::Storage);
         let repository = CheckRepository::create(root, *storage_id, checked.git.clone(), self.process.id).await?;
@@ -111,7 +114,7 @@ impl Round<'_> {
         Ok((repository, update))
     }
 
-    async fn reach_listener(&self) -> Result<(), Cause> {
+    async fn reach_listener(&self) -> Result<(), StepError> {
         if self.process.listener.is_some() {
             self.log.begin(Step::Listener);
             self.send(Request::get("/healthz").body(Body::empty())?).await?;
@@ -120,7 +123,7 @@ impl Round<'_> {
     }
 
     /// Uses a Git service of its own, so that it takes no slot and its success clears no failure of a user's push.
-    async fn push(&self, checked: &CheckedStorage, repository: &CheckRepository) -> Result<(), Cause> {
+    async fn push(&self, checked: &CheckedStorage, repository: &CheckRepository) -> Result<(), StepError> {
         self.log.begin(Step::Push);
         let backend = CheckBackend {
             repository_id: repository.id,
@@ -141,7 +144,7 @@ impl Round<'_> {
             service.stop(KILL_GRACE).await;
         }
         if let Some(problem) = failures.reported().pop() {
-            return Err(Cause(problem.details));
+            return Err(StepError { text: problem.details, cause: problem.cause });
         }
         let report = report?;
         if report.contains_str(format!("ok {BRANCH}")) {
@@ -149,11 +152,11 @@ impl Round<'_> {
         }
         let packets = report.strip_suffix(pktline::FLUSH).unwrap_or(&report);
         // A packet starts with four digits for its length.
-        Err(Cause(format!("git did not accept the push: {}", printable(packets.get(4..).unwrap_or_default()))))
+        Err(StepError::new(format!("git did not accept the push: {}", printable(packets.get(4..).unwrap_or_default()))))
     }
 
     /// Covers the tables and rows that this round does not use, such as those of forges and of users' repositories.
-    async fn wait_for_locks(&self) -> Result<(), Cause> {
+    async fn wait_for_locks(&self) -> Result<(), StepError> {
         self.log.begin(Step::Locks);
         while !blockers::list(&self.process.database, &[Blocker::TableLock, Blocker::RowLock]).await?.is_empty() {
             tokio::time::sleep(LOCK_POLL_EVERY).await;
@@ -165,7 +168,7 @@ impl Round<'_> {
     async fn capture_and_claim(
         &self,
         pushed: Option<(CheckRepository, PreparedUpdate)>,
-    ) -> Result<RehearsedDelivery, Cause> {
+    ) -> Result<RehearsedDelivery, StepError> {
         let CheckedProcess { id, database, storage, .. } = self.process;
         let lease = storage.as_ref().map(|storage| &storage.lease);
         if pushed.is_some() {
@@ -194,11 +197,11 @@ impl Round<'_> {
         Ok(delivery)
     }
 
-    async fn send_webhook(&self, delivery: &RehearsedDelivery, now: Timestamp) -> Result<(), Cause> {
+    async fn send_webhook(&self, delivery: &RehearsedDelivery, now: Timestamp) -> Result<(), StepError> {
         self.log.begin(Step::Webhook);
-        let mut request = delivery.request(now).map_err(Cause)?.map(Body::new);
+        let mut request = delivery.request(now).map_err(StepError::new)?.map(Body::new);
         if self.process.listener.is_none() {
-            return routes::verify(self.secret.clone(), request).await.map_err(Cause);
+            return routes::verify(self.secret.clone(), request).await.map_err(StepError::new);
         }
         let path = self.process.route.expect(Expected::Webhook(self.secret.clone()));
         *request.uri_mut() = path.parse().map_err(http::Error::from)?;
@@ -206,26 +209,26 @@ impl Round<'_> {
     }
 
     /// Returns the body of a 200 response from the process's own listener.
-    async fn send(&self, request: Request<Body>) -> Result<Bytes, Cause> {
-        let listener = self.process.listener.ok_or_else(|| Cause("the process has no listener".into()))?;
-        let late = |_| Cause(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
+    async fn send(&self, request: Request<Body>) -> Result<Bytes, StepError> {
+        let listener = self.process.listener.ok_or_else(|| StepError::new("the process has no listener".into()))?;
+        let late = |_| StepError::new(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
         let response = tokio::time::timeout(REQUEST_TIMEOUT, listener.send(request)).await.map_err(late)??;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
-            status => Err(Cause(format!("HTTP {status}: {}", printable(response.body())))),
+            status => Err(StepError::new(format!("HTTP {status}: {}", printable(response.body())))),
         }
     }
 }
 
 /// Signatures carry the database's time, and receivers reject one that is far from theirs.
-fn compare_clocks(database: Timestamp, machine: Timestamp) -> Result<(), Cause> {
+fn compare_clocks(database: Timestamp, machine: Timestamp) -> Result<(), StepError> {
     let ahead_s = database.as_second() - machine.as_second();
     if ahead_s.abs() < i64::from(TOLERANCE_S) {
         return Ok(());
     }
     let direction = if ahead_s > 0 { "ahead of" } else { "behind" };
     let minutes = (ahead_s.abs() + 30) / 60;
-    Err(Cause(format!("the database's clock is {minutes} minutes {direction} this machine's")))
+    Err(StepError::new(format!("the database's clock is {minutes} minutes {direction} this machine's")))
 }
 
 fn printable(response: &[u8]) -> String {
@@ -254,26 +257,33 @@ impl StepLog {
     }
 }
 
+impl StepError {
+    fn new(text: String) -> Self {
+        Self { text, cause: Cause::Unspecified }
+    }
+}
+
 /// The message of a failed connection can name hosts and roles, so it is only logged.
-impl From<DatabaseError> for Cause {
+impl From<DatabaseError> for StepError {
     fn from(error: DatabaseError) -> Self {
+        let cause = Cause::of_error(&error);
         if matches!(error, DatabaseError::Session(_)) {
             tracing::debug!(%error, "the self-check has no database connection");
-            return Self("no database connection is available".into());
+            return Self { text: "no database connection is available".into(), cause };
         }
-        Self(error.to_string())
+        Self { text: error.to_string(), cause }
     }
 }
 
-impl From<std::io::Error> for Cause {
+impl From<std::io::Error> for StepError {
     fn from(error: std::io::Error) -> Self {
-        Self(error_chain(&error))
+        Self { text: error_chain(&error), cause: Cause::of_error(&error) }
     }
 }
 
-impl From<http::Error> for Cause {
+impl From<http::Error> for StepError {
     fn from(error: http::Error) -> Self {
-        Self(format!("cannot build the request: {error}"))
+        Self::new(format!("cannot build the request: {error}"))
     }
 }
 
@@ -289,7 +299,7 @@ mod tests {
         {
             let database = Timestamp::from_second(machine.as_second() + ahead_s).unwrap();
             let expected = expected.map(|difference| format!("the database's clock is {difference} this machine's"));
-            assert_eq!(compare_clocks(database, machine).err().map(|Cause(cause)| cause), expected);
+            assert_eq!(compare_clocks(database, machine).err().map(|error| error.text), expected);
         }
     }
 }

@@ -1,0 +1,46 @@
+//! Checks that no push token expires while it is in use.
+
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_outbox::Database;
+use surehook_store::token_expiry::{self, ExpiringToken};
+
+use super::{Finding, Level};
+use crate::AppError;
+
+const NOTE_CHARACTERS_MAX: usize = 100;
+const GRANTS_NAMED_MAX: usize = 5;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    Ok(token_expiry::list(database).await?.into_iter().map(evaluate).collect())
+}
+
+fn evaluate(token: ExpiringToken) -> Finding {
+    let ExpiringToken { token_id, note, push, expires_at, is_expired, is_refused } = token;
+    let name = match note {
+        Some(note) => {
+            let printable = note.chars().filter(|character| !character.is_control());
+            format!("token {token_id} ({})", String::from_iter(printable.take(NOTE_CHARACTERS_MAX)))
+        }
+        None => format!("token {token_id}"),
+    };
+    let mut grants = push[..push.len().min(GRANTS_NAMED_MAX)].join(", ");
+    if push.len() > GRANTS_NAMED_MAX {
+        grants += &format!(" and {} more", push.len() - GRANTS_NAMED_MAX);
+    }
+    let time = expires_at.strftime("%Y-%m-%d %H:%M UTC").to_string();
+    let (cause, state) = if is_refused {
+        (Cause::CredentialsExpired, format!("expired on {time}, and its pushes to {grants} are refused"))
+    } else if is_expired {
+        (Cause::CredentialsExpiring, format!("was in use for pushes to {grants}, and expired on {time}"))
+    } else {
+        (Cause::CredentialsExpiring, format!("is in use for pushes to {grants}, and expires on {time}"))
+    };
+    let advice = format!("Create another token, then run: surehook token revoke {token_id}");
+    let details = format!("{name} {state}; replace it, then run: surehook token revoke {token_id}");
+    let problem = Problem::new(Kind::PushesFailing, token_id, "", details).with_cause(cause);
+    // The expiry resolves no alert, and opens none before a push is refused.
+    let problem = Problem { is_tentative: is_expired && !is_refused, ..problem };
+    let finding = Finding::problem(problem.with_members([Member::new(token_id, name)]));
+    let result = if is_refused { Level::Fail } else { Level::Warn };
+    Finding { result, ..finding.with_advice(advice).with_check("tokens") }
+}
