@@ -100,7 +100,13 @@ async fn ready(State(health): State<Health>) -> Response {
         let failures = health.loops.liveness.failures().into_iter();
         reasons.extend(failures.map(|failure| format!("the {} loop keeps failing: {}", failure.name, failure.cause)));
     }
-    let kinds: BTreeSet<Kind> = health.problems.all().iter().map(|problem| problem.kind).chain(storage).collect();
+    let storage_subject = health.storage.as_ref().map(|(storage_id, _)| storage_id.to_string());
+    let mut problems = health.problems.all();
+    // The files of one repository or watch keep no other from working.
+    problems.retain(|problem| {
+        problem.kind != Kind::FilesInaccessible || Some(&problem.subject) == storage_subject.as_ref()
+    });
+    let kinds: BTreeSet<Kind> = problems.iter().map(|problem| problem.kind).chain(storage).collect();
     let disabling = kinds.into_iter().filter(|kind| DISABLING_KINDS.contains(kind) || Some(*kind) == storage);
     reasons.extend(disabling.map(|kind| format!("{}: {}", kind.name(), kind.cause())));
     if health.loops.self_check.is_storage_failing() {

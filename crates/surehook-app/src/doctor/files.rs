@@ -1,5 +1,7 @@
 //! Checks that the server's account can use the files in its data directory that a push needs.
+//! A file inside a repository is a problem of that repository alone.
 
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -7,9 +9,10 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_git::owner::{Owner, Relation};
 use surehook_git::{lock, ref_lock};
+use surehook_store::repositories::{self, Origin, Repository};
 use uuid::Uuid;
 
 use super::disks::local_storages;
@@ -26,6 +29,14 @@ const MODIFY_DIRECTORY: Access = READ_WRITE.union(Access::EXEC_OK);
 /// A file that the account cannot use.
 struct Denied(PathBuf, Errno);
 
+/// The first such file in each part of a data directory.
+struct DeniedFiles {
+    /// Every push needs it.
+    shared: Option<Denied>,
+    /// By the directory of a repository, or of a group of repositories.
+    groups: HashMap<PathBuf, Denied>,
+}
+
 pub(super) async fn check(app: &App, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let storages = local_storages(app).await?;
     let is_server = app.served_storage_id().is_some();
@@ -34,12 +45,22 @@ pub(super) async fn check(app: &App, purpose: Purpose) -> Result<Vec<Finding>, A
     let mut findings = Vec::new();
     for (id, root) in storages {
         let path = root.clone();
-        findings.extend(on_disk(&path, move || check_storage(id, &root, is_server, time_max)).await?);
+        let Some((account, denied)) = on_disk(&path, move || search_storage(&root, is_server, time_max)).await? else {
+            continue;
+        };
+        let mut hosted = Vec::new();
+        if !denied.groups.is_empty() {
+            hosted = repositories::list_of_storage(&app.database, id).await?;
+            hosted.retain(|repository| repository.origin == Origin::Hosted && repository.state.is_followed());
+        }
+        let root = path.clone();
+        findings.extend(on_disk(&path, move || evaluate(id, &root, account, &denied, &hosted)).await?);
     }
     Ok(findings)
 }
 
-fn check_storage(storage_id: Uuid, root: &Path, is_server: bool, time_max: Duration) -> Option<Finding> {
+/// Returns the account that was checked, and what it cannot use. `None` if this process cannot act as that account.
+fn search_storage(root: &Path, is_server: bool, time_max: Duration) -> Option<(Owner, DeniedFiles)> {
     let data = root.parent()?;
     let owner = Owner::of(data).ok()?;
     let account = match owner.relation() {
@@ -52,34 +73,69 @@ fn check_storage(storage_id: Uuid, root: &Path, is_server: bool, time_max: Durat
         access(data, Access::EXEC_OK)?;
         let embedded = ["postgres.lock", "postgres.users", "postgres.log"];
         let found = embedded.iter().try_for_each(|name| require(&data.join(name), READ_WRITE));
-        Ok::<_, io::Error>(found.and_then(|()| search_group(root, Instant::now() + time_max)).err())
+        let mut groups = HashMap::new();
+        let shared = found.and_then(|()| search_group(root, Instant::now() + time_max, &mut groups)).err();
+        Ok::<_, io::Error>(DeniedFiles { shared, groups })
     };
-    let Denied(path, errno) = account.act(search).ok()??;
-    let tree = if path.starts_with(root) { root } else { &path };
-    let tree = shell_quote(tree);
+    Some((account, account.act(search).ok()?))
+}
+
+fn evaluate(
+    storage_id: Uuid,
+    root: &Path,
+    account: Owner,
+    denied: &DeniedFiles,
+    hosted: &[Repository],
+) -> Vec<Finding> {
+    if let Some(shared) = &denied.shared {
+        return vec![describe(Problem::new(Kind::FilesInaccessible, storage_id, "", ""), shared, root, account)];
+    }
+    let mut findings = Vec::new();
+    for repository in hosted {
+        let Repository { repository_id: id, name, .. } = repository;
+        let git_dir = repository.git_dir(root);
+        if let Some(file) = git_dir.ancestors().find_map(|directory| denied.groups.get(directory)) {
+            // With a member that differs from its subject, the alert explains only those of this repository.
+            let problem = Problem::new(Kind::FilesInaccessible, format!("{id}:files"), name, format!("{name}: "));
+            findings.push(describe(problem.with_members([Member::new(id, name)]), file, root, account));
+        }
+    }
+    findings
+}
+
+/// Adds the cause and the repair to a problem.
+fn describe(mut problem: Problem, Denied(path, errno): &Denied, root: &Path, account: Owner) -> Finding {
+    let tree = shell_quote(if path.starts_with(root) { root } else { path.as_path() });
     let name = account.name();
-    let repair = match Owner::of(&path) {
-        _ if errno == Errno::ROFS => "remount its file system for writing".to_owned(),
+    let repair = match Owner::of(path) {
+        _ if *errno == Errno::ROFS => "remount its file system for writing".to_owned(),
         Ok(found) if found.user == account.user => format!("run: chmod -R u+rwX {tree}"),
         // The account has no name.
         _ if name.contains(' ') => format!("as root, run: chown -R {}:{} {tree}", account.user, account.group),
         _ => format!("as root, run: chown -R {name}: {tree}"),
     };
-    let details = format!("{name} cannot use {} on {}; {repair}", path.display(), surehook_core::config::node_name());
-    let finding = Finding::problem(Problem::new(Kind::FilesInaccessible, storage_id, "", details));
-    Some(finding.with_advice(format!("To repair it, {repair}")).with_check("files"))
+    let node = surehook_core::config::node_name();
+    problem.details += &format!("{name} cannot use {} on {node}; {repair}", path.display());
+    let cause = if *errno == Errno::ROFS { Cause::ReadOnly } else { Cause::PermissionDenied };
+    Finding::problem(problem.with_cause(cause)).with_advice(format!("To repair it, {repair}")).with_check("files")
 }
 
-/// Searches the storage's root, or a directory that groups repositories.
-fn search_group(directory: &Path, deadline: Instant) -> Result<(), Denied> {
+/// Searches the storage's root, or a directory that groups repositories. Adds the faults of its subdirectories to `groups`.
+fn search_group(directory: &Path, deadline: Instant, groups: &mut HashMap<PathBuf, Denied>) -> Result<(), Denied> {
     require(directory, MODIFY_DIRECTORY)?;
     for (path, name, is_directory) in entries(directory).take_while(|_| Instant::now() < deadline) {
         match name.as_str() {
             ref_lock::FILE => require(&path, READ_WRITE)?,
             STORAGE_ID_FILE if !is_directory => require(&path, Access::READ_OK)?,
-            _ if is_directory && name.ends_with(".git") => search_repository(&path)?,
-            _ if !is_directory || name.starts_with('.') || name == "lost+found" => {}
-            _ => search_group(&path, deadline)?,
+            _ => {}
+        }
+        let searched = match name.as_str() {
+            _ if is_directory && name.ends_with(".git") => search_repository(&path),
+            _ if !is_directory || name.starts_with('.') || name == "lost+found" => Ok(()),
+            _ => search_group(&path, deadline, groups),
+        };
+        if let Err(denied) = searched {
+            groups.insert(path, denied);
         }
     }
     Ok(())
@@ -141,7 +197,10 @@ mod tests {
         std::fs::create_dir(root.path().join("app.git")).unwrap();
         // Not even root can search a file.
         std::fs::write(root.path().join("app.git/objects"), "").unwrap();
-        assert!(search_group(root.path(), Instant::now() + SEARCH_TIME_MAX).is_err());
-        assert!(search_group(root.path(), Instant::now()).is_ok());
+        for (time_left, expected) in [(SEARCH_TIME_MAX, 1), (Duration::ZERO, 0)] {
+            let mut groups = HashMap::new();
+            assert!(search_group(root.path(), Instant::now() + time_left, &mut groups).is_ok());
+            assert_eq!(groups.len(), expected);
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Recognizes and reports the pushes that fail because of the server, as opposed to the client or a hook.
 
 use gix::bstr::ByteSlice as _;
-use surehook_core::model::problem::{Kind, LocalProblems, Problem};
+use surehook_core::model::problem::{Cause as Code, Kind, LocalProblems, Member, Problem};
 use surehook_git::backend::RepositoryOnDisk;
 use surehook_git::push_response::Ending;
 
@@ -12,37 +12,42 @@ const MESSAGE_BYTES_MAX: usize = 8 * 1024;
 const CAUSES: [(&str, Cause); 19] = [
     ("No space left on device", DISK_FULL),
     ("Out of diskspace", DISK_FULL),
-    ("Disk quota exceeded", Cause::Server("the disk quota is exceeded")),
-    ("Read-only file system", Cause::Server("the file system is read-only")),
-    ("Input/output error", Cause::Server("the disk reports errors")),
-    ("Too many open files", EXHAUSTED),
-    ("Cannot allocate memory", EXHAUSTED),
-    ("Out of memory", EXHAUSTED),
+    ("Disk quota exceeded", Cause::Server(Code::NoSpace, "the disk quota is exceeded")),
+    ("Read-only file system", Cause::Server(Code::ReadOnly, "the file system is read-only")),
+    ("Input/output error", Cause::Server(Code::InputOutput, "the disk reports errors")),
+    ("Too many open files", Cause::Server(Code::NoFileDescriptors, "git has no file descriptors left")),
+    ("Cannot allocate memory", NO_MEMORY),
+    ("Out of memory", NO_MEMORY),
     ("cannot fork", EXHAUSTED),
     ("File too large", EXHAUSTED),
     ("died of signal", KILLED),
     ("Permission denied", NO_PERMISSION),
     ("insufficient permission", NO_PERMISSION),
-    ("unable to create directory", Cause::Repository("git cannot create a directory in the repository")),
+    (
+        "unable to create directory",
+        Cause::Repository(Code::Unspecified, "git cannot create a directory in the repository"),
+    ),
     ("is corrupt", CORRUPT),
     ("reference broken", CORRUPT),
     ("bad object refs/", CORRUPT),
     ("unable to write", NOT_WRITTEN),
     ("unable to append", NOT_WRITTEN),
 ];
-const DISK_FULL: Cause = Cause::Server("the disk is full");
-const EXHAUSTED: Cause = Cause::Server("git has reached a limit on memory, processes or files");
-const KILLED: Cause = Cause::Server("git was killed, possibly for lack of memory");
-const NO_PERMISSION: Cause = Cause::Repository("git has no permission to write to the repository");
-const NOT_WRITTEN: Cause = Cause::Repository("git cannot write to the repository");
-const CORRUPT: Cause = Cause::Repository("the repository is corrupt");
+const DISK_FULL: Cause = Cause::Server(Code::NoSpace, "the disk is full");
+const NO_MEMORY: Cause = Cause::Server(Code::NoMemory, "git is out of memory");
+const EXHAUSTED: Cause = Cause::Server(Code::Unspecified, "git has reached a limit on memory, processes or files");
+const KILLED: Cause = Cause::Server(Code::Stopped, "git was killed, possibly for lack of memory");
+const NO_PERMISSION: Cause =
+    Cause::Repository(Code::PermissionDenied, "git has no permission to write to the repository");
+const NOT_WRITTEN: Cause = Cause::Repository(Code::Unspecified, "git cannot write to the repository");
+const CORRUPT: Cause = Cause::Repository(Code::Corrupt, "the repository is corrupt");
 
-/// Why a push failed, in words that can be sent to a third party.
+/// Why a push failed, as a code and in words that can be sent to a third party.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause<'a> {
     /// It affects all repositories, so any successful push shows that it has ended.
-    Server(&'a str),
-    Repository(&'a str),
+    Server(Code, &'a str),
+    Repository(Code, &'a str),
 }
 
 /// Logs failed pushes, and reports `pushes_failing` until one succeeds. Clones share the state.
@@ -54,20 +59,23 @@ impl PushFailures {
     pub fn report(&self, repository: &RepositoryOnDisk, cause: Cause<'_>, error: &str) {
         let name = repository.name.as_str();
         match cause {
-            Cause::Server(cause) => self.report_server(name, cause, error),
-            Cause::Repository(cause) => {
+            Cause::Server(code, cause) => self.report_server(name, code, cause, error),
+            Cause::Repository(code, cause) => {
                 tracing::error!(repository = name, cause, error, "a push failed because of the server");
                 let details = format!("the latest push to {name} failed: {cause}");
-                self.0.report(Problem::new(Kind::PushesFailing, repository.id, name, details));
+                let problem = Problem::new(Kind::PushesFailing, repository.id, name, details).with_cause(code);
+                self.0.report(problem.with_members([Member::new(repository.id, name)]));
             }
         }
     }
 
     /// The repository may not exist, and the client may not be authenticated, so the name is only logged.
-    pub fn report_server(&self, repository: &str, cause: &str, error: &str) {
+    pub fn report_server(&self, repository: &str, code: Code, cause: &str, error: &str) {
         tracing::error!(repository, cause, error, "a push failed because of the server");
         let node = surehook_core::config::node_name();
-        self.0.report(Problem::new(Kind::PushesFailing, &node, "", format!("pushes to {node} fail: {cause}")));
+        self.0.report(
+            Problem::new(Kind::PushesFailing, &node, "", format!("pushes to {node} fail: {cause}")).with_cause(code),
+        );
     }
 
     pub(super) fn record_success(&self, repository: &RepositoryOnDisk) {
@@ -94,7 +102,7 @@ impl Messages {
         let cause = match ending {
             Ending::Broken => known.or(was_killed.then_some(KILLED)),
             Ending::Whole(report) if report.contains_str("unable to create temporary object directory") => {
-                known.or(Some(Cause::Repository("git cannot create a directory in the repository")))
+                known.or(Some(Cause::Repository(Code::Unspecified, "git cannot create a directory in the repository")))
             }
             Ending::Whole(report) => {
                 let mut rejections = report.lines().filter(|line| line.contains_str("ng refs/")).peekable();
@@ -104,7 +112,7 @@ impl Messages {
                     // A hook can print anything.
                     let cannot_run = ["cannot exec 'hooks/", "cannot run hooks/"];
                     let is_broken = cannot_run.iter().any(|words| errors.contains(words));
-                    is_broken.then_some(Cause::Repository("git cannot run a hook of the repository"))
+                    is_broken.then_some(Cause::Repository(Code::Unspecified, "git cannot run a hook of the repository"))
                 } else {
                     known
                 }

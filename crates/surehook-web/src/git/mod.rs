@@ -32,7 +32,7 @@ pub(super) use request::{has_password, password};
 use route::{Kind, Route};
 pub use settings::GitHttpSettings;
 use slots::Slots;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::problem::{self, LocalProblems};
 use surehook_git::advertisement::Advertiser;
 use surehook_git::backend::{Access, GitBackend, Granted, Origin, RepositoryOnDisk};
 use surehook_git::command::{Git, Phase, Service, ServiceCall};
@@ -228,8 +228,8 @@ impl GitService {
     fn report_refusal(&self, repository: &RepositoryOnDisk, refused: &Refused) {
         let cause = match refused.server_message().filter(|_| !self.inner.closing.is_cancelled()) {
             None | Some(CHANGING) => return,
-            Some(BUSY) => Cause::Server("all slots are in use; raise git.pushes_max"),
-            Some(message) => Cause::Repository(message),
+            Some(BUSY) => Cause::Server(problem::Cause::Unspecified, "all slots are in use; raise git.pushes_max"),
+            Some(message) => Cause::Repository(problem::Cause::Unspecified, message),
         };
         self.inner.failures.report(repository, cause, "");
     }

@@ -12,7 +12,7 @@ use surehook_capture::capture::capturer::{CaptureError, Capturer};
 use surehook_capture::capture::directory;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::maintenance::Preemption;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::problem::{self, LocalProblems};
 use surehook_git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };
@@ -24,7 +24,7 @@ use surehook_store::leases::Lease;
 use surehook_store::repositories::{self, Repository, RepositoryState};
 use surehook_store::repository_access;
 use surehook_store::tokens::{self, Verdict};
-use surehook_store::{capacity, installation, pushes};
+use surehook_store::{installation, pushes};
 use surehook_web::dashboard;
 use surehook_web::git::{Cause, PushFailures};
 use uuid::Uuid;
@@ -87,10 +87,17 @@ impl Backend {
         }
     }
 
-    /// Reports a push that failed because of the database.
+    /// Reports a push that failed because of the database. An outage is only logged: the watchdog or the self-check
+    /// reports one that lasts, and a short one needs nobody.
     fn report_database(&self, repository: &RepoName, error: &DatabaseError) {
-        let cause = capacity::rejection(error).unwrap_or("the database is unavailable or rejects them");
-        self.failures.report_server(repository.as_str(), cause, &error_chain(error));
+        let cause = "the database is unavailable or rejects them";
+        if is_outage(error) {
+            let error = error_chain(error);
+            tracing::error!(repository = repository.as_str(), cause, error, "a push failed because of the server");
+        } else {
+            let code = problem::Cause::of_error(error);
+            self.failures.report_server(repository.as_str(), code, cause, &error_chain(error));
+        }
     }
 
     fn refuse_push(&self, repository: &RepoName, error: DatabaseError) -> Refusal {
@@ -238,7 +245,11 @@ impl Backend {
             }
             Err(error) => error.to_string(),
         };
-        self.failures.report(&granted.repository, Cause::Repository(EARLIER_CHANGES), &reason);
+        self.failures.report(
+            &granted.repository,
+            Cause::Repository(problem::Cause::Unspecified, EARLIER_CHANGES),
+            &reason,
+        );
         Err(Refusal::Unavailable(format!("{EARLIER_CHANGES}: {reason}")))
     }
 }
@@ -381,6 +392,18 @@ fn client_message(error: &CaptureError) -> &'static str {
         CaptureError::Unavailable(_) => "the storage is unavailable",
         CaptureError::Database(_) => "the database is unavailable or rejected them",
         _ => "they could not be recorded yet",
+    }
+}
+
+/// Whether every statement would have failed, as during a restart or a failover.
+fn is_outage(error: &DatabaseError) -> bool {
+    const READ_ONLY: &str = "25006";
+    const CONNECTION_CLASS: &str = "08";
+    const SHUTDOWN_CLASS: &str = "57P";
+    match error.sqlstate() {
+        _ if matches!(error, DatabaseError::Session(_)) => true,
+        Some(code) => code == READ_ONLY || code.starts_with(CONNECTION_CLASS) || code.starts_with(SHUTDOWN_CLASS),
+        None => error.is_unavailable(),
     }
 }
 

@@ -110,13 +110,26 @@ async fn files_of_another_account_are_reported_with_the_command_that_repairs_the
     }
     let world = World::new().await;
     std::os::unix::fs::chown(world.data(), Some(65534), Some(65534)).unwrap();
+    let ops = Receiver::accepting().await;
+    add_alert_endpoint(&world, "ops", &ops.url("/"), &[]);
     let server = serve(&world, "");
     let work = world.checkout(&world.repository(&server, "app")).await;
     work.commit("file", "1").await;
     work.ok(PUSH).await;
     std::os::unix::fs::chown(world.data().join("repositories/app.git/logs/refs/heads/main"), Some(0), None).unwrap();
-    assert_reported(&world, &server, "files_inaccessible").await;
-    readiness(&world, &server, 503).await;
+    let alert = assert_reported(&world, &server, "files_inaccessible").await;
+    assert_eq!(alert["name"], "app");
+    assert_eq!(server.get("/readyz/git").await.0, 200);
+
+    // Another repository accepts pushes, and its failure is sent.
+    let other = world.repository(&server, "other");
+    work.ok(["push", &other, "HEAD:refs/heads/main"]).await;
+    let hooks = world.data().join("repositories/other.git/hooks");
+    std::fs::create_dir_all(&hooks).unwrap();
+    script(&hooks, "pre-receive", "#!/missing\n");
+    assert!(!work.run(["push", &other, "HEAD:refs/heads/topic"]).await.status.success());
+    assert_eq!(changes(&ops.wait_for(2).await), ["files_inaccessible open", "pushes_failing open"]);
+
     work.commit("file", "2").await;
     assert!(!work.run(PUSH).await.status.success());
     assert!(world.log().contains("no permission"), "{}", world.log_tail());
@@ -127,6 +140,12 @@ async fn files_of_another_account_are_reported_with_the_command_that_repairs_the
     assert!(Command::new("sh").args(["-c", &repair]).status().unwrap().success());
     work.ok(PUSH).await;
     assert_cleared(&world, &server, "files_inaccessible").await;
+
+    // Every push needs the storage's own directory.
+    let root = world.data().join("repositories");
+    std::os::unix::fs::chown(&root, Some(0), None).unwrap();
+    assert!(readiness(&world, &server, 503).await.contains("files_inaccessible"));
+    std::os::unix::fs::chown(&root, Some(65534), None).unwrap();
     readiness(&world, &server, 200).await;
 
     std::fs::rename(world.data().join("repositories"), world.data().join("unmounted")).unwrap();
@@ -146,14 +165,13 @@ async fn a_failing_alerting_loop_stops_the_heartbeat_and_is_reported_directly() 
     add_alert_endpoint(&world, "ops", &ops.url("/"), &[]);
     world.environment.push(("SUREHOOK_HEARTBEAT_URL", monitor.url("/ping/hunter2").into()));
     assert!(!world.run(&["config", "show"]).contains("hunter2"));
-    let server = serve(&world, "heartbeat_every_s = 1\n");
+    let server = serve(&world, "heartbeat_every_s = 1\nmute = ['job_failed']\n");
     assert_eq!(monitor.wait_for(2).await[1].path, "/ping/hunter2");
     assert_eq!(heartbeats(&server, "failed").await, 1);
     assert!(world.log().contains("cannot send the heartbeat") && !world.log().contains("hunter2"));
 
     // A health check writes only if it has an alert to open or resolve.
-    let reject =
-        "INSERT INTO alerts (kind, subject, details, source, told) VALUES ('job_failed', 'old', '', 'jobs', 'muted');
+    let reject = "INSERT INTO alerts (kind, subject, details, source) VALUES ('job_failed', 'old', '', 'jobs');
                   CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'rejected'; END $$;
                   CREATE TRIGGER reject BEFORE INSERT OR UPDATE ON alerts EXECUTE FUNCTION reject()";
     world.sql.batch_execute(reject).await.unwrap();

@@ -90,6 +90,29 @@ async fn a_read_only_database_is_reported_once_in_every_format() {
 }
 
 #[tokio::test]
+async fn a_push_that_a_short_outage_refuses_opens_no_alert() {
+    let mut world = World::new().await;
+    let cluster = Cluster::start(Settings::default()).await;
+    postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
+    world.database_url = cluster.url("surehook");
+    world.enable_loop_control();
+    // The outage ends before the watchdog notices it.
+    world.set_loop_interval("watchdog", crate::world::NEVER);
+    let server = serve(&world, "");
+    let work = world.checkout(&world.repository(&server, "app")).await;
+    work.commit("file", "1").await;
+    cluster.stop().await;
+    assert!(!work.run(["push", "origin", "HEAD:main"]).await.status.success());
+    cluster.resume().await;
+    eventually(DEADLINE, async || (server.get("/readyz").await.0 == 200).then_some(())).await;
+    world.run_loop("health").await;
+    assert!(world.log().contains("a push failed because of the server"), "{}", world.log_tail());
+    let sql = postgres::connect(&world.database_url).await;
+    let alerts = sql.query("SELECT details FROM alerts WHERE kind = 'pushes_failing'", &[]).await.unwrap();
+    assert!(alerts.is_empty(), "{alerts:?}");
+}
+
+#[tokio::test]
 async fn an_outage_is_one_incident_across_failed_starts() {
     let mut world = World::new().await;
     let cluster = Cluster::start(Settings::default()).await;
@@ -141,10 +164,37 @@ async fn missing_workers_are_one_incident_for_a_receiver_of_both_sources() {
     let _server = start(&world, &arguments(&world, "[worker]\ncount = 0", &destination(&ops)));
     assert_eq!(changes(&ops.wait_for(1).await), ["workers_away open"]);
     let _worker = world.worker();
-    world.until("the resolution", "SELECT count(*) FROM alerts WHERE told = 'resolved'").await;
+    world.until("the resolution", "SELECT count(resolved_at) FROM alert_pages").await;
     world.drained().await;
     let requests = ops.requests();
     let keys = BTreeSet::from_iter(payloads(&requests).iter().map(|body| body["dedup_key"].to_string()));
     assert_eq!(keys.len(), 1, "{keys:?}");
     assert_eq!(changes(&requests).last().unwrap(), "workers_away resolved");
+}
+
+#[tokio::test]
+async fn processes_share_the_key_of_one_outage_and_the_next_outage_has_another() {
+    let mut world = World::new().await;
+    let cluster = Cluster::start(Settings::default()).await;
+    postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
+    world.database_url = cluster.url("surehook");
+    let ops = Receiver::accepting().await;
+    add_alert_endpoint(&world, "ops", &ops.url("/"), &[]);
+    world.enable_loop_control();
+    let mut arguments = arguments(&world, "", "");
+    let mut processes = Vec::new();
+    // Each watchdog must have read the alert endpoint.
+    for command in ["serve", "worker"] {
+        arguments[0] = command.into();
+        processes.push(start(&world, &arguments));
+        world.run_loop("watchdog").await;
+    }
+    for (earlier, key) in [(0, "surehook:database_away:database"), (4, "surehook:database_away:database:2")] {
+        cluster.stop().await;
+        ops.wait_for(earlier + 2).await;
+        cluster.resume().await;
+        let messages = payloads(&ops.wait_for(earlier + 4).await[earlier..]);
+        assert!(messages.iter().all(|message| message["dedup_key"] == key), "{messages:#?}");
+        assert!(messages[0]["cause"].is_string(), "{}", messages[0]);
+    }
 }
