@@ -1,7 +1,7 @@
 //! Watches directories of bare repositories that another program hosts.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -9,12 +9,13 @@ use serde_json::json;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::links::typed_path;
 use surehook_capture::repository::watched::{Discovery, Pass, Tree, WatchLock, is_repository, resolve};
+use surehook_core::config::timings::Timings;
 use surehook_core::config::urls;
 use surehook_core::model::filter::Pattern;
 use surehook_core::model::message::Warning;
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
-use surehook_store::watches::{self, Watch};
+use surehook_store::watches::{self, Watch, WriteTest};
 use surehook_store::{links, repositories};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -25,6 +26,7 @@ use super::{App, AppError, WithWarnings};
 use crate::warnings::dropped_exclusion;
 
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(60);
+const TEST_POLL_EVERY: Duration = Duration::from_millis(100);
 
 /// A directory to watch. If it is already watched, omitted fields keep their values.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -77,6 +79,8 @@ row_view! {
         pub repositories: i64 = repositories.unwrap_or(0),
         /// Why the directory, or a volume below it, cannot be read.
         pub unavailable_reason: Option<String> = watch.status.unavailable_reason,
+        /// Why the server cannot write in the directory. Null if it can, or has not tested that yet.
+        pub write_error: Option<String> = write_error(watch.write_test),
         /// Paths that cannot be watched, and send no webhooks.
         pub skipped: Vec<SkippedPath> =
             watch.status.skipped.into_iter().map(|(path, reason)| SkippedPath { path, reason }).collect(),
@@ -106,7 +110,7 @@ pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<Wa
     let path = check_directory(&request.path, storage)?;
     let typed_path = typed_path(&request.path);
     storage.follow_links().await?;
-    let _lock = lock(&path).await?;
+    let watch_lock = lock(&path).await?;
     let existing = watches::of_storage(database, storage.storage_id).await?;
     let overlaps = |other: &Watch| resolve(&other.path).starts_with(&path) || path.starts_with(resolve(&other.path));
     let (watch, pass) = match existing.into_iter().find(overlaps) {
@@ -137,7 +141,35 @@ pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<Wa
     }
     let dropped = earlier_exclusions.iter().filter(|glob| !watch.exclude.contains(glob));
     saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
+    drop(watch_lock);
+    saved.value.write_error = write_error(test_by_server(app, watch).await?);
+    if let Some(reason) = &saved.value.write_error {
+        saved.warnings.push(format!("the server cannot use the watched directory: {reason}").into());
+    }
     Ok(saved)
+}
+
+/// Asks the running server to test a watch, and waits briefly for the result. An alert reports a later one.
+async fn test_by_server(app: &App, watch: &Watch) -> Result<WriteTest, AppError> {
+    let is_served = watches::request_write_test(&app.database, watch.watch_id).await?;
+    let deadline = Instant::now() + Timings::get().watch_test_wait;
+    loop {
+        let all = watches::of_storage(&app.database, watch.storage_id).await?;
+        let Some(stored) = all.into_iter().find(|stored| stored.watch_id == watch.watch_id) else {
+            return Ok(WriteTest::Untested);
+        };
+        if !stored.awaits_test || !is_served || Instant::now() >= deadline {
+            return Ok(stored.write_test);
+        }
+        tokio::time::sleep(TEST_POLL_EVERY).await;
+    }
+}
+
+fn write_error(test: WriteTest) -> Option<String> {
+    match test {
+        WriteTest::Failed(failure) => Some(failure.reason),
+        WriteTest::Untested | WriteTest::Passed => None,
+    }
 }
 
 /// Fails if the server's account could not do what this command is about to, or could watch nothing.

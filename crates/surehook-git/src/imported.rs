@@ -290,7 +290,8 @@ impl ImportedRepository {
     }
 
     fn install_recording_hooks(&self) -> Result<(), ImportedError> {
-        self.owner.act(|| hooks::install_recording(&self.path)).map_err(failed("installing hooks in", &self.path))
+        let install = || self.owner.act(|| hooks::install_recording(&self.path));
+        surehook_core::blocking::in_place(install).map_err(failed("installing hooks in", &self.path))
     }
 
     /// Reads a setting without starting a process.

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use surehook_core::model::problem::Cause;
 use surehook_core::telemetry::watches::WatchGauges;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
@@ -29,7 +30,26 @@ pub struct Watch {
     pub ssh_url: Option<String>,
     pub detected_url: Option<String>,
     pub status: Status,
+    /// A failure remains while another test is awaited.
+    pub write_test: WriteTest,
+    pub awaits_test: bool,
     pub created_at: Timestamp,
+}
+
+/// Whether the server can write in a watched directory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum WriteTest {
+    #[default]
+    Untested,
+    Passed,
+    Failed(WriteFailure),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WriteFailure {
+    pub cause: Cause,
+    /// It names the directory, and the repair if one is known.
+    pub reason: String,
 }
 
 /// The problems that the last discovery pass found.
@@ -53,7 +73,7 @@ pub struct Member {
 /// All watches, by path.
 pub async fn list(client: &impl Sql) -> Result<Vec<Watch>, DatabaseError> {
     let sql = "SELECT watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, detected_url,
-                      unavailable_reason, skipped::text, created_at
+                      unavailable_reason, skipped::text, is_tested, write_error, write_cause, created_at
                  FROM watches ORDER BY path, storage_id";
     client.query(sql, &[]).await?.iter().map(watch_from_row).collect()
 }
@@ -120,6 +140,35 @@ pub async fn save_status(
         _ => alerts::resolve(&transaction, &[kind], &subject).await?,
     };
     transaction.commit().await
+}
+
+/// Makes the server test a watch again. Returns whether a server is running that could.
+pub async fn request_write_test(database: &Database, watch_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "UPDATE watches AS w SET is_tested = false WHERE watch_id = $1
+               RETURNING EXISTS (SELECT FROM storage_leases AS l
+                                  WHERE l.storage_id = w.storage_id AND l.server_id IS NOT NULL AND l.expires_at > now())
+                         AND NOT (SELECT is_paused FROM surehook_installation)";
+    match database.session().await?.query_opt(sql, &[&watch_id]).await? {
+        Some(row) => Ok(row.try_get(0)?),
+        None => Ok(false),
+    }
+}
+
+pub async fn save_write_test(database: &Database, watch_id: Uuid, test: &WriteTest) -> Result<(), DatabaseError> {
+    let (reason, cause) = match test {
+        WriteTest::Failed(failure) => (Some(&failure.reason), Some(failure.cause.to_string())),
+        WriteTest::Untested | WriteTest::Passed => (None, None),
+    };
+    let sql = "UPDATE watches SET is_tested = true, write_error = $2, write_cause = $3 WHERE watch_id = $1";
+    database.session().await?.execute(sql, &[&watch_id, &reason, &cause]).await.map(drop)
+}
+
+/// The id and the name of each repository in a watch, by name.
+pub async fn member_names(database: &Database, watch_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+    let sql = "SELECT repository_id, name FROM repositories
+                WHERE watch_id = $1 AND state NOT IN ('creating', 'deleted', 'detached') ORDER BY name";
+    let rows = database.session().await?.query(sql, &[&watch_id]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Deletes a watch and resolves its alert.
@@ -270,10 +319,19 @@ pub async fn leave(client: &impl Sql, repository_id: Uuid) -> Result<(), Databas
 
 fn watch_from_row(row: &Row) -> Result<Watch, DatabaseError> {
     let skipped = serde_json::from_str(row.try_get("skipped")?).unwrap_or_default();
+    let is_tested: bool = row.try_get("is_tested")?;
+    let cause = row.try_get::<_, Option<&str>>("write_cause")?.map(Cause::parse).unwrap_or_default();
+    let result = match row.try_get::<_, Option<String>>("write_error")? {
+        Some(reason) => WriteTest::Failed(WriteFailure { cause, reason }),
+        None if is_tested => WriteTest::Passed,
+        None => WriteTest::Untested,
+    };
     Ok(read_row!(row => Watch {
         watch_id, storage_id, prefix, exclude, all_refs, url, ssh_url, detected_url, created_at;
         path: path_from_row(row)?,
         status: Status { unavailable_reason: row.try_get("unavailable_reason")?, skipped },
+        write_test: result,
+        awaits_test: !is_tested,
     }))
 }
 

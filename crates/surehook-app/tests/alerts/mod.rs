@@ -4,5 +4,7 @@ mod builds;
 mod causes;
 mod endpoints;
 mod heartbeat;
+mod members;
 mod paging;
+mod tokens;
 mod transitions;

@@ -260,8 +260,9 @@ impl<'a> Run<'a> {
         Ok(Round::TooLarge)
     }
 
-    /// Records that earlier crashes were not caused by the work that is left.
+    /// Records that the capture is not stalled, and that earlier crashes were not caused by the work that is left.
     pub(super) fn note_progress(&self) {
+        self.capturer.waits.note_progress(self.repository.repository_id);
         if let Some(attempt) = self.attempt.lock().as_mut() {
             attempt.note_progress();
         }

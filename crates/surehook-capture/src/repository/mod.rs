@@ -7,6 +7,8 @@ pub mod hosted;
 pub mod imported;
 pub mod links;
 pub mod maintenance;
+pub mod pull_request;
 pub mod remote;
 pub mod service;
 pub mod watched;
+pub mod write_test;

@@ -77,7 +77,9 @@ fn watched_text(watch: &WatchView) -> String {
     let repositories = count(watch.repositories, "repository", "repositories");
     let skipped = if watch.skipped.is_empty() { String::new() } else { format!(" ({} skipped)", watch.skipped.len()) };
     let refs = if watch.all_refs { "ref" } else { "branch or tag" };
-    let outcome = if watch.repositories == 0 {
+    let outcome = if watch.write_error.is_some() {
+        "Webhooks can be missing until the server can write there.".to_owned()
+    } else if watch.repositories == 0 {
         "The server adds each bare repository that appears there.".to_owned()
     } else {
         format!("Every later update of a {refs} sends a webhook. The server adds new repositories automatically.")
@@ -85,10 +87,20 @@ fn watched_text(watch: &WatchView) -> String {
     format!("Watching {repositories} in {}{skipped}.\n{outcome}", watch.path)
 }
 
+fn state(watch: &WatchView) -> &'static str {
+    if watch.unavailable_reason.is_some() {
+        "unavailable"
+    } else if watch.write_error.is_some() {
+        "unwritable"
+    } else {
+        "active"
+    }
+}
+
 fn list_row(watch: &WatchView) -> Row {
     vec![
         ("DIRECTORY", cell(&watch.path, 300)),
-        ("STATE", if watch.unavailable_reason.is_some() { "unavailable" } else { "active" }.into()),
+        ("STATE", state(watch).into()),
         ("REPOSITORIES", watch.repositories.to_string()),
         ("SKIPPED", watch.skipped.len().to_string()),
         ("URL", watch.url.clone().unwrap_or_else(|| "-".into())),

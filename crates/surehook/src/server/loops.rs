@@ -27,17 +27,21 @@ use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 use surehook_store::conditions::HAS_FORGES;
 
+use super::alert_retention::AlertRetention;
 use super::builds::{DeadlineChecks, ForgeStatusReads};
+use super::capture_delays::CaptureDelays;
 use super::clock::ClockCorrection;
 use super::comparisons::PullRequestComparisons;
+use super::disks::Disks;
 use super::drift::Drift;
 use super::follow::Follower;
 use super::forges::ForgeListings;
 use super::hook_socket::HookListener;
 use super::recovery::{RecoveryBeat, WebhookRecovery};
 use super::scan::Scan;
+use super::self_check::PublicUrlCheck;
 use super::statistics::StatisticsRollup;
-use super::watch::{Discoverer, RefMonitor, SharedTargets};
+use super::watch::{Discoverer, RefMonitor, SharedTargets, WatchTests};
 use super::watchdog::RuntimeBeat;
 
 /// The wait after a failure that is reported. It is short, so that the loop is not reported after an outage.
@@ -69,6 +73,7 @@ pub(super) struct StorageContext {
     pub(super) capturer: Arc<Capturer>,
     pub(super) preemption: Preemption,
     pub(super) drift: Drift,
+    pub(super) disks: Disks,
     pub(super) metrics: Metrics,
     pub(super) problems: LocalProblems,
     pub(super) self_check: SelfCheckStatus,
@@ -82,6 +87,7 @@ impl ProcessContext {
         start(runner, self, StatisticsRollup::new);
         start(runner, self, ClockCorrection::new);
         start(runner, self, Self::alerting);
+        start(runner, self, AlertRetention::new);
         if !self.config.alerts.heartbeat_url.0.is_empty() {
             start(runner, self, Self::heartbeat);
         }
@@ -142,7 +148,12 @@ impl StorageContext {
         let monitored = found.clone();
         start(runner, self, move |context| Discoverer::new(context, found.clone()));
         start(runner, self, move |context| RefMonitor::new(context, &monitored));
+        start(runner, self, WatchTests::new);
         start(runner, self, Scan::new);
+        start(runner, self, CaptureDelays::new);
+        if !self.config.public_url.is_empty() {
+            start(runner, self, PublicUrlCheck::new);
+        }
         start(runner, self, HookListener::new);
         start(runner, self, Self::maintenance);
         start(runner, self, Self::cleanup);

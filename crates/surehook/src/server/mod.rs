@@ -6,10 +6,13 @@
 //! period, abort the rest without counting it as failed, release the lease, then close the database connections.
 #![expect(clippy::disallowed_methods, reason = "this is where tasks are started and joined")]
 
+mod alert_retention;
 mod backend;
 mod builds;
+mod capture_delays;
 mod clock;
 mod comparisons;
+mod disks;
 mod drift;
 mod follow;
 mod forges;
@@ -61,7 +64,7 @@ use self::health::HealthChecks;
 use self::lease::Keeper;
 use self::listeners::Listeners;
 use self::loops::{ProcessContext, StorageContext};
-use self::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck};
+use self::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck, public_url_router};
 pub use self::watchdog::WatchdogSettings;
 use self::watchdog::WatchdogThread;
 
@@ -326,6 +329,7 @@ impl Server {
         let version = git.version().await?;
         store::prepare(&database).await?;
         let is_paused = store::installation::is_paused(&database).await?;
+        let public_url_route = public_url_router(store::installation::id(&database).await?);
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
         let public_url = match config.public_url.as_str() {
@@ -362,6 +366,7 @@ impl Server {
             capturer,
             preemption,
             drift,
+            disks: disks::Disks::default(),
             metrics: engine.metrics.clone(),
             problems: engine.problems.clone(),
             self_check: engine.loops.self_check.clone(),
@@ -370,7 +375,8 @@ impl Server {
         };
         engine.keeper = Some(keeper.start(&engine.loops.runner, context));
         engine.start_health_checks(&database, &config);
-        let router = web::router(&database, Some(&storage), &config, &engine).merge(service.router());
+        let router =
+            web::router(&database, Some(&storage), &config, &engine).merge(service.router()).merge(public_url_route);
         let router = router.merge(engine.start_self_check(&database, &listeners, Some(checked), &config));
         let server = Self::listen(listeners, database, engine, Some(service), router, &config);
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
@@ -386,10 +392,12 @@ impl Server {
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
         let is_paused = store::installation::is_paused(&database).await?;
+        let public_url_route = public_url_router(store::installation::id(&database).await?);
         let listeners = Listeners::bind(listen, &config).await?;
         let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;
         engine.start_health_checks(&database, &config);
-        let router = listen.map(|_| web::router(&database, None, &config, &engine)).unwrap_or_default();
+        let router =
+            listen.map(|_| web::router(&database, None, &config, &engine).merge(public_url_route)).unwrap_or_default();
         let router = router.merge(engine.start_self_check(&database, &listeners, None, &config));
         let server = Self::listen(listeners, database, engine, None, router, &config);
         tracing::info!(workers = config.worker.count, "delivering");

@@ -29,6 +29,7 @@ pub(super) async fn unwatch(visit: Visit) -> PageResult {
 fn row(visit: &Visit, watch: &WatchView) -> Markup {
     let state = match (&watch.unavailable_reason, watch.skipped.len()) {
         (Some(_), _) => ui::badge(Tone::Bad, "Unavailable"),
+        _ if watch.write_error.is_some() => ui::badge(Tone::Bad, "Unwritable"),
         (None, 0) => ui::badge(Tone::Good, "Active"),
         (None, skipped) => ui::badge(Tone::Warning, format!("{skipped} skipped")),
     };
@@ -46,5 +47,6 @@ fn row(visit: &Visit, watch: &WatchView) -> Markup {
 
 fn problems(watch: &WatchView) -> Vec<String> {
     let skipped = watch.skipped.iter().map(|skipped| format!("{} sends no webhooks: {}", skipped.path, skipped.reason));
-    watch.unavailable_reason.iter().cloned().chain(skipped.take(SKIPPED_SHOWN_MAX)).collect()
+    let reason = watch.unavailable_reason.as_ref().or(watch.write_error.as_ref());
+    reason.into_iter().cloned().chain(skipped.take(SKIPPED_SHOWN_MAX)).collect()
 }

@@ -2,6 +2,7 @@
 
 mod inotify;
 mod refs;
+mod write_tests;
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -27,6 +28,8 @@ use uuid::Uuid;
 use self::inotify::Notifier;
 use self::refs::Targets;
 pub(super) use self::refs::{RefMonitor, SharedTargets};
+pub(super) use self::write_tests::WatchTests;
+use super::disks::Disks;
 use super::loops::{RETRY_AFTER, StorageContext, stall_timeouts};
 
 /// The interval after a directory has changed. It then doubles, while a new repository settles.
@@ -43,6 +46,7 @@ pub(super) struct Discoverer {
     database: Database,
     notifier: Arc<Notifier>,
     found: SharedTargets,
+    disks: Disks,
     overdue_after: Duration,
     /// The watches whose directory another process has locked.
     locked_since: HashMap<Uuid, Instant>,
@@ -118,6 +122,7 @@ impl Discoverer {
             database: context.database.clone(),
             notifier: Arc::new(notifier),
             found,
+            disks: context.disks.clone(),
             overdue_after: stall_timeouts(&context.config, OVERDUE_AFTER_TIMEOUTS),
             locked_since: HashMap::new(),
             last: Arc::default(),
@@ -198,21 +203,24 @@ impl Discoverer {
         snapshot: &mut Snapshot,
     ) -> Result<Vec<Member>, DatabaseError> {
         let watch_id = listed.watch_id;
+        if self.disks.is_hung(&listed.path) {
+            return self.postpone(watch_id, snapshot).await;
+        }
         let Some(_lock) = WatchLock::acquire(&listed.path, Duration::ZERO).await else {
-            snapshot.is_settled = false;
             self.report_lock(listed).await?;
-            let mut members = watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await?;
-            // The ref monitor captures a repository when it joins the list, which must not happen before it is back.
-            members.retain(|member| !member.is_unavailable);
-            return Ok(members);
+            return self.postpone(watch_id, snapshot).await;
         };
         self.locked_since.remove(&watch_id);
         let storage = &self.storage;
         let database = &self.database;
         let current = watches::of_storage(database, storage.storage_id).await?;
         let Some(watch) = current.iter().find(|watch| watch.watch_id == watch_id) else { return Ok(Vec::new()) };
-        let Discovered { members, directories, status, is_settled } =
-            Discovery { storage, database, watch, pass }.run().await?;
+        let discovery = Discovery { storage, database, watch, pass };
+        let Discovered { members, directories, status, is_settled } = tokio::select! {
+            discovered = discovery.run() => discovered?,
+            // The other watches must not wait for this one.
+            () = self.disks.until_stalled(&watch.path) => return self.postpone(watch_id, snapshot).await,
+        };
         let notifier = Arc::clone(&self.notifier);
         let started = snapshot.started;
         let add_all = move || {
@@ -224,6 +232,15 @@ impl Discoverer {
         let paths = surehook_core::blocking::run(add_all).await;
         snapshot.is_settled &= is_settled && paths.is_ok();
         snapshot.paths.extend(paths.unwrap_or_default());
+        Ok(members)
+    }
+
+    /// Leaves a watch to a later pass, and returns its known repositories.
+    async fn postpone(&self, watch_id: Uuid, snapshot: &mut Snapshot) -> Result<Vec<Member>, DatabaseError> {
+        snapshot.is_settled = false;
+        let mut members = watches::members(&self.database, self.storage.storage_id, Some(watch_id)).await?;
+        // The ref monitor captures a repository when it joins the list, which must not happen before it is back.
+        members.retain(|member| !member.is_unavailable);
         Ok(members)
     }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use rustix::fs::inotify::{Event, ReadFlags};
 use surehook_capture::capture::capturer::Capturer;
+use surehook_capture::capture::waits::CaptureWaits;
 use surehook_git::scope::RefScope;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec, resume_panic};
 use surehook_store::watches::Member;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::inotify::Notifier;
+use crate::server::disks::{Disks, POLL_EVERY};
 use crate::server::loops::StorageContext;
 
 const CAPTURES_MAX: usize = 4;
@@ -48,6 +50,7 @@ impl Pending {
 /// Starts the captures that are due in each iteration. They are safe to cancel.
 pub(in crate::server) struct RefMonitor {
     capturer: Arc<Capturer>,
+    disks: Disks,
     notifier: Arc<Notifier>,
     updates: watch::Receiver<Arc<Targets>>,
     targets: Arc<Targets>,
@@ -75,7 +78,8 @@ impl PeriodicTask for RefMonitor {
             }
             self.start(id);
         }
-        Ok(NextRun::AfterInterval)
+        // No event shows that a disk hangs, or responds again.
+        Ok(if self.queue.is_empty() { NextRun::AfterInterval } else { NextRun::After(POLL_EVERY) })
     }
 
     async fn wake_up(&mut self) {
@@ -105,6 +109,7 @@ impl RefMonitor {
         updates.mark_changed();
         Self {
             capturer: Arc::clone(&context.capturer),
+            disks: context.disks.clone(),
             notifier: Arc::new(Notifier::new(is_ref_update)),
             updates,
             targets: Arc::default(),
@@ -134,11 +139,13 @@ impl RefMonitor {
         self.queue.insert((pending.due(), id));
     }
 
+    /// A capture on a hung disk takes no slot, and no other starts there.
     fn next_due(&self) -> Option<(Instant, Uuid)> {
-        if self.running.len() >= CAPTURES_MAX {
+        let is_hung = |id: &Uuid| self.targets.get(id).is_some_and(|(member, _)| self.disks.is_hung(&member.path));
+        if self.running.iter().filter(|id| !is_hung(id)).count() >= CAPTURES_MAX {
             return None;
         }
-        self.queue.iter().find(|(_, id)| !self.running.contains(id)).copied()
+        self.queue.iter().find(|(_, id)| !self.running.contains(id) && !is_hung(id)).copied()
     }
 
     fn start(&mut self, repository_id: Uuid) {
@@ -152,7 +159,9 @@ impl RefMonitor {
         self.captures.spawn(async move {
             // New directories are watched first, so that no update falls between this capture and the next event.
             let watch = move || watch_refs(&notifier, &path, Path::new("refs/"), scope, repository_id);
+            let wait = CaptureWaits::of(&capturer).begin(repository_id);
             let _ = surehook_core::blocking::run(watch).await;
+            drop(wait);
             if let Err(error) = capturer.capture_push(repository_id).await {
                 let error = &error as &dyn std::error::Error;
                 tracing::warn!(%repository_id, error, "cannot capture the repository");
