@@ -63,6 +63,8 @@
 --  46. crates/surehook-outbox/migrations/20261231_event_type_globs.sql
 --  47. crates/surehook-outbox/migrations/20261231_move_staged.sql
 --  48. crates/surehook-outbox/migrations/20270101_retained_settings.sql
+--  49. crates/surehook-outbox/migrations/20270102_cause_codes.sql
+--  50. crates/surehook-outbox/migrations/20270102_excluded_scopes.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -181,6 +183,9 @@ CREATE TABLE endpoints (
     -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
     -- such a setting does not reset that value.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- An event must match none of these elements, which are like those of scopes. Applies only if scopes has the
+    -- aggregate_id (exclusions).
+    excluded_scopes jsonb,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -193,6 +198,7 @@ CREATE TABLE endpoints (
         client_key_id) = ANY (ARRAY[0, 3])) AND client_key_id = key_id),
     CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
+    CONSTRAINT endpoints_excluded_scopes_check CHECK (jsonb_typeof(excluded_scopes) = 'array'::text),
     CONSTRAINT endpoints_expect_pull_requests_check CHECK (expect_pull_requests = ANY (ARRAY['all'::text,
         'no-forks'::text, 'none'::text])),
     CONSTRAINT endpoints_expect_result_within_s_check CHECK (expect_result_within_s >= 1
@@ -276,6 +282,8 @@ CREATE TABLE outbox_attempts (
     cause text,
     -- Up to 4 KiB of response headers as "name: value" lines, without credentials. Deleted together with response_body.
     response_headers bytea,
+    -- A more precise code for cause, such as connection_refused or certificate_expired. NULL if none is known.
+    cause_code text,
     CONSTRAINT outbox_attempts_pkey PRIMARY KEY (lane_id, seq, attempt, created_at),
     CONSTRAINT outbox_attempts_attempt_check CHECK (attempt >= 0),
     CONSTRAINT outbox_attempts_duration_ms_check CHECK (duration_ms >= 0),
@@ -403,6 +411,10 @@ CREATE TABLE outbox_dlq (
     cause text NOT NULL DEFAULT 'other'::text,
     -- The created_at of the failed row of outbox_deliveries. Set by a trigger.
     queued_at timestamp with time zone,
+    -- The cause_code of the last attempt. Set by a trigger.
+    cause_code text,
+    -- A later push to the same ref was delivered to the endpoint, so this dead letter causes no alert.
+    is_outdated boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text),
@@ -1045,12 +1057,14 @@ CREATE OR REPLACE FUNCTION outbox_describe_dead_letter()
  SET plan_cache_mode TO 'force_generic_plan'
  SET enable_seqscan TO 'off'
 AS $function$
+DECLARE
+    attempt_cause text;
 BEGIN
     -- The final attempt is written first, in the same transaction.
-    NEW.cause := CASE WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason ELSE outbox_failure_cause(
-        (SELECT a.cause FROM outbox_attempts AS a WHERE a.lane_id = NEW.lane_id AND a.seq = NEW.seq AND a.ends = 'failed'
-          ORDER BY a.attempt DESC LIMIT 1),
-        NEW.last_status_code, NOT NEW.headers ? ':error', NEW.last_error) END;
+    SELECT a.cause, a.cause_code INTO attempt_cause, NEW.cause_code FROM outbox_attempts AS a
+     WHERE a.lane_id = NEW.lane_id AND a.seq = NEW.seq AND a.ends = 'failed' ORDER BY a.attempt DESC LIMIT 1;
+    NEW.cause := CASE WHEN NEW.reason IN ('row_missing', 'crashed_worker') THEN NEW.reason
+        ELSE outbox_failure_cause(attempt_cause, NEW.last_status_code, NOT NEW.headers ? ':error', NEW.last_error) END;
     NEW.queued_at := (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = NEW.lane_id AND d.seq = NEW.seq LIMIT 1);
     RETURN NEW;
 END $function$;
@@ -1460,6 +1474,18 @@ BEGIN
     END LOOP;
 END $function$;
 
+-- Whether an element of endpoints.excluded_scopes matches an aggregate. Internal.
+CREATE OR REPLACE FUNCTION outbox_is_excluded(exclusions jsonb, aggregate_id text, aggregate_name text)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    RETURN EXISTS (SELECT FROM jsonb_array_elements($1) AS s (scope)
+                    WHERE CASE WHEN outbox_scope_matches(s.scope, $2, $3) THEN true
+                               WHEN outbox_scope_matches_any_case(s.scope, $3) THEN outbox_ignores_case($3) END);
+END $function$;
+
 -- Whether an endpoint was paused for 410 Gone. Releases up to 0.3.0 store only their wording. Internal.
 CREATE OR REPLACE FUNCTION outbox_is_gone(state_reason text, gone_reason text)
  RETURNS boolean
@@ -1490,7 +1516,9 @@ BEGIN
                AND (jsonb_path_query_array(scopes, '$[*].aggregate_id') || jsonb_path_query_array(scopes, '$[*].prefix')) ?| keys
             OFFSET 0) AS e
      WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) = ''
-       AND EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches(s.scope, $1, $2));
+       AND EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches(s.scope, $1, $2))
+       AND CASE WHEN e.scopes @> '[{"aggregate_id": "(exclusions)"}]'
+                THEN NOT outbox_is_excluded(e.excluded_scopes, $1, $2) ELSE true END;
 END $function$;
 
 -- Creates missing lanes. During an unsettled backfill of their endpoint they start held, unless their key is in
@@ -1693,7 +1721,9 @@ BEGIN
      WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) = ''
        AND CASE WHEN EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches(s.scope, $1, $2))
                 THEN false
-                ELSE EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches_any_case(s.scope, $2)) END;
+                ELSE EXISTS (SELECT FROM jsonb_array_elements(e.scopes) AS s (scope) WHERE outbox_scope_matches_any_case(s.scope, $2)) END
+       AND CASE WHEN e.scopes @> '[{"aggregate_id": "(exclusions)"}]'
+                THEN NOT outbox_is_excluded(e.excluded_scopes, $1, $2) ELSE true END;
 END $function$;
 
 -- Publishes an event in the caller's transaction and returns its id. It is delivered if and only if the transaction
@@ -2088,6 +2118,11 @@ END $function$;
 --  37. crates/surehook-store/migrations/20261231_poll_notifications.sql
 --  38. crates/surehook-store/migrations/20270101_retained_clone_urls.sql
 --  39. crates/surehook-store/migrations/20270101_status_read_requests.sql
+--  40. crates/surehook-store/migrations/20270102_error_causes.sql
+--  41. crates/surehook-store/migrations/20270102_alert_pages.sql
+--  42. crates/surehook-store/migrations/20270102_outcome_checks.sql
+--  43. crates/surehook-store/migrations/20270102_build_queues.sql
+--  44. crates/surehook-store/migrations/20270102_build_filters.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -2100,6 +2135,63 @@ CREATE TABLE alert_checks (
     CONSTRAINT alert_checks_pkey PRIMARY KEY (singleton),
     CONSTRAINT alert_checks_singleton_check CHECK (singleton)
 );
+
+-- The outbox and every watchdog count from here, so they give one incident the same key, and the next one another.
+CREATE TABLE alert_page_numbers (
+    -- The kind of alert.
+    kind text NOT NULL,
+    -- Its subject.
+    subject text NOT NULL,
+    -- The highest number of a page in alert_pages, or of one that a watchdog has resolved.
+    number integer NOT NULL,
+    -- When it was last raised.
+    used_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT alert_page_numbers_pkey PRIMARY KEY (kind, subject),
+    CONSTRAINT alert_page_numbers_number_check CHECK (number > 0)
+);
+
+-- The incidents that were enqueued for the alert endpoints, each in the transaction of its event.
+CREATE TABLE alert_pages (
+    -- Sent as alert_id. The first page of an alert has the id of that alert.
+    page_id uuid NOT NULL,
+    -- The alert that its text comes from.
+    alert_id uuid NOT NULL,
+    -- The kind of that alert.
+    kind text NOT NULL,
+    -- The subject of that alert.
+    subject text NOT NULL,
+    -- Counts the pages of the kind and subject.
+    number integer NOT NULL,
+    -- The key of its trigger and its resolve.
+    dedup_key text NOT NULL,
+    -- The name of the subject, or empty.
+    name text NOT NULL,
+    -- The text that was sent.
+    details text NOT NULL,
+    -- The code of the cause.
+    cause text NOT NULL,
+    -- The host, volume or subject that its members have in common.
+    scope text NOT NULL,
+    -- The names of the members that were sent.
+    members text[] NOT NULL,
+    -- The names of the subjects that were sent.
+    subjects text[] NOT NULL,
+    -- The members that keep it open, each with its problem and cause.
+    named jsonb NOT NULL,
+    -- When the first of its members failed.
+    failed_at timestamp with time zone NOT NULL,
+    -- When its trigger was enqueued.
+    opened_at timestamp with time zone NOT NULL,
+    -- When its resolve was enqueued. NULL while it is open.
+    resolved_at timestamp with time zone,
+    CONSTRAINT alert_pages_pkey PRIMARY KEY (page_id),
+    CONSTRAINT alert_pages_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE,
+    CONSTRAINT alert_pages_check CHECK (resolved_at >= opened_at),
+    CONSTRAINT alert_pages_named_check CHECK (jsonb_typeof(named) = 'array'::text),
+    CONSTRAINT alert_pages_number_check CHECK (number > 0)
+);
+CREATE INDEX alert_pages_by_end ON alert_pages (COALESCE(resolved_at, 'infinity'::timestamp with time zone));
+CREATE INDEX alert_pages_of_alert ON alert_pages (alert_id);
 
 -- Conditions that need an operator's attention. Resolved alerts are kept as history.
 CREATE TABLE alerts (
@@ -2115,7 +2207,8 @@ CREATE TABLE alerts (
     opened_at timestamp with time zone NOT NULL DEFAULT now(),
     -- When the alert was resolved. NULL while it is open.
     resolved_at timestamp with time zone,
-    -- The last state enqueued for alert endpoints, in the same transaction. muted: never sent. NULL: not sent yet.
+    -- The last state that a release before 0.5.0 has sent. muted: such a release must not send it, because alert_pages
+    -- decides.
     told text,
     -- The subject's name, or empty if it has none.
     name text NOT NULL DEFAULT ''::text,
@@ -2123,14 +2216,26 @@ CREATE TABLE alerts (
     seen_at timestamp with time zone NOT NULL DEFAULT now(),
     -- The health check that opened the alert and will resolve it. NULL if no health check opened it.
     source text,
+    -- The code of the cause, or unspecified. NULL if neither the cause nor the members are known, as in releases before
+    -- 0.5.0.
+    cause text,
+    -- The repositories or endpoints that it affects. If this is empty, the subject is the only member.
+    members jsonb NOT NULL DEFAULT '[]'::jsonb,
+    -- The problem is ending or uncertain. It sends no page, and keeps its pages open.
+    is_tentative boolean NOT NULL DEFAULT false,
     CONSTRAINT alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
     CONSTRAINT alerts_kind_check CHECK (kind ~ '^[a-z][a-z_]*$'::text),
+    CONSTRAINT alerts_members_check CHECK (jsonb_typeof(members) = 'array'::text),
     CONSTRAINT alerts_subject_check CHECK (subject <> ''::text),
     CONSTRAINT alerts_told_check CHECK (told = ANY (ARRAY['open'::text, 'resolved'::text, 'muted'::text]))
 );
+CREATE INDEX alerts_resolved ON alerts (resolved_at) WHERE resolved_at IS NOT NULL;
 CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
 CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
+CREATE TRIGGER alerts_skip_further_build_alert BEFORE INSERT ON alerts FOR EACH ROW
+    WHEN (new.kind = 'build_missing'::text AND strpos(new.subject, ':'::text) > 0)
+    EXECUTE FUNCTION surehook_skip_further_build_alert();
 
 -- Administrative actions. Each new entry deletes some expired ones.
 CREATE TABLE audit_log (
@@ -2158,8 +2263,7 @@ CREATE TABLE audit_log (
 );
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
 
--- Extends the alerts of the kind build_missing. One that release 0.3.0 opened has no row until a later release takes it
--- over.
+-- Only a running process of release 0.4.0 uses it.
 CREATE TABLE build_alerts (
     -- The alert.
     alert_id uuid NOT NULL,
@@ -2193,13 +2297,15 @@ CREATE TABLE build_endings (
     event_id uuid NOT NULL,
     -- The endpoint.
     endpoint_id uuid NOT NULL,
-    -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests) or no_new_commits.
+    -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
+    -- skip_requested or filtered.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
         REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
-        'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text]))
+        'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
+        'skip_requested'::text, 'filtered'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -2224,6 +2330,8 @@ CREATE TABLE commit_statuses (
     created_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- Identifies a status or check run that was read from a forge, so that it is stored once.
     forge_key text,
+    -- Whether the forge says that the job did not run. Its state is then success.
+    is_skipped boolean NOT NULL DEFAULT false,
     CONSTRAINT commit_statuses_pkey PRIMARY KEY (status_id),
     CONSTRAINT commit_statuses_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT commit_statuses_context_check CHECK (context <> ''::text),
@@ -2288,7 +2396,8 @@ CREATE TABLE expected_builds (
     state text NOT NULL DEFAULT 'expected'::text,
     -- When the first status that covers the push arrived.
     started_at timestamp with time zone,
-    -- The start of both deadlines. It moves forward after an interruption, and when a finished build runs again.
+    -- The start of both deadlines. It moves forward after an interruption, while the build is queued, and when a
+    -- finished build runs again.
     counted_from timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- How often the server could not accept statuses while the build was awaited.
     interruptions integer NOT NULL DEFAULT 0,
@@ -2305,6 +2414,11 @@ CREATE TABLE expected_builds (
     -- Whether its own commit was pending at the last read. Reads then continue, even if a later commit has finished the
     -- build.
     forge_is_running boolean NOT NULL DEFAULT false,
+    -- The cause of forge_error while forge_problem is set, such as http_403.
+    forge_error_cause text NOT NULL DEFAULT 'unspecified'::text,
+    -- The time of the status that decides the state. It postpones the deadlines of the builds that are queued behind
+    -- this one.
+    progressed_at timestamp with time zone,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT expected_builds_interruptions_check CHECK (interruptions >= 0),
@@ -2312,6 +2426,8 @@ CREATE TABLE expected_builds (
         'finished'::text, 'missing'::text, 'dismissed'::text]))
 );
 CREATE INDEX expected_builds_by_time ON expected_builds (delivered_at);
+CREATE INDEX expected_builds_durations ON expected_builds (repository_id, endpoint_id, progressed_at)
+    WHERE state = 'finished'::text AND progressed_at IS NOT NULL;
 CREATE INDEX expected_builds_finished_by_commit ON expected_builds (commit_sha) WHERE state = 'finished'::text;
 CREATE INDEX expected_builds_finished_by_decider ON expected_builds (decided_by) WHERE state = 'finished'::text;
 CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id)
@@ -2319,6 +2435,13 @@ CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
 CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint_id, GREATEST(started_at,
     delivered_at)) WHERE started_at IS NOT NULL;
+
+-- The repositories of which a status has expired. Unlike others without statuses, they have had a CI.
+CREATE TABLE expired_status_repositories (
+    -- The repository.
+    repository_id uuid NOT NULL,
+    CONSTRAINT expired_status_repositories_pkey PRIMARY KEY (repository_id)
+);
 
 -- What a forge has said about the token and the webhook of a connection.
 CREATE TABLE forge_access (
@@ -2384,6 +2507,8 @@ CREATE TABLE forge_comparisons (
     failure_persists boolean NOT NULL DEFAULT false,
     -- The cause of the last of them.
     last_error text,
+    -- The cause of last_error, such as http_403.
+    last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
     CONSTRAINT forge_comparisons_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forge_comparisons_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
@@ -2693,6 +2818,8 @@ CREATE TABLE forges (
     -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
     -- such a setting does not reset that value.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The cause of last_error, such as certificate_expired or http_502.
+    last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
     CONSTRAINT forges_check CHECK (num_nulls(NULLIF(failures, 0), failing_since, problem, last_error) = ANY (ARRAY[0,
@@ -2718,7 +2845,7 @@ CREATE TABLE manifest_lock (
     CONSTRAINT manifest_lock_is_only_row_check CHECK (is_only_row)
 );
 
--- The expected builds that were missing at the last health check.
+-- Only a running process of release 0.4.0 uses it.
 CREATE TABLE missing_builds (
     -- The push or pull request.
     event_id uuid NOT NULL,
@@ -2761,6 +2888,18 @@ CREATE TABLE poll_periods (
 );
 CREATE INDEX poll_periods_by_time ON poll_periods (polled_at);
 
+-- Each public_url through which a server has reached this installation.
+CREATE TABLE public_urls (
+    -- The storage of that server. A server on another network may never reach the URL.
+    storage_id uuid NOT NULL,
+    -- As in storages.public_url.
+    url text NOT NULL,
+    -- The cause code with which requests have failed for a minute. NULL while they succeed.
+    failure_cause text,
+    CONSTRAINT public_urls_pkey PRIMARY KEY (storage_id, url),
+    CONSTRAINT public_urls_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id) ON DELETE CASCADE
+);
+
 -- The relayed events that start or end the expectation of a pull request's build.
 CREATE TABLE pull_request_changes (
     -- The relayed event.
@@ -2781,6 +2920,14 @@ CREATE TABLE pull_request_changes (
     updated_at timestamp with time zone NOT NULL,
     -- When the event arrived.
     created_at timestamp with time zone NOT NULL,
+    -- The target branch. NULL: unknown.
+    base_branch text,
+    -- Whether the title or the head commit is known to ask for no build.
+    has_skip_marker boolean NOT NULL DEFAULT false,
+    -- Whether the head commit was read from the mirror.
+    is_head_read boolean NOT NULL DEFAULT false,
+    -- The files that differ between the merge base and the head. NULL: unknown.
+    paths text[],
     CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
     CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,
         'draft'::text, 'closed'::text])),
@@ -2918,6 +3065,8 @@ CREATE TABLE remotes (
     is_cloned boolean NOT NULL DEFAULT true,
     -- Whether the failed polls have lasted long enough for the alert of its connection.
     failure_persists boolean NOT NULL DEFAULT false,
+    -- The cause of last_error, such as certificate_expired or http_502.
+    last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
     CONSTRAINT remotes_pkey PRIMARY KEY (repository_id),
     CONSTRAINT remotes_connection_id_fkey FOREIGN KEY (connection_id) REFERENCES forges(connection_id),
     CONSTRAINT remotes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -3301,6 +3450,9 @@ CREATE TABLE tokens (
     revoked_at timestamp with time zone,
     -- The token is rejected from this time on. Null: it never expires.
     expires_at timestamp with time zone,
+    -- When a token that has an expiry was last offered for a push, also after that expiry. Updated at most once a
+    -- minute.
+    last_push_at timestamp with time zone,
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
@@ -3334,13 +3486,20 @@ CREATE TABLE watches (
     created_at timestamp with time zone NOT NULL,
     -- The absolute path that the operator gave, if it has a symbolic link. path changes when it leads elsewhere.
     typed_path bytea,
+    -- The server has tested whether it can write there. A command resets it to request a test.
+    is_tested boolean NOT NULL DEFAULT false,
+    -- Why the latest test failed. NULL if it passed, or if there was none.
+    write_error text,
+    -- The cause code of write_error.
+    write_cause text,
     CONSTRAINT watches_pkey PRIMARY KEY (watch_id),
     CONSTRAINT watches_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT watches_storage_id_path_key UNIQUE (storage_id, path),
     CONSTRAINT watches_detected_url_check CHECK (detected_url <> ''::text),
     CONSTRAINT watches_prefix_check CHECK (prefix <> ''::text),
     CONSTRAINT watches_ssh_url_check CHECK (ssh_url <> ''::text),
-    CONSTRAINT watches_url_check CHECK (url <> ''::text)
+    CONSTRAINT watches_url_check CHECK (url <> ''::text),
+    CONSTRAINT watches_write_error_check CHECK (write_error <> ''::text)
 );
 
 -- Wakes the tasks that sleep until a stored time. Internal.
@@ -3362,6 +3521,19 @@ AS $function$
     SELECT CASE WHEN starts_with(message, 'its capture is suspended after') THEN 'capture_suspended'
                 WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
 $function$;
+
+-- Discards an alert of release 0.4.0 about builds that a later release already reports.
+CREATE OR REPLACE FUNCTION surehook_skip_further_build_alert()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF EXISTS (SELECT FROM alerts WHERE kind = NEW.kind AND subject = split_part(NEW.subject, ':', 1)
+                                    AND resolved_at IS NULL AND cause IS NOT NULL) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END $function$;
 
 -- =====================================================================================================================
 -- Component: surehook_server
