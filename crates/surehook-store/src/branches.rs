@@ -7,7 +7,7 @@ use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 
-use super::scopes::{MATCHES, distinct_scopes};
+use super::scopes::{MATCHES, distinct_scopes, inclusions};
 
 /// For each scope and branch in `$2`: whether a repository may have the branch, and otherwise one that exists.
 fn statement() -> String {
@@ -44,7 +44,7 @@ pub async fn with_other_branches(
     let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
     let mut wanted = Vec::new();
     for (endpoint, branches) in endpoints {
-        for scope_id in endpoint.settings.scopes.iter().filter_map(|scope| ids.get(scope)) {
+        for scope_id in inclusions(endpoint).filter_map(|scope| ids.get(&scope)) {
             wanted.extend(branches.iter().map(|branch| (endpoint.endpoint_id, *scope_id, branch.as_str())));
         }
     }

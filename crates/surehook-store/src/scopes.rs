@@ -27,8 +27,13 @@ pub(super) const MATCHES: &str = "
     matches AS MATERIALIZED (
         SELECT s.scope_id, k.repository_id
           FROM keys AS k JOIN scopes AS s ON coalesce(lower(s.prefix), s.scope ->> 'aggregate_id') = k.key
-         WHERE outbox_scope_matches(s.scope, k.repository_id::text, k.name)
-            OR (outbox_scope_matches_any_case(s.scope, k.name) AND outbox_ignores_case(k.name)))";
+         WHERE (outbox_scope_matches(s.scope, k.repository_id::text, k.name)
+                OR (outbox_scope_matches_any_case(s.scope, k.name) AND outbox_ignores_case(k.name)))
+           AND CASE WHEN s.scope ? 'except' THEN NOT outbox_is_excluded(s.scope -> 'except', k.repository_id::text, k.name)
+                    ELSE true END)";
+
+/// A scope that is not an exclusion, with the id of its endpoint, whose exclusions apply to it.
+pub(super) type ScopeKey<'a> = (Uuid, &'a Selector);
 
 /// A scope of an endpoint that no push can reach.
 #[derive(Clone, Debug)]
@@ -59,6 +64,8 @@ pub struct FormerName<'a> {
 enum Cause {
     /// A glob that matches no name.
     Empty(String),
+    /// The endpoint excludes the repository with this name.
+    Excluded(String),
     /// Its repository is deleted or detached.
     Gone { name: String, state: String, is_name_reused: bool },
 }
@@ -75,7 +82,7 @@ pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEnd
     unmatched(&database.session().await?, &endpoints).await
 }
 
-/// Lists the scopes of these endpoints that are a glob without a match, or a deleted or detached repository.
+/// Lists the scopes of these endpoints that are a glob without a match, or a deleted, detached or excluded repository.
 ///
 /// A glob can also select an application's aggregates, which surehook cannot list. It is therefore not reported for an
 /// endpoint that receives such events, nor for one that may wait for them in an installation that is not [`is_git_only`].
@@ -88,12 +95,11 @@ pub async fn unmatched(
     let mut found = Vec::new();
     let mut undecided = BTreeSet::new();
     for endpoint in endpoints {
-        let scopes = &endpoint.settings.scopes;
-        let own = Vec::from_iter(scopes.iter().filter_map(|scope| causes.get(scope)));
+        let own = Vec::from_iter(inclusions(endpoint).filter_map(|scope| causes.get(&scope)));
         let is_reported = |cause: &&Cause| {
             matches!(cause, Cause::Gone { .. }) || takes_pushes(endpoint.settings.event_types.as_deref())
         };
-        let has_other_matches = own.len() < scopes.len();
+        let has_other_matches = own.len() < inclusions(endpoint).count();
         let is_glob = |cause: &&Cause| matches!(cause, Cause::Empty(glob) if Selector::is_glob(glob));
         if !has_other_matches && own.iter().all(is_glob) && !asks_for_pushes(endpoint) {
             undecided.insert(endpoint.endpoint_id);
@@ -137,7 +143,7 @@ pub fn asks_for_pushes(endpoint: &StoredEndpoint) -> bool {
 async fn causes<'a>(
     session: &impl Sql,
     endpoints: &[&'a StoredEndpoint],
-) -> Result<HashMap<&'a Selector, Cause>, DatabaseError> {
+) -> Result<HashMap<ScopeKey<'a>, Cause>, DatabaseError> {
     let (ids, scopes) = distinct_scopes(endpoints);
     let sql = format!(
         "WITH {MATCHES}
@@ -151,9 +157,14 @@ async fn causes<'a>(
     let mut causes = HashMap::new();
     for (scope, id) in ids {
         let Some(row) = rows.get(&id) else { continue };
-        let cause = match (scope, row.try_get::<_, Option<String>>(1)?) {
+        let cause = match (scope.1, row.try_get::<_, Option<String>>(1)?) {
             (Selector::Pattern(glob), _) if glob != "*" => Cause::Empty(glob.clone()),
-            (_, Some(name)) => Cause::Gone { name, state: row.try_get(2)?, is_name_reused: row.try_get(3)? },
+            (_, Some(name)) => match row.try_get::<_, &str>(2)? {
+                state @ ("deleted" | "detached") => {
+                    Cause::Gone { name, state: state.to_owned(), is_name_reused: row.try_get(3)? }
+                }
+                _ => Cause::Excluded(name),
+            },
             // `*` cannot be mistyped, and an unknown id is an application's aggregate.
             _ => continue,
         };
@@ -213,23 +224,24 @@ pub async fn unmatched_globs(
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// The name of each repository that these endpoints select by id, and whether it still exists. The key is the id.
+/// The name of each repository that these endpoints include or exclude by id, and whether it still exists. The key is the id.
 pub async fn repository_names(
     session: &impl Sql,
     endpoints: &[StoredEndpoint],
 ) -> Result<HashMap<String, (String, bool)>, DatabaseError> {
-    let ids = Vec::from_iter(endpoints.iter().flat_map(repository_ids));
+    let scopes = endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes);
+    let ids: Vec<Uuid> = scopes.filter_map(|scope| scope.aggregate_id()?.parse().ok()).collect();
     let sql = "SELECT repository_id::text, name, state NOT IN ('deleted', 'detached') FROM repositories
                 WHERE repository_id = ANY ($1)";
     let rows = session.query(sql, &[&ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?)))).collect()
 }
 
-/// The ids among an endpoint's scopes that can belong to a repository.
+/// The ids that an endpoint's scopes include, and that can belong to a repository.
 pub fn repository_ids(endpoint: &StoredEndpoint) -> impl Iterator<Item = Uuid> {
     endpoint.settings.scopes.iter().filter_map(|scope| match scope {
         Selector::Aggregate(id) => id.parse().ok(),
-        Selector::Pattern(_) => None,
+        Selector::Pattern(_) | Selector::Exclusion(_) => None,
     })
 }
 
@@ -256,7 +268,7 @@ pub async fn without_branches(
 ) -> Result<Vec<Uuid>, DatabaseError> {
     let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
     let wanted = Value::from_iter(endpoints.iter().map(|(endpoint, branches)| {
-        let scope_ids = Vec::from_iter(endpoint.settings.scopes.iter().filter_map(|scope| ids.get(scope)));
+        let scope_ids = Vec::from_iter(inclusions(endpoint).filter_map(|scope| ids.get(&scope)));
         json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches, "changed_at": endpoint.updated_at.to_string() })
     }));
     // `--ref` also selects the refs below a name, which come and go.
@@ -334,15 +346,31 @@ pub fn takes_pushes(event_types: Option<&[String]>) -> bool {
     event_types.is_none_or(|types| types.iter().any(is_push))
 }
 
-/// The distinct scopes of these endpoints as a JSON array, and the position of each in it.
-pub(super) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<&'a Selector, i64>, String) {
+/// An endpoint's scopes without its exclusions. An exclusion that matches nothing is harmless, and is never reported.
+pub(super) fn inclusions(endpoint: &StoredEndpoint) -> impl Iterator<Item = ScopeKey<'_>> {
+    let included = endpoint.settings.scopes.iter().filter(|scope| !scope.is_exclusion());
+    included.map(|scope| (endpoint.endpoint_id, scope))
+}
+
+/// The distinct [`inclusions`] of these endpoints as a JSON array, and the position of each in it. The field `except`
+/// has the exclusions.
+pub(super) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
     let mut ids = HashMap::new();
     let mut scopes = Vec::new();
-    for scope in endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes) {
-        ids.entry(scope).or_insert_with(|| {
-            scopes.push(scope.to_json().unwrap_or_default());
-            scopes.len() as i64 - 1
-        });
+    let mut positions = HashMap::new();
+    for &endpoint in endpoints {
+        let exclusions = Vec::from_iter(endpoint.settings.scopes.iter().filter(|scope| scope.is_exclusion()));
+        for key in inclusions(endpoint) {
+            let position = positions.entry((key.1, exclusions.clone())).or_insert_with(|| {
+                let mut scope = key.1.to_json().unwrap_or_default();
+                if !exclusions.is_empty() {
+                    scope["except"] = exclusions.iter().filter_map(|excluded| excluded.to_json().ok()).collect();
+                }
+                scopes.push(scope);
+                scopes.len() as i64 - 1
+            });
+            ids.insert(key, *position);
+        }
     }
     (ids, Value::from(scopes).to_string())
 }
@@ -354,10 +382,17 @@ fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -
         true => format!("surehook endpoint set {name} --repo {scope}, repeating --repo for each scope to keep"),
         false => format!("surehook endpoint set {name} --repo {scope}"),
     };
+    let has_exclusions = endpoint.settings.scopes.iter().any(Selector::is_exclusion);
+    let unless_excluded = if has_exclusions { " that it does not exclude" } else { "" };
     let (scope, reason, advice) = match cause {
+        Cause::Excluded(scope) => (
+            scope,
+            format!("it also excludes {scope}, and exclusions win"),
+            format!("Correct the scopes with: {}", set("REPO")),
+        ),
         Cause::Empty(glob) => (
             glob,
-            format!("there is no repository in {glob}"),
+            format!("there is no repository in {glob}{unless_excluded}"),
             format!("Create one, or correct the scope with: {}", set("REPO")),
         ),
         Cause::Gone { name: scope, state, is_name_reused: true } => (

@@ -35,6 +35,7 @@ macro_rules! define_patch {
             /// A repository name, `GROUP/*`, a glob or `*`. Replaces every scope.
             pub repository: Option<String>,
             /// Several such scopes, instead of `repository`. An event that matches more than one is delivered once.
+            /// A leading `!` excludes a repository or glob from the others.
             #[serde(skip_serializing_if = "Option::is_none")]
             pub repositories: Option<Vec<String>>,
             /// Names that are stored as they are, instead of being rejected, if no repository has them.

@@ -38,7 +38,7 @@ pub struct EndpointView {
     pub template: TemplateView,
     /// The name of the repository with the id `aggregate_id`.
     pub repository: Option<String>,
-    /// Every scope, as repository names and globs. Empty for alerts and for an application's aggregate.
+    /// Every scope, as repository names and globs. An exclusion starts with `!`. Empty for alerts and for an application's aggregate.
     #[serde(default)]
     pub repositories: Vec<String>,
     /// Why its scopes match no repository. If only some of them match none, that is one of the `warnings`.
@@ -101,7 +101,7 @@ impl EndpointView {
     pub fn scopes(&self) -> Vec<String> {
         let scope = match (&self.record.aggregate_id, &self.record.aggregate_group) {
             (Some(id), _) => self.repository.as_ref().unwrap_or(id).clone(),
-            (None, Some(group)) if group == MULTIPLE => return self.repositories.clone(),
+            (None, Some(group)) if group == MULTIPLE || group.starts_with('!') => return self.repositories.clone(),
             (None, Some(group)) => format!("{group}/*"),
             _ if self.is_for_alerts() => "alerts".into(),
             _ => "*".into(),
@@ -196,10 +196,14 @@ impl Reader {
     }
 
     fn scope_names(&self, endpoint: &StoredEndpoint) -> Vec<String> {
+        let name_of = |id: &str| self.repositories.get(id);
         let name = |scope: &Selector| match scope {
-            Selector::Aggregate(id) => self.repositories.get(id).map(|(name, _)| name.clone()),
             Selector::Pattern(glob) if glob == "*" && configure::is_for_alerts(endpoint) => None,
-            Selector::Pattern(glob) => Some(glob.clone()),
+            // The name of a deleted repository would claim that its successor is excluded.
+            Selector::Exclusion(_) => {
+                scope.text(|id| name_of(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone()))
+            }
+            _ => scope.text(|id| name_of(id).map(|(name, _)| name.clone())),
         };
         endpoint.settings.scopes.iter().filter_map(name).collect()
     }

@@ -101,8 +101,8 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
     settings.keep_displayed_values(app, &stored).await?;
     // A client may write back a name that a manifest has stored.
     for scope in &stored.settings.scopes {
-        if let Selector::Pattern(name) = scope {
-            settings.optional_repositories.insert(name.clone());
+        if let Some(text) = scope.text(|_| None) {
+            settings.optional_repositories.insert(Selector::split_sign(&text).1.to_owned());
         }
     }
     app.audited("endpoint.update", stored.name.clone(), settings.audit_details(), apply(app, stored, &settings)).await

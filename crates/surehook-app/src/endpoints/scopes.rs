@@ -30,15 +30,23 @@ impl EndpointPatch {
                 .about(Setting::Repositories)
                 .hint("A glob such as team/svc-* selects many repositories, and * selects all."));
         }
+        // Taking these for "all others" would send every repository's pushes to an endpoint that meant to lose one.
+        if names.iter().all(|name| name.starts_with('!')) {
+            return Err(AppError::invalid("Exclusions alone select no repository.")
+                .about(Setting::Repositories)
+                .hint("The list replaces all scopes. Also name those to exclude from, such as team/* or *."));
+        }
         let mut scopes = Vec::with_capacity(names.len());
-        for name in names {
-            scopes.push(match scope(app, name).await {
+        for text in names {
+            let (sign, name) = Selector::split_sign(text);
+            let selector = match scope(app, name).await {
                 Err(error) if error.kind == ErrorKind::NotFound && self.optional_repositories.contains(name) => {
-                    Selector::Pattern(name.clone())
+                    Selector::Pattern(name.to_owned())
                 }
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
                 scope => scope.map_err(|error| error.about(Setting::Repositories))?,
-            });
+            };
+            scopes.push(if sign.is_empty() { selector } else { Selector::Exclusion(Box::new(selector)) });
         }
         Ok(Some(scopes))
     }
@@ -47,7 +55,7 @@ impl EndpointPatch {
 async fn scope(app: &App, name: &str) -> Result<Selector, AppError> {
     let invalid = |reason: &str| AppError::invalid(format!("{name:?} is not a valid scope: {reason}."));
     if name.starts_with('!') {
-        return Err(invalid("scopes cannot exclude").hint("List the repositories or globs to include."));
+        return Err(invalid("an exclusion starts with only one !").hint("Write \\! for a name that starts with it."));
     }
     if !Selector::is_glob(name) {
         return Ok(Selector::Aggregate(repositories::find(app, name).await?.repository_id.to_string()));

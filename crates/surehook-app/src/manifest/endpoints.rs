@@ -108,6 +108,10 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
     let names = scopes::repository_names(&session, &all).await?;
     let name = |scope: &Selector| match scope {
         Selector::Pattern(glob) => Some(glob.clone()),
+        // The exclusion of a deleted repository has no effect.
+        Selector::Exclusion(_) => {
+            scope.text(|id| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone()))
+        }
         // A new repository with the same name is another one, to which the endpoint must be subscribed again.
         Selector::Aggregate(id) => {
             names.get(id).map(|(name, exists)| if *exists { name.clone() } else { format!("{name}{DELETED_SUFFIX}") })
@@ -158,14 +162,16 @@ pub(super) async fn check(
     match &mut trial.settings.repositories {
         Some(scopes) => {
             for scope in scopes.iter_mut() {
-                let repository = scope.strip_suffix(".git").unwrap_or(scope);
+                let text = scope.clone();
+                let (sign, repository) = Selector::split_sign(text.strip_suffix(".git").unwrap_or(&text));
                 let repository = super::scopes::spelled_as_in_forge(app, repository, stored, plan).await?;
                 let warning = super::scopes::check(app, &repository, stored, allow_missing, plan).await?;
                 if warning.is_some() || plan.new_repositories.contains(&repository) {
-                    *scope = "*".into();
+                    // The trial needs a glob, because no repository has the name yet.
+                    *scope = if sign.is_empty() { "*".into() } else { format!("!{{{repository}}}") };
                 }
                 plan.omissions.extend(warning.map(|text| format!("endpoint {name}: {text}")));
-                repositories.insert(repository);
+                repositories.insert(format!("{sign}{repository}"));
             }
         }
         None if trial.alerts || trial.settings.aggregate_id.is_some() => {}
@@ -231,6 +237,7 @@ pub(super) async fn scope_warnings(app: &App, plan: &Plan) -> Result<Vec<String>
         let own =
             wanted.get("repositories").and_then(Value::as_array).filter(|_| scopes::takes_pushes(types.as_deref()));
         let own = own.into_iter().flatten().filter_map(Value::as_str);
+        let own = own.filter(|scope| !scope.starts_with('!'));
         globs.extend(own.filter(|scope| Selector::is_glob(scope) && *scope != "*").map(|glob| (&entry.name, glob)));
     }
     globs.retain(|(_, glob)| !is_in(glob, &plan.unlisted_orgs));
@@ -265,7 +272,8 @@ pub(super) async fn save(
     }
     let scopes = request.settings.repositories.as_deref_mut().unwrap_or_default();
     let mut warnings = renames::follow_since_validation(app, &step.entry, scopes, &plan.repository_ids).await?;
-    request.settings.optional_repositories = scopes.iter().filter(|scope| missing.contains(*scope)).cloned().collect();
+    let names = scopes.iter().map(|scope| Selector::split_sign(scope).1);
+    request.settings.optional_repositories = names.filter(|name| missing.contains(*name)).map(str::to_owned).collect();
     let saved = match step.stored {
         None => endpoints::create(app, request).await?,
         Some(_) => endpoints::update(app, name, request.settings).await?,

@@ -59,8 +59,9 @@ pub(super) fn follow(entries: &mut [Entry], installation: &Installation, former:
             warnings.push(format!("endpoint {}: {}", entry.name, scope_warning(old, current, line)));
         }
         for scope in entry.values.get_mut("repositories").and_then(Value::as_array_mut).into_iter().flatten() {
-            if let Some(current) = scope.as_str().and_then(|name| renames.get(without_suffix(name))) {
-                *scope = Value::from(current.as_str());
+            let Some((sign, name)) = scope.as_str().map(Selector::split_sign) else { continue };
+            if let Some(current) = renames.get(without_suffix(name)) {
+                *scope = Value::from(format!("{sign}{current}"));
             }
         }
     }
@@ -74,11 +75,11 @@ fn respell(entry: &mut Entry, stored: Option<&Values>, former: &FormerNames, org
     let earlier = known.iter().filter_map(|name| former.get(*name)).flatten().map(String::as_str);
     let known = Vec::from_iter(known.iter().copied().chain(earlier));
     for scope in entry.values.get_mut("repositories").and_then(Value::as_array_mut).into_iter().flatten() {
-        let Some(name) = scope.as_str().map(without_suffix) else { continue };
+        let Some((sign, name)) = scope.as_str().map(without_suffix).map(Selector::split_sign) else { continue };
         if !known.contains(&name)
             && let Some(spelling) = known.iter().find(|known| known.eq_ignore_ascii_case(name))
         {
-            *scope = Value::from(*spelling);
+            *scope = Value::from(format!("{sign}{spelling}"));
         }
     }
 }
@@ -91,22 +92,23 @@ pub(super) async fn follow_since_validation(
     scopes: &mut [String],
     validated: &BTreeMap<String, Uuid>,
 ) -> Result<Vec<Warning>, AppError> {
-    let ids = Vec::from_iter(scopes.iter().filter_map(|name| validated.get(name).copied()));
+    let listed: BTreeSet<&str> = scopes.iter().map(|scope| Selector::split_sign(scope).1).collect();
+    let ids = Vec::from_iter(listed.iter().filter_map(|name| validated.get(*name).copied()));
     if ids.is_empty() {
         return Ok(Vec::new());
     }
     let names = former_names::current(&app.database.session().await?, &ids).await?;
     let mut former = FormerNames::new();
-    for name in scopes.iter() {
+    for &name in &listed {
         if let Some(current) = validated.get(name).and_then(|id| names.get(id)) {
-            former.insert(current.clone(), vec![name.clone()]);
+            former.insert(current.clone(), vec![name.to_owned()]);
         }
     }
-    let listed = scopes.iter().map(String::as_str).collect();
     let renames = outdated(&listed, &former.keys().map(String::as_str).collect(), &former);
     for scope in scopes {
-        if let Some(current) = renames.get(scope.as_str()) {
-            scope.clone_from(current);
+        let (sign, name) = Selector::split_sign(scope);
+        if let Some(current) = renames.get(name) {
+            *scope = format!("{sign}{current}");
         }
     }
     let line = entry.line_of("repositories");

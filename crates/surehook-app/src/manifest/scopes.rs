@@ -124,10 +124,10 @@ async fn is_new_upstream(app: &App, name: &str, plan: &mut Plan) -> Result<bool,
     Ok(plan.new_repositories.contains(name))
 }
 
-/// The scopes of an endpoint.
+/// The names and globs that an endpoint includes or excludes.
 pub(super) fn names(endpoint: &Values) -> Vec<&str> {
     let scopes = endpoint.get("repositories").and_then(Value::as_array);
-    Vec::from_iter(scopes.into_iter().flatten().filter_map(Value::as_str))
+    Vec::from_iter(scopes.into_iter().flatten().filter_map(Value::as_str).map(|scope| Selector::split_sign(scope).1))
 }
 
 /// Whether a name or glob is in one of these organizations.

@@ -94,3 +94,31 @@ async fn the_migration_finds_earlier_renames_in_the_audit_log() {
                  FROM repository_former_names AS f JOIN repositories AS r USING (repository_id)";
     assert_eq!(site.app.sql.query_one(sql, &[]).await.unwrap().get::<_, &str>(0), "app>core v2>core web>app");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_exclusion_keeps_its_repository_and_ignores_case_in_a_forge() {
+    let mut site = Site::new().await;
+    let forge = forge_with(&["acme/api", "acme/handbook", "acme/old-web"]).await;
+    let connection = connection(&mut site, &forge);
+    let manifest = format!("{connection}{}", endpoint(&forge, "'ACME/*', '!acme/Handbook', '!acme/OLD-*'"));
+    site.apply(&manifest, json!({})).await;
+    forge.rename("acme/handbook", "acme/manual");
+    sync(&site);
+    let applied = site.apply(&manifest, json!({})).await;
+    assert_eq!(applied["changes"], json!([]));
+    assert!(has_warning(&applied, "acme/handbook was renamed to acme/manual"), "{applied}");
+    assert_eq!(scopes(&site, "ci").await, json!(["!acme/OLD-*", "!acme/manual", "ACME/*"]));
+    let sql = "SELECT string_agg(name, ' ') FROM repositories, outbox_scoped_endpoints(repository_id::text, name)";
+    assert_eq!(site.app.sql.query_one(sql, &[]).await.unwrap().get::<_, &str>(0), "acme/api");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_can_exclude_a_repository_that_it_declares_or_that_is_missing() {
+    let site = Site::new().await;
+    let forge = forge_with(&[]).await;
+    let endpoint = endpoint(&forge, "'*', '!handbook', '!later'");
+    let manifest = format!("[repositories.handbook]\n{endpoint}\nallow_missing = true");
+    site.apply(&manifest, json!({})).await;
+    assert_eq!(scopes(&site, "ci").await, json!(["!handbook", "!later", "*"]));
+    assert_eq!(site.apply(&manifest, json!({})).await["changes"], json!([]));
+}

@@ -67,7 +67,9 @@ async fn a_name_follows_its_repository_and_a_glob_does_not() {
         "{warning}"
     );
 
-    for invalid in ["!team/*", "a/*,b/*", "a/* b/*", "team//a*", "team/[a", "^team/.*", "missing"] {
+    for invalid in
+        ["!", "!!team/*", "!missing", "!team/[a", "a/*,b/*", "a/* b/*", "team//a*", "team/[a", "^team/.*", "missing"]
+    {
         assert!(site.try_set("named", json!({ "repositories": ["*", invalid] })).await.is_err(), "{invalid}");
     }
     // Neither another setting nor the scope that an older client has read replaces the list.
@@ -76,4 +78,59 @@ async fn a_name_follows_its_repository_and_a_glob_does_not() {
     let single = set_endpoint(app, "named", json!({ "repositories": ["web/*", "web/*"] })).await;
     assert_eq!(single["aggregate_group"], "web");
     assert_eq!(single["repositories"], json!(["web/*"]));
+}
+
+#[tokio::test]
+async fn exclusions_win_for_pushes_published_events_and_backfills() {
+    let site = Site::new().await;
+    let app = &site.app;
+    let scopes = json!(["*", format!("!{REPOSITORY}"), "!web/old-*"]);
+    site.add("ci", json!({ "repositories": scopes })).await;
+    site.add("all", json!({ "repository": "*" })).await;
+    assert_eq!(show_endpoint(app, "ci").await["repositories"], scopes);
+    site.push_file(&site.checkout().await, "file").await;
+    let publish = "SELECT outbox_publish('Happened', name, jsonb_build_object('after', name))
+                     FROM unnest('{web/old-shop, web/OLD-shop}'::text[]) AS name";
+    app.execute(publish).await;
+    site.settled(3).await;
+    site.add("late", json!({ "repositories": scopes, "backfill_since": HOUR_AGO })).await;
+    site.settled(3).await;
+    assert_eq!(site.requests("all").len(), 3);
+    for name in ["ci", "late"] {
+        assert_eq!(site.field(name, "after"), ["web/OLD-shop"], "{name}");
+    }
+
+    lifecycle::rename(&app.app, REPOSITORY, "team/moved").await.unwrap();
+    assert_eq!(show_endpoint(app, "ci").await["repositories"], json!(["*", "!team/moved", "!web/old-*"]));
+    assert!(site.try_set("ci", json!({ "repository": "!team/moved" })).await.is_err());
+    for (name, scopes, reason) in [
+        ("glob", ["team/*", "!team/m*"], "there is no repository in team/* that it does not exclude"),
+        ("named", ["team/moved", "!team/*"], "it also excludes team/moved, and exclusions win"),
+    ] {
+        site.add(name, json!({ "repositories": scopes, "event_types": ["push"] })).await;
+        let shown = show_endpoint(app, name).await;
+        assert!(shown["scope_warning"].as_str().unwrap().ends_with(reason), "{shown}");
+    }
+}
+
+#[tokio::test]
+async fn exclusions_agree_with_what_release_0_4_0_writes() {
+    let site = Site::new().await;
+    let app = &site.app;
+    site.add("ci", json!({ "repositories": ["team/*", "!team/old-*"] })).await;
+    let matches = async |name: &str| {
+        app.count(&format!("SELECT count(*) FROM outbox_scoped_endpoints('id', '{name}')")).await == 1
+    };
+    assert!(matches("team/new").await && !matches("team/old-a").await);
+    // That release replaces the scopes, and leaves the exclusions in their column.
+    app.execute(r#"UPDATE endpoints SET scopes = '[{"glob": "t*", "prefix": "t", "regex": "^.*$"}]'"#).await;
+    assert!(matches("team/old-a").await);
+    assert_eq!(show_endpoint(app, "ci").await["repositories"], json!(["t*"]));
+
+    // A program can have stored a group that starts with the sign of an exclusion.
+    app.execute("UPDATE endpoints SET aggregate_group = '!urgent', scopes = NULL").await;
+    let shown = show_endpoint(app, "ci").await["repositories"].clone();
+    assert_eq!(shown, json!([r"\!urgent/*"]));
+    assert_eq!(set_endpoint(app, "ci", json!({ "repositories": shown })).await["aggregate_group"], "!urgent");
+    assert!(matches("!urgent/a").await && !matches("team/new").await);
 }

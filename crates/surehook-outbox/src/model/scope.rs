@@ -9,6 +9,9 @@ use super::endpoint::Scope;
 /// The value of `aggregate_group` that selects the column `scopes`.
 pub const MULTIPLE: &str = "(multiple)";
 
+/// The `aggregate_id` in the column `scopes` that selects the column `excluded_scopes`.
+const EXCLUSIONS: &str = "(exclusions)";
+
 /// The most scopes of one endpoint.
 pub const SCOPES_MAX: usize = 256;
 
@@ -24,9 +27,39 @@ pub enum Selector {
     Aggregate(String),
     /// The aggregates whose name matches this glob. `*` also matches `/`, so `team/*` includes subgroups.
     Pattern(String),
+    /// Removes the aggregates of an id or a glob from those of the endpoint's other scopes.
+    Exclusion(Box<Selector>),
 }
 
 impl Selector {
+    /// Splits a scope that a user has written into the `!` of an exclusion, which may be empty, and the name or glob.
+    pub fn split_sign(text: &str) -> (&str, &str) {
+        text.split_at(usize::from(text.starts_with('!')))
+    }
+
+    /// Whether it removes aggregates.
+    pub fn is_exclusion(&self) -> bool {
+        matches!(self, Self::Exclusion(_))
+    }
+
+    /// The id that it includes or excludes.
+    pub fn aggregate_id(&self) -> Option<&str> {
+        match self {
+            Self::Aggregate(id) => Some(id),
+            Self::Pattern(_) => None,
+            Self::Exclusion(excluded) => excluded.aggregate_id(),
+        }
+    }
+
+    /// The scope as a user writes it. `None` if `name_of` has no name for its id.
+    pub fn text(&self, name_of: impl Fn(&str) -> Option<String>) -> Option<String> {
+        match self {
+            Self::Aggregate(id) => name_of(id),
+            Self::Pattern(glob) => Some(glob.clone()),
+            Self::Exclusion(excluded) => Some(format!("!{}", excluded.text(name_of)?)),
+        }
+    }
+
     /// Whether the text has a character that makes it a glob.
     pub fn is_glob(text: &str) -> bool {
         text.contains(SPECIAL)
@@ -41,6 +74,7 @@ impl Selector {
     pub fn to_json(&self) -> Result<Value, String> {
         Ok(match self {
             Self::Aggregate(id) => json!({ "aggregate_id": id }),
+            Self::Exclusion(excluded) => excluded.to_json()?,
             Self::Pattern(glob) => {
                 // The regular expression omits the prefix, so that endpoints share PostgreSQL's few cached ones.
                 let (prefix, rest) = split_literal(glob, PREFIX_CHARS_MAX);
@@ -53,6 +87,7 @@ impl Selector {
     fn to_scope(&self) -> Option<Scope> {
         match self {
             Self::Aggregate(id) => Some(Scope::Aggregate(id.clone())),
+            Self::Exclusion(_) => None,
             Self::Pattern(glob) if glob == "*" => Some(Scope::All),
             Self::Pattern(glob) => {
                 let (prefix, rest) = split_literal(glob, usize::MAX);
@@ -70,7 +105,9 @@ impl From<Scope> for Selector {
             Scope::All => Self::Pattern("*".into()),
             Scope::Group(group) => {
                 let escaped = group.chars().flat_map(|c| SPECIAL.contains(&c).then_some('\\').into_iter().chain([c]));
-                Self::Pattern(escaped.chain("/*".chars()).collect())
+                // A group that starts with `!` must not read as an exclusion.
+                let start = if group.starts_with('!') { "\\" } else { "" };
+                Self::Pattern(start.chars().chain(escaped).chain("/*".chars()).collect())
             }
         }
     }
@@ -83,8 +120,11 @@ pub(crate) fn check(mut scopes: Vec<Selector>) -> Result<(Scope, Vec<Selector>),
     if !(1..=SCOPES_MAX).contains(&scopes.len()) {
         return Err(format!("an endpoint needs 1 to {SCOPES_MAX} scopes"));
     }
+    if scopes.iter().all(Selector::is_exclusion) {
+        return Err("an endpoint needs a scope that is not an exclusion".into());
+    }
     for scope in &scopes {
-        let Selector::Pattern(glob) = scope else { continue };
+        let Some(glob) = scope.text(|_| None) else { continue };
         if glob.len() > GLOB_BYTES_MAX {
             return Err(format!("a glob is longer than {GLOB_BYTES_MAX} bytes"));
         }
@@ -93,24 +133,48 @@ pub(crate) fn check(mut scopes: Vec<Selector>) -> Result<(Scope, Vec<Selector>),
     Ok((single(&scopes).unwrap_or_else(|| Scope::Group(MULTIPLE.into())), scopes))
 }
 
-/// The column `scopes`, which is NULL if the released columns suffice.
-pub(crate) fn to_column(scopes: &[Selector]) -> Result<Option<String>, String> {
+/// The columns `scopes` and `excluded_scopes`, which are NULL if the released columns suffice.
+pub(crate) fn to_columns(scopes: &[Selector]) -> Result<(Option<String>, Option<String>), String> {
     if scopes.is_empty() || single(scopes).is_some() {
-        return Ok(None);
+        return Ok((None, None));
     }
-    Ok(Some(scopes.iter().map(Selector::to_json).collect::<Result<Value, _>>()?.to_string()))
+    let (excluded, mut included): (Vec<_>, Vec<_>) = scopes.iter().cloned().partition(Selector::is_exclusion);
+    if excluded.is_empty() {
+        return Ok((Some(to_list(&included)?), None));
+    }
+    included.push(Selector::Aggregate(EXCLUSIONS.into()));
+    Ok((Some(to_list(&included)?), Some(to_list(&excluded)?)))
 }
 
-/// Reads the columns `aggregate_id`, `aggregate_group` and `scopes`.
-pub(crate) fn from_columns(id: Option<String>, group: Option<String>, list: Option<&str>) -> Vec<Selector> {
+/// Reads the columns `aggregate_id`, `aggregate_group`, `scopes` and `excluded_scopes`. Exclusions come last.
+pub(crate) fn from_columns(
+    id: Option<String>,
+    group: Option<String>,
+    list: Option<&str>,
+    excluded: Option<&str>,
+) -> Vec<Selector> {
+    let Some(list) = list.filter(|_| group.as_deref() == Some(MULTIPLE)) else {
+        return vec![id.map(Scope::Aggregate).or(group.map(Scope::Group)).unwrap_or(Scope::All).into()];
+    };
+    let mut scopes = from_list(list);
+    if let Some(index) = scopes.iter().position(|scope| scope.aggregate_id() == Some(EXCLUSIONS)) {
+        scopes.remove(index);
+        let excluded = excluded.map(from_list).unwrap_or_default();
+        scopes.extend(excluded.into_iter().map(|scope| Selector::Exclusion(Box::new(scope))));
+    }
+    scopes
+}
+
+fn to_list(scopes: &[Selector]) -> Result<String, String> {
+    Ok(scopes.iter().map(Selector::to_json).collect::<Result<Value, _>>()?.to_string())
+}
+
+fn from_list(list: &str) -> Vec<Selector> {
     let read = |scope: &Value| {
         let text = |name: &str| scope[name].as_str().map(str::to_owned);
         text("glob").map(Selector::Pattern).or_else(|| text("aggregate_id").map(Selector::Aggregate))
     };
-    match list.filter(|_| group.as_deref() == Some(MULTIPLE)) {
-        Some(list) => serde_json::from_str::<Vec<Value>>(list).unwrap_or_default().iter().filter_map(read).collect(),
-        None => vec![id.map(Scope::Aggregate).or(group.map(Scope::Group)).unwrap_or(Scope::All).into()],
-    }
+    serde_json::from_str::<Vec<Value>>(list).unwrap_or_default().iter().filter_map(read).collect()
 }
 
 fn single(scopes: &[Selector]) -> Option<Scope> {

@@ -23,6 +23,7 @@ use crate::model::{credentials, scope};
 
 /// The columns of a [`StoredEndpoint`] that workers do not read.
 const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.created_at, e.scopes::text AS scopes,
+    e.excluded_scopes::text AS excluded_scopes,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
 
 /// The number of attempts to cancel lanes that other transactions have locked, and the delay between attempts.
@@ -103,8 +104,16 @@ pub async fn update(
     save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
 }
 
-/// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names.
+/// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names. An endpoint
+/// that excludes one of those aggregates then excludes `to`.
 pub async fn resubscribe(client: &impl Sql, from: &[String], to: &str) -> Result<Vec<String>, DatabaseError> {
+    let exclusions = "
+        UPDATE endpoints
+           SET excluded_scopes = (SELECT jsonb_agg(CASE WHEN scope ->> 'aggregate_id' = ANY ($1::text[])
+                                                        THEN jsonb_build_object('aggregate_id', $2::text) ELSE scope END ORDER BY nth)
+                                    FROM jsonb_array_elements(excluded_scopes) WITH ORDINALITY AS s (scope, nth))
+         WHERE state <> 'removed' AND jsonb_path_query_array(excluded_scopes, '$[*].aggregate_id') ?| $1";
+    client.execute(exclusions, &[&from, &to]).await?;
     let sql = "
         UPDATE endpoints
            SET aggregate_id = CASE WHEN aggregate_id IS NOT NULL THEN $2::text END, updated_at = clock_timestamp(),
@@ -216,7 +225,8 @@ async fn save(
     let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
     let key_id = cipher.key_id();
     let ranges = settings.allowed_ranges.to_strings();
-    let scopes = scope::to_column(&settings.scopes).map_err(|problem| invalid("scopes", problem))?;
+    let (scopes, excluded_scopes) =
+        scope::to_columns(&settings.scopes).map_err(|problem| invalid("scopes", problem))?;
     let certificate = settings.client_identity.as_ref().map(|identity| identity.certificate.as_str());
     let client_key_id = certificate.map(|_| key_id);
     let mut columns: Vec<Column<'_>> = vec![
@@ -230,6 +240,7 @@ async fn save(
         ("aggregate_id", "", &settings.aggregate_id),
         ("aggregate_group", "", &settings.aggregate_group),
         ("scopes", "::text::jsonb", &scopes),
+        ("excluded_scopes", "::text::jsonb", &excluded_scopes),
         ("client_certificate", "", &certificate),
         ("client_key", "", &secrets.client_key),
         ("client_key_id", "", &client_key_id),
@@ -287,8 +298,12 @@ fn secrets_of(settings: &Settings) -> EndpointSecrets {
 }
 
 fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseError> {
-    let scopes =
-        scope::from_columns(row.try_get("aggregate_id")?, row.try_get("aggregate_group")?, row.try_get("scopes")?);
+    let scopes = scope::from_columns(
+        row.try_get("aggregate_id")?,
+        row.try_get("aggregate_group")?,
+        row.try_get("scopes")?,
+        row.try_get("excluded_scopes")?,
+    );
     Ok(StoredEndpoint {
         endpoint_id: row.try_get("endpoint_id")?,
         name: row.try_get("name")?,

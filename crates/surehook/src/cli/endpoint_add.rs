@@ -13,7 +13,7 @@ use super::{CliError, Globals};
 pub struct AddArgs {
     /// A name of letters, digits, dots, underscores and hyphens
     name: String,
-    /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*). May be repeated
+    /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated
     #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts"])]
     repo: Vec<String>,
     /// Subscribe to the events that your application publishes under this aggregate id, such as an order id

@@ -14,7 +14,7 @@ use crate::cli::{CliError, SecretArgs};
 pub struct SetArgs {
     /// The endpoint's name or id
     pub(super) name: String,
-    /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*). May be repeated; replaces the list
+    /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated; replaces the list
     #[arg(long, value_name = "REPO")]
     repo: Vec<String>,
     /// Subscribe to the events that your application publishes under this aggregate id, such as an order id

@@ -166,7 +166,7 @@ fn statuses(lines: &[String]) -> Result<Vec<u16>, AppError> {
 
 pub(super) fn repository(values: &Params, scopes: &[String]) -> Markup {
     let field = Field::new("repository", "Repository")
-        .hint("Names or globs, separated by commas, such as tools/ci, web/*, team/svc-*. Enter * for all.");
+        .hint("Names or globs, separated by commas, such as tools/ci, web/*, team/svc-*. Enter * for all. A leading ! excludes.");
     field.suggest(scopes).input(values.text("repository"))
 }
 
