@@ -91,8 +91,13 @@ pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: 
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
     let expired = "now() - $1::integer * interval '1 day'";
     let statuses = format!(
-        "DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(
-             SELECT status_id FROM commit_statuses WHERE created_at < {expired} ORDER BY created_at LIMIT {PRUNED_MAX}))"
+        "WITH batch AS MATERIALIZED (
+             SELECT status_id, repository_id FROM commit_statuses WHERE created_at < {expired} ORDER BY created_at LIMIT {PRUNED_MAX}
+         ), noted AS (
+             INSERT INTO expired_status_repositories (repository_id) SELECT DISTINCT repository_id FROM batch ORDER BY 1
+                 ON CONFLICT DO NOTHING
+         )
+         DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(SELECT status_id FROM batch))"
     );
     let builds = format!(
         "DELETE FROM expected_builds WHERE (event_id, endpoint_id) IN (

@@ -6,13 +6,14 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::pull_request::number_in;
 use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
 use surehook_core::model::event::{EVENT_TYPE, PushEvent};
+use surehook_core::model::filter::Demand;
 use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 
-use super::{poll_periods, pull_request_changes, statuses};
+use super::{build_demands, poll_periods, pull_request_changes, shared_pushes, statuses};
 
 /// Whether surehook has stopped following the repository of the remote `m` for good.
 pub(super) const IS_UNFOLLOWED: &str =
@@ -55,6 +56,7 @@ pub async fn reports(
     }
     let mut all = updates(database, &Vec::from_iter(own_ids.union(&later_ids).copied())).await?;
     undo_clock_error(pushes, &mut all, &mut reports);
+    reports.demands = build_demands::of_targets(database, pushes).await?;
 
     let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
     let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
@@ -62,8 +64,13 @@ pub async fn reports(
     // The rest only decides whose the statuses are.
     if !reports.statuses.is_empty() {
         poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
-        let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()));
+        let earlier = reports.demands.values().filter_map(Demand::earlier_commit);
+        let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
         reports.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
+        for push in pushes {
+            let sightings = reports.sightings.get(&push.commit_sha).map_or(&[][..], Vec::as_slice);
+            reports.shared.insert(push.event_id, shared_pushes::read(database, push, sightings).await?);
+        }
     }
     for update in all {
         if later_ids.contains(&update.target.event_id) {
@@ -103,7 +110,7 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
 }
 
 /// Passes the pushes among these events to `inspect`, each with its id and its time.
-async fn inspect_pushes(
+pub(super) async fn inspect_pushes(
     database: &Database,
     event_ids: &[Uuid],
     mut inspect: impl FnMut(Uuid, Timestamp, PushEvent),
@@ -172,10 +179,10 @@ async fn add_statuses(
 ) -> Result<(), DatabaseError> {
     let sql = "
         SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
-               s.forge_key IS NOT NULL AS is_from_forge,
+               s.forge_key IS NOT NULL AS is_from_forge, s.is_skipped,
                coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at
           FROM unnest($2::text[]) AS c (sha)
-         CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key
+         CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key, is_skipped
                                FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
           LEFT JOIN status_origins AS o ON o.status_id = s.status_id
          ORDER BY s.status_id";
@@ -184,7 +191,7 @@ async fn add_statuses(
             reports.time_error = FORGE_TIME_ERROR;
         }
         let status = statuses::from_row(&row)?;
-        let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at });
+        let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at, is_skipped });
         reports.statuses.entry(status.sha.clone()).or_default().push(Report { status, origin });
     }
     Ok(())

@@ -100,7 +100,8 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
 }
 
 /// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
-/// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`. For a
+/// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`, or a
+/// push may have brought the commits of its pull request. For a
 /// finished one, its own commit or the one that decided it was read or found pending after `since`. Ordered by endpoint,
 /// repository and ref.
 pub async fn to_examine(
@@ -136,6 +137,7 @@ pub async fn to_examine(
                  OR b.repository_id IN (SELECT repository_id FROM expected_builds AS b WHERE {IS_OPEN} AND forge_tried_at >= $2)
                  OR b.repository_id IN (SELECT repository_id FROM status_reads WHERE changed_at >= $2)
                  OR b.repository_id IN (SELECT repository_id FROM pull_request_changes WHERE created_at >= $2)
+                 OR b.sequence = 0 AND r.last_pushed_at >= $2
                  OR (SELECT updated_at >= $2 OR encode(value, 'hex') !~ '[^0]' FROM repository_refs AS f
                       WHERE f.repository_id = b.repository_id AND f.ref = b.ref)
                  OR (SELECT {IS_UNFOLLOWED} FROM remotes AS m WHERE m.repository_id = b.repository_id)

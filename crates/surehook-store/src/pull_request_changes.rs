@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
 use surehook_core::model::build::{BuildTarget, Ending, Reports, Update, UpdateKind};
+use surehook_core::model::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -12,6 +13,14 @@ use uuid::Uuid;
 /// The most events of one pull request that are read, newest first.
 const HISTORY_MAX: i64 = 1_000;
 
+/// A head of a pull request that has not been read from the mirror.
+pub struct UnreadHead {
+    pub event_id: Uuid,
+    pub head_sha: String,
+    /// The tip of the target branch, as last captured.
+    pub base_sha: Option<String>,
+}
+
 /// Idempotent.
 pub async fn insert(
     client: &impl Sql,
@@ -20,13 +29,25 @@ pub async fn insert(
     event: &PullRequestEvent,
 ) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp())
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at,
+                                          base_branch, has_skip_marker)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp(), nullif($9::text, ''), $10)
             ON CONFLICT (event_id) DO NOTHING";
-    let PullRequestEvent { ref_name, change, head_sha, branch, is_from_fork, updated_at } = event;
+    let PullRequestEvent { ref_name, change, head_sha, branch, base_branch, is_from_fork, has_skip_marker, updated_at } =
+        event;
     let change: &str = (*change).into();
-    let params: Params<'_> =
-        &[&event_id, &repository_id, ref_name, &change, head_sha, branch, is_from_fork, updated_at];
+    let params: Params<'_> = &[
+        &event_id,
+        &repository_id,
+        ref_name,
+        &change,
+        head_sha,
+        branch,
+        is_from_fork,
+        updated_at,
+        base_branch,
+        has_skip_marker,
+    ];
     client.execute(sql, params).await.map(drop)
 }
 
@@ -62,6 +83,43 @@ pub async fn of_commit(
          ORDER BY created_at DESC
          LIMIT $3";
     database.session().await?.query(sql, &[&commit, &aggregate_ids, &limit]).await?.iter().map(target).collect()
+}
+
+/// Those of these events whose heads have not been read.
+pub async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<UnreadHead>, DatabaseError> {
+    let sql = "
+        SELECT event_id, head_sha,
+               (SELECT encode(f.value, 'hex') FROM repository_refs AS f
+                 WHERE f.repository_id = c.repository_id AND f.ref = convert_to('refs/heads/' || c.base_branch, 'UTF8')) AS base_sha
+          FROM pull_request_changes AS c WHERE event_id = ANY ($1) AND NOT is_head_read";
+    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => UnreadHead { event_id, head_sha, base_sha }))).collect()
+}
+
+/// Stores what the mirror shows about the head of an event.
+pub async fn save_head(
+    database: &Database,
+    event_id: Uuid,
+    has_skip_marker: bool,
+    paths: Option<&[String]>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE pull_request_changes SET is_head_read = true, has_skip_marker = has_skip_marker OR $2, paths = $3
+                WHERE event_id = $1";
+    database.session().await?.execute(sql, &[&event_id, &has_skip_marker, &paths]).await.map(drop)
+}
+
+/// The facts that filters apply to, each with its event.
+pub(super) async fn facts(
+    database: &Database,
+    event_ids: &[Uuid],
+) -> Result<Vec<(Uuid, PullRequestFacts)>, DatabaseError> {
+    let sql = "SELECT event_id, is_from_fork, base_branch, has_skip_marker, paths FROM pull_request_changes
+                WHERE event_id = ANY ($1)";
+    let read = |row: &Row| -> Result<(Uuid, PullRequestFacts), DatabaseError> {
+        let facts = read_row!(row => PullRequestFacts { is_from_fork, base_branch, has_skip_marker, paths });
+        Ok((row.try_get("event_id")?, facts))
+    };
+    database.session().await?.query(sql, &[&event_ids]).await?.iter().map(read).collect()
 }
 
 /// Those of these events that ask for a build.

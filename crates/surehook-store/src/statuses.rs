@@ -164,3 +164,10 @@ pub(super) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
     let state: &str = row.try_get("state")?;
     state.parse().map_err(|_| DatabaseError::Unsuitable(format!("the state {state:?} is unknown")))
 }
+
+/// Whether any status of a repository was ever stored.
+pub async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                   OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)";
+    Ok(database.session().await?.query_one(sql, &[&repository_id]).await?.try_get(0)?)
+}

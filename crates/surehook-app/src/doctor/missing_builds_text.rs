@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use surehook_core::model::build::ContextGlob;
 use surehook_core::model::build::pull_request::number_in;
-use surehook_core::model::build_alerts::Misses;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::operate;
 use surehook_store::expected_builds::{self, ExpectedBuild};
+use surehook_store::missing_builds::Misses;
 
+use super::without_ci;
 use crate::AppError;
 use crate::deliveries::has_delivered;
+use crate::expectations::is_behind_stalled_build;
 use crate::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 
@@ -97,10 +99,16 @@ async fn causes(database: &Database, deadline: &BuildDeadline, build: &ExpectedB
             text => format!(". It answered the webhook with HTTP {status}: \"{text}\""),
         };
     }
+    if let Some(advice) = without_ci::advice(database, build).await? {
+        details += &format!(". {advice}");
+    }
     details += ". Likely causes: ";
     if build.expectation.started_at.is_some() {
-        details += "the build is queued or hangs, or the CI server lost it";
+        details += "the build hangs, the CI server lost it, or its queue has stopped because a worker was lost";
     } else {
+        if is_behind_stalled_build(database, build).await? {
+            details += "a worker was lost, because an earlier build has no result either; otherwise ";
+        }
         let contexts = expected_builds::contexts(database, &build.push).await?;
         details += &why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts);
     }
@@ -127,7 +135,7 @@ fn why_unstarted(is_pull_request: bool, glob: &str, mut contexts: Vec<String>) -
         // The other contexts are usually those of the branch's build.
         (true, true, false) => format!("{skipped}, or {mismatch}"),
         (false, false, _) => "no job matches the repository or ref, the CI server ignored the signature or format, or it cannot report statuses".to_owned(),
-        (false, true, true) => "the CI server has built this commit only for another ref or a pull request".to_owned(),
+        (false, true, true) => "the CI server has built this commit only for another ref or a pull request, as when it ignores tags (if statuses name no ref, the first build is assumed to be the branch's)".to_owned(),
         (false, true, false) => format!("{mismatch}, or the job did not start"),
     }
 }

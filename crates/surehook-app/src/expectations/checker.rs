@@ -2,20 +2,24 @@
 //!
 //! It learns of deliveries from the attempt feed, so the delivery path does no work for it. Each step can be repeated.
 
+use std::collections::HashSet;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::deliveries::has_delivered;
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::ExpectationState;
+use surehook_core::model::build::{BuildTarget, ExpectationState, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::{self, BuildCheck};
-use surehook_store::build_reports;
 use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
+use surehook_store::{build_queues, build_reports, status_reads};
 use uuid::Uuid;
 
+use super::heads::read_heads;
+use super::queues::Queues;
 use super::{expected_pull_requests, seen_by};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
@@ -29,25 +33,30 @@ const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 pub struct Checker {
     database: Database,
     storage_id: Uuid,
+    storage_root: PathBuf,
     retention_days: u16,
     /// Set at the start and after an error: statuses may have been refused.
     was_interrupted: bool,
     is_idle: bool,
     beat_at: Instant,
     prune_at: Instant,
+    /// The repositories and commits whose statuses this run has asked for.
+    requested_reads: HashSet<(Uuid, String)>,
 }
 
 impl Checker {
-    pub fn new(database: Database, storage_id: Uuid, retention_days: u16) -> Self {
+    pub fn new(database: Database, storage_id: Uuid, storage_root: PathBuf, retention_days: u16) -> Self {
         let now = Instant::now();
         Self {
             database,
             storage_id,
+            storage_root,
             retention_days,
             was_interrupted: true,
             is_idle: false,
             beat_at: now,
             prune_at: now,
+            requested_reads: HashSet::new(),
         }
     }
 
@@ -81,12 +90,11 @@ impl Checker {
         let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
         let period = (since, check.alive_at);
         let builds = expected_builds::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
-        let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
-        for group in groups {
-            if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == group[0].endpoint_id) {
-                self.examine(group, deadline, &check).await?;
-            }
-        }
+        let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
+        // Only now are the queues up to date, with the progress of the builds ahead.
+        let queues = Queues::read(&self.database, &deadlines, &Vec::from_iter(&overdue), check.alive_at).await?;
+        self.requested_reads.clear();
+        self.examine_all(&overdue, &deadlines, &check, Some(&queues)).await?;
         if is_complete {
             check.checked_at = check.alive_at;
         }
@@ -150,20 +158,52 @@ impl Checker {
         Ok(())
     }
 
+    /// Without `queues`, no build becomes missing, and those that would are returned.
+    async fn examine_all(
+        &mut self,
+        builds: &[ExpectedBuild],
+        deadlines: &[BuildDeadline],
+        check: &BuildCheck,
+        queues: Option<&Queues<'_>>,
+    ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+        let mut overdue = Vec::new();
+        let groups = Vec::from_iter(builds.chunk_by(|one, other| group_of(one) == group_of(other)));
+        for group in groups {
+            if let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == group[0].endpoint_id) {
+                overdue.extend(self.examine(group, deadline, check, queues).await?);
+            }
+        }
+        Ok(overdue)
+    }
+
     /// Updates the builds that one endpoint expects for one ref.
     async fn examine(
         &mut self,
         builds: &[ExpectedBuild],
         deadline: &BuildDeadline,
         check: &BuildCheck,
-    ) -> Result<(), DatabaseError> {
+        queues: Option<&Queues<'_>>,
+    ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+        read_heads(&self.database, &self.storage_root, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
         let reports = seen_by(build_reports::reports(&self.database, &pushes, None).await?, deadline);
+        let mut overdue = Vec::new();
         for build in builds {
             let limits = (deadline.within_s, deadline.result_within_s);
             let coverage = reports.coverage(&build.push);
-            let next = build.expectation.advance(coverage, limits, build.known_until(check.alive_at));
-            if next != build.expectation {
+            if let Some(status) = coverage.status {
+                build_queues::record_progress(&self.database, build, status.created_at).await?;
+            }
+            let known_until = build.known_until(check.alive_at);
+            let mut next = build.expectation.advance(coverage, limits, known_until);
+            if let Some((queue, awaited)) = queues.and_then(|queues| queues.of(build)) {
+                let decision = queue.decide(awaited, coverage, known_until);
+                self.request_reads(&decision.unread).await?;
+                next = decision.next;
+            }
+            if queues.is_none() && build.expectation.becomes_missing(next) {
+                overdue.push(build.clone());
+            } else if next != build.expectation {
                 expected_builds::save(&self.database, build, next, coverage).await?;
                 if next.state == ExpectationState::Missing {
                     let endpoint = deadline.name.as_str();
@@ -172,6 +212,16 @@ impl Checker {
                 }
             }
             self.keep_alive(check).await?;
+        }
+        Ok(overdue)
+    }
+
+    async fn request_reads(&mut self, unread: &[&QueueEntry]) -> Result<(), DatabaseError> {
+        for entry in unread {
+            let BuildTarget { repository_id, commit_sha, .. } = &entry.push;
+            if !entry.is_read_requested && self.requested_reads.insert((*repository_id, commit_sha.clone())) {
+                status_reads::request(&self.database.session().await?, *repository_id, commit_sha).await?;
+            }
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forge_statuses::{self, DueRead};
 use surehook_store::status_reads::{self, ForgeSource, ReadPermit};
-use surehook_store::{build_reports, forges, installation};
+use surehook_store::{build_demands, build_reports, forges, installation};
 use uuid::Uuid;
 
 use super::reader::{DatabaseClock, ReadError, Reader, client_of};
@@ -76,6 +76,13 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     };
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
     let read = read_now(database, client.clone(), &source, &push.commit_sha, interval).await?;
+    if read == ExtraRead::Stored {
+        for earlier in build_demands::earlier_commits(database, &push).await? {
+            if read_now(database, client.clone(), &source, &earlier, interval).await? == ExtraRead::Failed {
+                return Ok(ExtraRead::Failed);
+            }
+        }
+    }
     if read == ExtraRead::Stored
         && is_pending
         && let Some(newest) = forge_statuses::later_commits(database, &push).await?.first()
@@ -182,7 +189,11 @@ async fn read_build(
 ) -> Result<(), ReadError> {
     let push = &read.build.push;
     reader.read_commit(&read.source, &push.commit_sha).await?;
-    let reports = seen_by(build_reports::reports(database, &[push], None).await?, deadline);
+    let mut reports = seen_by(build_reports::reports(database, &[push], None).await?, deadline);
+    if let Some(earlier) = reports.earlier_commit(push) {
+        reader.read_commit(&read.source, earlier).await?;
+        reports = seen_by(build_reports::reports(database, &[push], None).await?, deadline);
+    }
     let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_missing = |reports: &Reports| {
         let limits = (deadline.within_s, deadline.result_within_s);

@@ -2,6 +2,8 @@
 
 mod checker;
 mod forge;
+mod heads;
+mod queues;
 mod reader;
 mod relayed;
 mod view;
@@ -11,9 +13,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use surehook_core::model::build::ExpectationState;
 use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in};
-use surehook_core::model::build::{Ending, Reports};
+use surehook_core::model::build::{Ending, QueuePlace, Reports};
+use surehook_core::model::problem::Kind;
+use surehook_core::model::state::StateWord;
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
-use surehook_store::build_alerts;
+use surehook_store::alerts;
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -21,6 +25,7 @@ use uuid::Uuid;
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
 pub(crate) use self::forge::{ExtraRead, refresh};
+pub(crate) use self::queues::is_behind_stalled_build;
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, builds_of};
 use super::time::{self, TimeSpec};
@@ -30,7 +35,7 @@ use super::{App, AppError, Page, PageRequest, endpoints, filters};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BuildQuery {
-    /// `expected`, `running`, `finished`, `missing` or `dismissed`.
+    /// `expected`, which includes queued builds, `running`, `finished`, `missing` or `dismissed`.
     #[schema(value_type = Option<String>)]
     pub state: Option<ExpectationState>,
     /// An endpoint's name or id.
@@ -44,7 +49,7 @@ pub struct BuildQuery {
 row_view! {
     /// A push or pull request that was delivered to an endpoint with `expect_status`.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String, ending: Option<Ending>) {
+    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String, ending: Option<Ending>, place: QueuePlace) {
         pub endpoint_id: Uuid,
         pub endpoint_name: String = endpoint_name,
         pub event_id: Uuid = build.push.event_id,
@@ -57,12 +62,24 @@ row_view! {
         pub commit: String = build.push.commit_sha,
         /// `finished` stands for any result, including that of a later push to the ref.
         pub state: ExpectationState = build.expectation.state,
+        /// It is `expected`, and the CI server is working on builds that were delivered earlier, which postpones its deadline.
+        #[serde(default)]
+        pub is_queued: bool = place.is_queued,
+        /// While it is `expected` or `running`, the earlier builds of the endpoint's host that have no result.
+        #[serde(default)]
+        pub builds_ahead: usize = place.builds_ahead,
         pub pushed_at: Timestamp = build.push.pushed_at,
         pub delivered_at: Timestamp,
         /// When the first status that covers the push arrived.
         pub started_at: Option<Timestamp> = build.expectation.started_at,
         /// Why surehook dismissed the build, for people. Null in other states, and if an operator dismissed it.
         pub reason: Option<String> = ending.map(|ending| ending.describe().to_owned()),
+    }
+}
+
+impl StateWord for ExpectedBuildView {
+    fn word(&self) -> &'static str {
+        if self.is_queued { "queued" } else { self.state.into() }
     }
 }
 
@@ -107,10 +124,12 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     builds.retain(|build| Some(build.delivered_at) >= since);
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
     let endings = expected_builds::endings(&app.database, &event_ids).await?;
+    let places = queues::places(&app.database, &deadlines, &builds).await?;
     Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
-        let ending = endings.get(&(build.push.event_id, build.endpoint_id)).copied();
-        ExpectedBuildView::new(build, endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default(), ending)
+        let name = endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default();
+        let key = (build.push.event_id, build.endpoint_id);
+        ExpectedBuildView::new(build, name, endings.get(&key).copied(), places.get(&key).copied().unwrap_or_default())
     }))
 }
 
@@ -120,7 +139,7 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
         let (dismissed, remaining) = expected_builds::dismiss(&app.database, endpoint_id, request.event_id).await?;
         if remaining == 0 {
-            build_alerts::resolve_all(&app.database.session().await?, endpoint_id).await?;
+            alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
         }
         Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
     };
@@ -129,7 +148,7 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
 
 /// The facts as the endpoint with this deadline sees them.
 fn seen_by(reports: Reports, deadline: &BuildDeadline) -> Reports {
-    reports.for_endpoint(deadline.endpoint_id, &deadline.context, expected_pull_requests(deadline))
+    reports.for_endpoint(deadline.endpoint_id, &deadline.context)
 }
 
 fn expected_pull_requests(deadline: &BuildDeadline) -> ExpectedPullRequests {

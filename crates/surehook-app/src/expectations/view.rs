@@ -3,15 +3,16 @@
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
-use surehook_core::model::build::pull_request::ExpectedPullRequests;
-use surehook_core::model::build::{BuildTarget, Coverage, Ending, Expectation, ExpectationState, Reports, Update};
+use surehook_core::model::build::{
+    BuildTarget, Coverage, Ending, Expectation, ExpectationState, QueuePlace, Reports, Update,
+};
 use surehook_core::model::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_store::{build_checks, build_reports, expected_builds};
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
-use super::{expected_pull_requests, seen_by};
+use super::{queues, seen_by};
 use crate::{App, AppError};
 
 /// The most later pushes with statuses that are read.
@@ -45,6 +46,11 @@ pub(crate) struct BuildView {
     pub(crate) is_later_commit: bool,
     /// The deadline for the next status.
     pub(crate) due_at: Option<Timestamp>,
+    /// It has no status, and the CI server is working on earlier builds.
+    pub(crate) is_queued: bool,
+    pub(crate) builds_ahead: usize,
+    /// It has no status, because the commit's build is assumed to be that of this other branch or tag.
+    pub(crate) assumed_for: Option<String>,
 }
 
 /// The builds of a push or pull request at endpoints that received it. An endpoint that neither expects nor has a status has no entry.
@@ -62,8 +68,9 @@ pub(crate) async fn builds_of(
     let deadlines = endpoints::build_deadlines(database).await?;
     let checked_at = build_checks::checked_at(database).await?;
     let stored = expected_builds::of_event(database, event_id).await?;
+    let places = queues::places(database, &deadlines, &stored).await?;
     let all = build_reports::reports(database, &[push], Some(LATER_MAX)).await?;
-    let deadlines = deadlines.iter().filter(|deadline| expected_pull_requests(deadline).includes(&update));
+    let deadlines = deadlines.iter().filter(|deadline| all.exemption(event_id, deadline.endpoint_id).is_none());
     let deadlines: HashMap<_, _> = deadlines.map(|deadline| (deadline.endpoint_id, deadline)).collect();
     let stored: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build.expectation)).collect();
     let mut containing: Option<HashSet<String>> = None;
@@ -72,7 +79,8 @@ pub(crate) async fn builds_of(
         let stored = stored.get(&endpoint_id).copied().filter(|_| deadline.is_some());
         let reports = match deadline {
             Some(deadline) => seen_by(all.clone(), deadline),
-            None => all.clone().for_endpoint(endpoint_id, "*", ExpectedPullRequests::All),
+            // An endpoint that expects no build shows any status, so its exemption must not end the build.
+            None => all.clone().for_endpoint(Uuid::nil(), "*"),
         };
         let any = reports.coverage(push);
         let is_decided = any.own.is_some_and(|own| own.has_result());
@@ -80,7 +88,8 @@ pub(crate) async fn builds_of(
             containing = Some(commits_containing(app, &update, &all).await?);
         }
         let relevant = reports.clone().limited_to(containing.as_ref().unwrap_or(&HashSet::new()));
-        let view = describe(push, relevant.coverage(push), any, stored, deadline);
+        let place = places.get(&(event_id, endpoint_id)).copied().unwrap_or_default();
+        let view = describe(push, relevant.coverage(push), any, stored, deadline, place);
         let is_shown = match stored.map(|stored| stored.state) {
             // There was nothing new to build.
             _ if any.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
@@ -112,6 +121,7 @@ fn describe(
     any: Coverage<'_>,
     stored: Option<Expectation>,
     deadline: Option<&BuildDeadline>,
+    place: QueuePlace,
 ) -> BuildView {
     let is_superseded = any.has_result() && !coverage.has_result();
     let deciding = if is_superseded { any } else { coverage };
@@ -130,12 +140,17 @@ fn describe(
     };
     let has_ended = deciding.has_result() || coverage.ending.is_some();
     let awaited = stored.filter(|stored| !has_ended && stored.state != ExpectationState::Finished).zip(deadline);
+    let due_at = awaited.and_then(|(stored, deadline)| stored.due_at((deadline.within_s, deadline.result_within_s)));
+    let is_open = matches!(state, BuildState::Expected | BuildState::Running);
     BuildView {
         state,
         expected_context: deadline.map(|deadline| deadline.context.clone()),
         status: status.cloned(),
         is_later_commit: deciding.is_by_later_commit(push),
-        due_at: awaited.and_then(|(stored, deadline)| stored.due_at((deadline.within_s, deadline.result_within_s))),
+        due_at: due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
+        is_queued: place.is_queued && state == BuildState::Expected,
+        builds_ahead: if is_open { place.builds_ahead } else { 0 },
+        assumed_for: any.assumed_for.map(String::from),
     }
 }
 

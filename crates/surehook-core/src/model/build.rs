@@ -1,11 +1,15 @@
 //! Decides when the build of a push or pull request is missing. Pure.
 //!
-//! The store gathers the facts as [`Reports`]. `attribution` decides which statuses belong to an update, `coverage` adds
-//! later updates and the end of the ref, and [`Expectation::advance`] applies the deadlines.
+//! The store gathers the facts as [`Reports`]. `attribution` and `rivals` decide which statuses belong to an update, and
+//! `checks` which of those are current. `coverage` adds later updates and the end of the ref. [`Expectation::advance`] applies
+//! the deadlines, and [`Queue::decide`] postpones them while the CI server works on earlier builds.
 
 mod attribution;
+mod checks;
 mod coverage;
 pub mod pull_request;
+mod queue;
+mod rivals;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +24,8 @@ use uuid::Uuid;
 
 pub use self::attribution::{Report, Sighting, SightingKind};
 pub use self::coverage::{Coverage, Progress, Reports};
+pub use self::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueDecision, QueueEntry, QueuePlace};
+pub use self::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush};
 use super::event::{OPTIONS_SHORTENED, PushEvent};
 
 /// The progress of a build that an endpoint expects.
@@ -45,6 +51,11 @@ pub enum Ending {
     /// The endpoint's `expect_pull_requests` leaves it out.
     Excluded,
     NoNewCommits,
+    OutOfScope,
+    /// The endpoint has `skip_ci`, and the change has a skip marker.
+    SkipRequested,
+    /// The endpoint's filter for refs or paths leaves it out.
+    Filtered,
 }
 
 impl Ending {
@@ -56,6 +67,9 @@ impl Ending {
             Self::Unfollowed => "the repository is no longer followed",
             Self::Excluded => "the endpoint expects no build of this pull request",
             Self::NoNewCommits => "there was no new commit to build",
+            Self::OutOfScope => "the repository is no longer in the endpoint's scopes",
+            Self::SkipRequested => "the change asks to skip CI",
+            Self::Filtered => "the change does not pass the endpoint's filters",
         }
     }
 }
@@ -226,6 +240,11 @@ impl Expectation {
         let first = self.started_at.is_none().then_some(within_s);
         let seconds = first.into_iter().chain(result_within_s).min()?;
         self.counted_from.checked_add(SignedDuration::from_secs(seconds.into())).ok()
+    }
+
+    /// Whether the change to `next` is a new miss.
+    pub fn becomes_missing(self, next: Self) -> bool {
+        self.state != ExpectationState::Missing && next.state == ExpectationState::Missing
     }
 
     /// The only place where a build becomes missing.

@@ -5,6 +5,7 @@ mod alerts;
 mod budget;
 mod build_results;
 mod builds;
+mod filtered_builds;
 mod hooks;
 mod poll_requests;
 mod pull_request_builds;

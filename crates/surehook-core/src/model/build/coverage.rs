@@ -6,13 +6,12 @@ use std::ops::Bound;
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::attribution::{Attribution, Check, Dated, Report, Sighting, dated};
-use super::pull_request::ExpectedPullRequests;
+use super::attribution::{Attribution, Dated, Report, Sighting, dated};
+use super::checks;
+use super::rivals::SharedPush;
 use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind};
+use crate::model::filter::Demand;
 use crate::model::status::{CommitStatus, StatusState, decisive};
-
-/// Forges round their times, so a suite that starts this soon after a result may have run beside it.
-const RERUN_GAP_MIN: SignedDuration = SignedDuration::from_secs(1);
 
 /// The facts about some updates of one ref.
 #[derive(Clone, Default)]
@@ -25,12 +24,15 @@ pub struct Reports {
     pub statuses: HashMap<String, Vec<Report>>,
     /// By commit.
     pub sightings: HashMap<String, Vec<Sighting>>,
+    /// By the event of an update in question: it, and the pushes of its commit to other refs at about the same time.
+    pub shared: HashMap<Uuid, Vec<SharedPush>>,
     /// The events that ended the ref or pull request. An update after one of them is a new subject.
     pub endings: BTreeMap<PushOrder, Ending>,
     /// The possible error in the difference between the times of two statuses.
     pub time_error: SignedDuration,
+    /// By the event of an update in question, and the endpoint. Without an entry, the head needs a build.
+    pub demands: HashMap<(Uuid, Uuid), Demand>,
     endpoint_id: Uuid,
-    pull_requests: ExpectedPullRequests,
 }
 
 /// What was reported about one update.
@@ -53,6 +55,8 @@ pub struct Coverage<'a> {
     pub ending: Option<Ending>,
     /// The update gave the CI server nothing new to build, and no build has started for it.
     pub is_optional: bool,
+    /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
+    pub assumed_for: Option<&'a str>,
 }
 
 /// The builds of an update's commit.
@@ -60,18 +64,33 @@ struct Builds<'a> {
     own: Option<Progress<'a>>,
     /// Made for another update, and accepted by this one.
     accepted: Option<Progress<'a>>,
+    /// Another ref that is assumed to have got a build.
+    taken_by: Option<&'a Update>,
 }
 
 impl Reports {
     /// The facts as one endpoint sees them: only the statuses whose context matches. An invalid glob matches nothing.
-    pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str, pull_requests: ExpectedPullRequests) -> Self {
+    pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
             reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
             !reports.is_empty()
         });
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
-        Self { endpoint_id, pull_requests, ..self }
+        Self { endpoint_id, ..self }
+    }
+
+    /// Why the scopes or filters of an endpoint demand no build for an event.
+    pub fn exemption(&self, event_id: Uuid, endpoint_id: Uuid) -> Option<Ending> {
+        match self.demands.get(&(event_id, endpoint_id))? {
+            Demand::NoBuild(ending) => Some(*ending),
+            Demand::Build { .. } => None,
+        }
+    }
+
+    /// The commit before the head whose statuses count if the head has none.
+    pub fn earlier_commit(&self, push: &BuildTarget) -> Option<&str> {
+        self.demands.get(&(push.event_id, self.endpoint_id))?.earlier_commit()
     }
 
     /// Keeps, of the commits of later updates, only these.
@@ -87,7 +106,8 @@ impl Reports {
     pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
         let expired = Update::of_expired(push.clone());
         let update = self.own.get(&push.event_id).unwrap_or(&expired);
-        let builds = self.builds(update);
+        let mut builds = self.builds(update);
+        builds.own = builds.own.or_else(|| self.build_of_earlier_commit(update));
         let of_commit = builds.own.or(builds.accepted);
 
         let after = Bound::Excluded(push.order());
@@ -102,13 +122,14 @@ impl Reports {
         let later = result.or_else(|| later.next());
 
         let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
-        let excluded = (!self.pull_requests.includes(update)).then_some(Ending::Excluded);
+        let excluded = self.exemption(push.event_id, self.endpoint_id);
         Coverage {
             own: builds.own,
             status: deciding.map(|progress| progress.status),
             started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
             ending: excluded.or(end.map(|(_, ending)| *ending)),
             is_optional: builds.own.is_none() && (builds.accepted.is_some() || update.kind == UpdateKind::NoCommits),
+            assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
         }
     }
 
@@ -117,12 +138,27 @@ impl Reports {
         let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
         let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
         let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
-        let attribution = Attribution { update, sightings, endpoint_id: self.endpoint_id };
+        let shared = self.shared.get(&update.target.event_id).map_or(&[][..], Vec::as_slice);
+        let attribution = Attribution { update, sightings, shared, endpoint_id: self.endpoint_id };
+        let (own, taken_by) = attribution.own(&all);
         let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build());
         Builds {
-            own: Progress::of(&attribution.own(&all)),
+            own: Progress::of(&own),
+            taken_by,
             accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
         }
+    }
+
+    /// A CI server that filters each commit builds the last one that passes. Only a build that started after the push
+    /// counts, and if the commit was seen before, only one that started after surehook learned of the push.
+    fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
+        let target = &update.target;
+        let commit = self.earlier_commit(target)?;
+        let was_seen = self.sightings.get(commit).into_iter().flatten().any(|other| other.at < target.pushed_at);
+        let from = if was_seen { target.pushed_at } else { update.earliest_at };
+        let mut statuses = dated(self.statuses.get(commit)?);
+        statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
+        Progress::of(&statuses)
     }
 
     /// A build of any commit that the update brought shows that the CI server has moved on.
@@ -143,28 +179,9 @@ impl Reports {
 }
 
 impl<'a> Progress<'a> {
-    /// Each check counts with its newest status in each suite, unless a suite that started after that result repeats it.
     pub(super) fn of(statuses: &[Dated<'a>]) -> Option<Self> {
         let started_at = statuses.iter().map(|dated| dated.started_at).min()?;
-        let rank = |dated: &Dated<'_>| (dated.report.origin.run_id, dated.report.status.status_id);
-        let mut checks: HashMap<Check<'a>, HashMap<Option<i64>, Dated<'a>>> = HashMap::new();
-        for dated in statuses {
-            let suites = checks.entry(dated.report.check()).or_default();
-            let newest = suites.entry(dated.report.origin.suite_id).or_insert(*dated);
-            if rank(dated) > rank(newest) {
-                *newest = *dated;
-            }
-        }
-        let mut current = Vec::new();
-        for suites in checks.values() {
-            let last_start = suites.values().map(|dated| dated.started_at).max()?;
-            let is_repeated = |report: &Report| {
-                !report.is_pending() && last_start.duration_since(report.status.created_at) > RERUN_GAP_MIN
-            };
-            let reports = suites.values().map(|dated| dated.report).filter(|report| !is_repeated(report));
-            current.extend(reports.map(|report| &report.status));
-        }
-        let status = decisive(current)?;
+        let status = decisive(checks::current(statuses))?;
         Some(Self { status, started_at, reported_at: status.created_at })
     }
 
@@ -180,7 +197,8 @@ impl Coverage<'_> {
 
     /// Whether a later update decides the state.
     pub fn is_by_later_commit(self, push: &BuildTarget) -> bool {
-        self.status.is_some_and(|status| !push.names(&status.sha))
+        let is_own = |sha: &str| push.names(sha) || self.own.is_some_and(|own| own.status.sha == sha);
+        self.status.is_some_and(|status| !is_own(&status.sha))
     }
 
     /// The reason if [`super::Expectation::advance`] dismisses the build.

@@ -5,6 +5,7 @@ use serde_json::Value;
 use strum::{EnumString, IntoStaticStr};
 
 use super::Update;
+use crate::model::filter::has_skip_marker;
 use crate::model::forge::ForgeKind;
 
 /// The default prefixes by which Gitea marks a draft, in any case.
@@ -24,10 +25,14 @@ pub enum ExpectedPullRequests {
 impl ExpectedPullRequests {
     /// Pushes are always included.
     pub fn includes(self, update: &Update) -> bool {
+        !update.target.is_pull_request() || self.includes_pull_request(update.is_from_fork)
+    }
+
+    pub(crate) fn includes_pull_request(self, is_from_fork: bool) -> bool {
         match self {
             Self::All => true,
-            Self::NoForks => !update.is_from_fork,
-            Self::None => !update.target.is_pull_request(),
+            Self::NoForks => !is_from_fork,
+            Self::None => false,
         }
     }
 }
@@ -54,7 +59,11 @@ pub struct PullRequestEvent {
     pub head_sha: String,
     /// The source branch.
     pub branch: String,
+    /// The target branch. Empty if it is unknown.
+    pub base_branch: String,
     pub is_from_fork: bool,
+    /// Whether its title asks to skip CI, or its head commit does and the webhook has that message.
+    pub has_skip_marker: bool,
     /// By the forge's clock.
     pub updated_at: Option<Timestamp>,
 }
@@ -87,7 +96,9 @@ impl PullRequestEvent {
             change,
             head_sha: head(change, &fields["head"]["sha"])?,
             branch: branch(&fields["head"]["ref"]),
+            base_branch: branch(&fields["base"]["ref"]),
             is_from_fork: head_id != base_id,
+            has_skip_marker: is_marked(&fields["title"]),
             updated_at: time(&fields["updated_at"]),
         })
     }
@@ -109,7 +120,9 @@ impl PullRequestEvent {
             change,
             head_sha: head(change, &fields["last_commit"]["id"])?,
             branch: branch(&fields["source_branch"]),
+            base_branch: branch(&fields["target_branch"]),
             is_from_fork: fields["source_project_id"] != fields["target_project_id"],
+            has_skip_marker: is_marked(&fields["title"]) || is_marked(&fields["last_commit"]["message"]),
             updated_at: time(&fields["updated_at"]),
         })
     }
@@ -175,6 +188,10 @@ pub fn commit(value: &Value) -> Option<String> {
 fn head(change: PullRequestChange, value: &Value) -> Option<String> {
     let is_ending = matches!(change, PullRequestChange::Closed | PullRequestChange::Draft);
     commit(value).or_else(|| is_ending.then(|| "0".repeat(40)))
+}
+
+fn is_marked(text: &Value) -> bool {
+    text.as_str().is_some_and(has_skip_marker)
 }
 
 fn branch(value: &Value) -> String {
@@ -245,6 +262,20 @@ mod tests {
         ] {
             let name = format!("{kind} {action} {fields} {changes}");
             assert_eq!(read(kind, action, fields, changes).map(|event| event.change), expected, "{name}");
+        }
+    }
+
+    #[test]
+    fn the_target_branch_and_skip_markers_are_read() {
+        let last_commit = json!({ "id": "a".repeat(40), "message": "Add\n\n[ci-skip]" });
+        for (kind, action, fields, is_marked) in [
+            (Github, "opened", json!({ "base": { "ref": "stable" }, "title": "Add", "body": "[skip ci]" }), false),
+            (Gitea, "opened", json!({ "base": { "ref": "stable" }, "title": "[Skip CI] Add" }), true),
+            (Gitlab, "open", json!({ "target_branch": "stable", "title": "Add" }), false),
+            (Gitlab, "open", json!({ "target_branch": "stable", "last_commit": last_commit }), true),
+        ] {
+            let event = read(kind, action, fields, json!({})).unwrap();
+            assert_eq!((event.base_branch.as_str(), event.has_skip_marker), ("stable", is_marked), "{event:?}");
         }
     }
 

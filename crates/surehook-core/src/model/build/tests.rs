@@ -1,16 +1,18 @@
-//! The rules of `docs/guides/builds.md`, one row each.
+//! The rules of `docs/reference/builds.md`, one row each.
 //!
 //! A row is a timeline in seconds. At 0, `main` is fast-forwarded to the new commit `a`, and delivered to an endpoint that
 //! expects any status within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
 
+mod queues;
 mod timeline;
+mod twins;
 
 use self::timeline::{at, check, commit, row};
 use super::ExpectationState::{Dismissed, Expected, Finished, Missing, Running};
 use super::UpdateKind::{Advance, NoCommits, Reset, Tag};
-use super::pull_request::ExpectedPullRequests;
 use super::*;
 use crate::model::event::Commit;
+use crate::model::filter::Demand;
 use crate::model::status::StatusState::{Error, Failure, Pending, Success};
 
 #[test]
@@ -400,10 +402,7 @@ fn a_pull_request_needs_a_build_of_its_head() {
             .expect(0, Finished),
         opened("a newer head covers it").push(10, "b").status(20, "b", "ci", Success).expect(20, Finished),
         opened("it becomes a draft").ended(10, Ending::Draft).expect(300, Dismissed),
-        opened("no-forks includes a branch").expecting(ExpectedPullRequests::NoForks).expect(300, Missing),
-        row("but no fork").pull_request(true).expecting(ExpectedPullRequests::NoForks).expect(300, Dismissed),
-        opened("none includes neither").expecting(ExpectedPullRequests::None).expect(300, Dismissed),
-        row("but still a push").expecting(ExpectedPullRequests::None).expect(300, Missing),
+        opened("filters can demand no build").demanding(Demand::NoBuild(Ending::Filtered)).expect(300, Dismissed),
     ]);
 }
 

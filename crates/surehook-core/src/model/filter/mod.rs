@@ -1,10 +1,12 @@
-//! Filters that decide which pushes an endpoint or the receiver acts on. Pure.
+//! Filters that decide which pushes an endpoint or the receiver acts on, and which builds an endpoint expects. Pure.
 
 mod advice;
+mod demand;
 mod pattern;
 mod push;
 mod refs;
 
+pub use demand::{BuildRules, DeliveredChange, Demand, PullRequestFacts, has_skip_marker};
 pub use pattern::Pattern;
 pub use push::PushFilter;
 pub use refs::{REVIEW_PREFIXES, RefFilter, is_review_ref};

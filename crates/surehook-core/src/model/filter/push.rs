@@ -6,7 +6,7 @@ use super::{Pattern, RefFilter};
 use crate::model::event::{Commit, PushEvent};
 
 const SKIP_OPTION: &str = "ci.skip";
-const SKIP_MARKERS: [&str; 3] = ["[skip ci]", "[ci skip]", "[no ci]"];
+pub(super) const SKIP_MARKERS: [&str; 3] = ["[skip ci]", "[ci skip]", "[no ci]"];
 
 /// Which pushes pass. The default passes all.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -28,19 +28,21 @@ impl PushFilter {
         if self.skip_ci {
             check_skip_request(push)?;
         }
-        if self.paths.is_empty() || !lists_every_change(push) {
-            return Ok(());
-        }
-        if self.selects_a_file(push) {
-            return Ok(());
-        }
-        let (exclusions, inclusions): (Vec<_>, Vec<_>) = self.paths.iter().partition(|pattern| pattern.is_exclusion());
-        let parents = Vec::from_iter(inclusions.into_iter().flat_map(Pattern::parents));
-        let mut links = changed_paths(push).filter(|path| parents.iter().any(|parent| parent.matches(path)));
-        if links.any(|path| !exclusions.iter().any(|pattern| pattern.covers(path))) {
+        if !lists_every_change(push) || self.selects_change(&Vec::from_iter(changed_paths(push))) {
             return Ok(());
         }
         Err(format!("no changed file matches the filter {}", self.path_options().join(" ")))
+    }
+
+    /// Whether a change of these paths passes: one is selected, or may be a submodule or link that holds a selected file.
+    pub(super) fn selects_change(&self, paths: &[&String]) -> bool {
+        if self.paths.is_empty() || paths.iter().any(|path| self.selects(path)) {
+            return true;
+        }
+        let (exclusions, inclusions): (Vec<_>, Vec<_>) = self.paths.iter().partition(|pattern| pattern.is_exclusion());
+        let parents = Vec::from_iter(inclusions.into_iter().flat_map(Pattern::parents));
+        let mut links = paths.iter().filter(|path| parents.iter().any(|parent| parent.matches(path)));
+        links.any(|path| !exclusions.iter().any(|pattern| pattern.covers(path)))
     }
 
     /// The filter as command-line options; empty if it passes everything.
@@ -67,7 +69,11 @@ impl PushFilter {
 }
 
 fn changed_paths(push: &PushEvent) -> impl Iterator<Item = &String> {
-    push.commits.iter().flat_map(|commit| [&commit.added, &commit.removed, &commit.modified]).flatten()
+    push.commits.iter().flat_map(commit_paths)
+}
+
+pub(super) fn commit_paths(commit: &Commit) -> impl Iterator<Item = &String> {
+    [&commit.added, &commit.removed, &commit.modified].into_iter().flatten()
 }
 
 fn check_skip_request(push: &PushEvent) -> Result<(), String> {

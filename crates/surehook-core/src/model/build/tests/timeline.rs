@@ -3,12 +3,12 @@
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use crate::model::build::pull_request::ExpectedPullRequests;
 use crate::model::build::{
-    BuildTarget, Ending, Expectation, ExpectationState, Limits, Report, Reports, Sighting, SightingKind, Update,
-    UpdateKind,
+    AwaitedBuild, BuildTarget, Ending, Expectation, ExpectationState, Limits, Queue, QueueEntry, Report, Reports,
+    SharedPush, Sighting, SightingKind, Update, UpdateKind,
 };
 use crate::model::event::Commit;
+use crate::model::filter::Demand;
 use crate::model::status::{CommitStatus, StatusOrigin, StatusState};
 
 const ENDPOINT_ID: Uuid = Uuid::from_u128(1);
@@ -18,11 +18,13 @@ pub(super) struct Timeline {
     name: &'static str,
     pub(super) update: Update,
     glob: &'static str,
-    pull_requests: ExpectedPullRequests,
     limits: Limits,
     /// The facts other than the update and the statuses.
     facts: Reports,
     statuses: Vec<Report>,
+    delivered_at: Timestamp,
+    /// The other builds of the endpoint's host.
+    queue: Vec<QueueEntry>,
     expectation: Expectation,
     failures: Vec<String>,
 }
@@ -32,10 +34,11 @@ pub(super) fn row(name: &'static str) -> Timeline {
         name,
         update: update(0, 1, "a", UpdateKind::Advance),
         glob: "*",
-        pull_requests: ExpectedPullRequests::All,
         limits: (300, None),
         facts: Reports::default(),
         statuses: Vec::new(),
+        delivered_at: at(0),
+        queue: Vec::new(),
         expectation: Expectation { state: ExpectationState::Expected, started_at: None, counted_from: at(0) },
         failures: Vec::new(),
     }
@@ -53,12 +56,14 @@ impl Timeline {
         self
     }
 
-    /// `--expect-pull-requests`
-    pub(super) fn expecting(self, pull_requests: ExpectedPullRequests) -> Self {
-        Self { pull_requests, ..self }
+    /// The result of the endpoint's scopes and filters.
+    pub(super) fn demanding(mut self, demand: Demand) -> Self {
+        self.facts.demands.insert((self.update.target.event_id, ENDPOINT_ID), demand);
+        self
     }
 
     pub(super) fn delivered_at(mut self, seconds: i64) -> Self {
+        self.delivered_at = at(seconds);
         self.expectation.counted_from = at(seconds);
         self
     }
@@ -160,13 +165,105 @@ impl Timeline {
             run_id: Some(started_s),
             branch: None,
             started_at: Some(at(started_s)),
+            is_skipped: false,
         };
+        self
+    }
+
+    /// The job of the last status did not run.
+    pub(super) fn skipped(mut self) -> Self {
+        self.statuses.last_mut().unwrap().origin.is_skipped = true;
+        self
+    }
+
+    /// The update was that of the tag `v1`.
+    pub(super) fn tag(mut self) -> Self {
+        self.update.target.ref_name = "refs/tags/v1".into();
+        self.update.branch = "v1".into();
+        self.kind(UpdateKind::Tag)
+    }
+
+    /// The commit `a` is also pushed to this ref, which the endpoint expects a build of. At 0, it precedes the update.
+    pub(super) fn rival(mut self, seconds: i64, ref_name: &str, kind: UpdateKind) -> Self {
+        let shared = self.facts.shared.entry(self.update.target.event_id).or_default();
+        if shared.is_empty() {
+            shared.push(shared_push(self.update.clone()));
+        }
+        let mut target = update(seconds, -10 + shared.len() as i64, "a", kind).target;
+        target.ref_name = ref_name.into();
+        shared.push(shared_push(Update { kind, ..Update::of_expired(target) }));
+        self.sighting(seconds, SightingKind::Pushed { ref_name: ref_name.into() }, vec![ENDPOINT_ID])
+    }
+
+    /// Earlier commits of this branch were built alone, with these contexts.
+    pub(super) fn usually(mut self, branch: &str, contexts: &[&str]) -> Self {
+        let push = self.shared_push(branch);
+        push.usual_contexts = contexts.iter().map(ToString::to_string).collect();
+        push.built_alone_by = vec![ENDPOINT_ID];
+        self
+    }
+
+    /// This rival's branch moves again.
+    pub(super) fn replaced(mut self, seconds: i64, branch: &str) -> Self {
+        self.shared_push(branch).replaced_at = Some(at(seconds));
+        self
+    }
+
+    /// A build of another repository is delivered to the endpoint. The following steps refer to it by this time.
+    pub(super) fn other(mut self, delivered_s: i64) -> Self {
+        let push = update(delivered_s, 100 + self.queue.len() as i64, "other", UpdateKind::Advance).target;
+        self.queue.push(QueueEntry {
+            endpoint_id: ENDPOINT_ID,
+            push: BuildTarget { repository_id: Uuid::max(), ..push },
+            delivered_at: at(delivered_s),
+            state: ExpectationState::Expected,
+            started_at: None,
+            progressed_at: None,
+            decided_by: None,
+            usual_duration: SignedDuration::ZERO,
+            known_until: None,
+            is_read_requested: false,
+        });
+        self
+    }
+
+    /// Changes the other build that was delivered at this time.
+    pub(super) fn with(mut self, delivered_s: i64, change: impl FnOnce(&mut QueueEntry)) -> Self {
+        change(self.queue.iter_mut().find(|entry| entry.delivered_at == at(delivered_s)).unwrap());
+        self
+    }
+
+    pub(super) fn starts(self, delivered_s: i64, seconds: i64) -> Self {
+        self.reports_state(delivered_s, seconds, ExpectationState::Running)
+    }
+
+    pub(super) fn ends(self, delivered_s: i64, seconds: i64) -> Self {
+        self.reports_state(delivered_s, seconds, ExpectationState::Finished)
+    }
+
+    /// `None` if the build is not shown as queued.
+    pub(super) fn expect_queued(mut self, seconds: i64, builds_ahead: Option<usize>) -> Self {
+        let place = self.queue_at(seconds).place(self.awaited());
+        if place.is_queued.then_some(place.builds_ahead) != builds_ahead {
+            self.failures.push(format!("{}: at {seconds} s, expected {builds_ahead:?}, got {place:?}", self.name));
+        }
+        self
+    }
+
+    /// The ref that is assumed to have got the commit's build.
+    pub(super) fn expect_assumed(mut self, branch: &str) -> Self {
+        let reports = self.reports();
+        let found = reports.coverage(&self.update.target).assumed_for;
+        if found != Some(branch) {
+            self.failures.push(format!("{}: expected the build to be that of {branch}, got {found:?}", self.name));
+        }
         self
     }
 
     pub(super) fn expect(mut self, seconds: i64, expected: ExpectationState) -> Self {
         let reports = self.reports();
-        self.expectation = self.expectation.advance(reports.coverage(&self.update.target), self.limits, at(seconds));
+        let coverage = reports.coverage(&self.update.target);
+        self.expectation = self.queue_at(seconds).decide(self.awaited(), coverage, at(seconds)).next;
         let state = self.expectation.state;
         if state != expected {
             self.failures.push(format!("{}: at {seconds} s, expected {expected}, got {state}", self.name));
@@ -190,7 +287,28 @@ impl Timeline {
         for report in &self.statuses {
             reports.statuses.entry(report.status.sha.clone()).or_default().push(report.clone());
         }
-        reports.for_endpoint(ENDPOINT_ID, self.glob, self.pull_requests)
+        reports.for_endpoint(ENDPOINT_ID, self.glob)
+    }
+
+    fn awaited(&self) -> AwaitedBuild<'_> {
+        let Self { delivered_at, expectation, limits, .. } = *self;
+        AwaitedBuild { endpoint_id: ENDPOINT_ID, push: &self.update.target, delivered_at, expectation, limits }
+    }
+
+    fn queue_at(&self, seconds: i64) -> Queue {
+        Queue { entries: self.queue.clone(), as_of: at(seconds) }
+    }
+
+    fn reports_state(self, delivered_s: i64, seconds: i64, state: ExpectationState) -> Self {
+        self.with(delivered_s, |entry| {
+            entry.state = state;
+            entry.started_at.get_or_insert(at(seconds));
+            entry.progressed_at = Some(at(seconds));
+        })
+    }
+
+    fn shared_push(&mut self, branch: &str) -> &mut SharedPush {
+        self.facts.shared.values_mut().flatten().find(|push| push.update.branch == branch).unwrap()
     }
 
     fn sighting(mut self, seconds: i64, kind: SightingKind, expected_by: Vec<Uuid>) -> Self {
@@ -212,6 +330,11 @@ pub(super) fn at(seconds: i64) -> Timestamp {
 
 pub(super) fn commit(id: &str, parents: &[&str]) -> Commit {
     Commit { id: id.into(), parents: parents.iter().map(ToString::to_string).collect(), ..Commit::default() }
+}
+
+fn shared_push(update: Update) -> SharedPush {
+    let expected_by = vec![ENDPOINT_ID];
+    SharedPush { update, expected_by, replaced_at: None, usual_contexts: Vec::new(), built_alone_by: Vec::new() }
 }
 
 /// An update of `main`.

@@ -1,0 +1,67 @@
+//! Applies the current scopes and filters of endpoints to the pushes and pull requests that they have received.
+
+use std::collections::{BTreeSet, HashMap};
+
+use surehook_core::model::build::BuildTarget;
+use surehook_core::model::filter::{BuildRules, DeliveredChange, Demand};
+use surehook_outbox::internal::endpoints::build_filters;
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::build_reports::inspect_pushes;
+use super::pull_request_changes;
+
+/// By event and endpoint.
+type Demands = HashMap<(Uuid, Uuid), Demand>;
+
+/// What each endpoint with a deadline demands for these targets, which are of one repository and ref.
+pub(super) async fn of_targets(database: &Database, targets: &[&BuildTarget]) -> Result<Demands, DatabaseError> {
+    let mut demands = Demands::new();
+    let Some(first) = targets.first() else { return Ok(demands) };
+    let event_ids = Vec::from_iter(targets.iter().map(|target| target.event_id));
+    let rules = rules(database, first.repository_id, &event_ids).await?;
+    let mut decide = |event_id: Uuid, change: DeliveredChange<'_>| {
+        demands.extend(rules.iter().map(|(endpoint_id, rules)| ((event_id, *endpoint_id), rules.demand(change))));
+    };
+    // A missing build outlasts its event.
+    for event_id in &event_ids {
+        decide(*event_id, DeliveredChange::Unknown);
+    }
+    if targets.iter().any(|target| target.is_pull_request()) {
+        for (event_id, facts) in pull_request_changes::facts(database, &event_ids).await? {
+            decide(event_id, DeliveredChange::PullRequest(&facts));
+        }
+    } else if rules.iter().any(|(_, rules)| !rules.filter.options().is_empty()) {
+        inspect_pushes(database, &event_ids, |event_id, _, push| decide(event_id, DeliveredChange::Push(&push)))
+            .await?;
+    }
+    Ok(demands)
+}
+
+/// The commits other than its head on which a status can count for a push, at any endpoint.
+pub async fn earlier_commits(database: &Database, push: &BuildTarget) -> Result<BTreeSet<String>, DatabaseError> {
+    let demands = of_targets(database, &[push]).await?;
+    Ok(demands.values().filter_map(Demand::earlier_commit).map(str::to_owned).collect())
+}
+
+/// The rules of the endpoints that cover the repository, or that expect a build of one of these events.
+async fn rules(
+    database: &Database,
+    repository_id: Uuid,
+    event_ids: &[Uuid],
+) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {
+    let sql = "SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
+                 FROM repositories WHERE repository_id = $1";
+    let session = database.session().await?;
+    let Some(row) = session.query_opt(sql, &[&repository_id, &event_ids]).await? else { return Ok(Vec::new()) };
+    let name: String = row.try_get(0)?;
+    let expecting: Vec<Uuid> = row.try_get(1)?;
+    let mut rules = Vec::new();
+    for stored in build_filters(&session, &repository_id.to_string(), &name, &expecting).await? {
+        // An unreadable filter excuses no build.
+        let filter = stored.filter.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+        let pull_requests = stored.pull_requests.parse().unwrap_or_default();
+        rules.push((stored.endpoint_id, BuildRules { is_in_scope: stored.is_in_scope, filter, pull_requests }));
+    }
+    Ok(rules)
+}
