@@ -59,7 +59,7 @@ impl Dialect for Gitea {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["creator"]["login"]),
             reported_at: time(&fields["created_at"])?,
-            origin: StatusOrigin::default(),
+            origin: StatusOrigin { is_skipped: fields["status"] == "skipped", ..StatusOrigin::default() },
         })
     }
 }

@@ -15,7 +15,12 @@ use crate::problems::{assert_cleared, assert_reported, observed_app};
 use crate::statuses::StatusClient;
 
 /// Creates a repository, and the endpoint `ci`, which expects `ci/*` within an hour.
-async fn prepare<'a>(test: &'a TestApp, repository: &str, receiver: &Receiver, mut options: Value) -> Checkout<'a> {
+pub(crate) async fn prepare<'a>(
+    test: &'a TestApp,
+    repository: &str,
+    receiver: &Receiver,
+    mut options: Value,
+) -> Checkout<'a> {
     options["repository"] = "*".into();
     options["expect_status"] = "ci/*".into();
     options["expect_within_s"] = 3600.into();
@@ -35,12 +40,12 @@ async fn push(test: &TestApp, checkout: &Checkout<'_>, branch: &str, text: &str)
 }
 
 /// Pushes, and waits for the delivery.
-async fn deliver(test: &TestApp, checkout: &Checkout<'_>, refspec: &str) {
+pub(crate) async fn deliver(test: &TestApp, checkout: &Checkout<'_>, refspec: &str) {
     test.push(checkout, refspec).await;
     test.drained().await;
 }
 
-async fn deliver_commit(test: &TestApp, checkout: &Checkout<'_>, branch: &str, text: &str) -> String {
+pub(crate) async fn deliver_commit(test: &TestApp, checkout: &Checkout<'_>, branch: &str, text: &str) -> String {
     let sha = push(test, checkout, branch, text).await;
     test.drained().await;
     sha

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
 
 mod browser;
+mod build_queues;
 mod builds;
 mod forges;
 mod git_http;

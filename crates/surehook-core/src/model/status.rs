@@ -52,6 +52,8 @@ pub struct StatusOrigin {
     /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
     pub branch: Option<String>,
     pub started_at: Option<Timestamp>,
+    /// The job did not run. Its state is a success.
+    pub is_skipped: bool,
 }
 
 /// Of the newest statuses of several contexts, the one that decides the result: a failure, else a pending one, else the newest.

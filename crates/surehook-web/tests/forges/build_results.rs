@@ -113,6 +113,55 @@ async fn githubs_checks_are_told_apart_by_app_workflow_and_branch() {
 }
 
 #[tokio::test]
+async fn a_skipped_job_does_not_replace_a_failed_one() {
+    for dialect in [Dialect::Github, Dialect::Gitea] {
+        let receiver = Receiver::accepting().await;
+        let (site, _) = prepare(dialect, &receiver, json!({})).await;
+        let ForgeSite { test, mock, .. } = &site;
+        let _worker = test.start_worker();
+        let sha = push(&site, "main").await;
+        let report = |job: &str, state| match dialect {
+            Dialect::Github => {
+                let fields = json!({ "check_suite": { "id": 1 }, "external_id": job });
+                mock.set_check_run_with(APP, &sha, "Build", Some(state), fields);
+            }
+            _ => mock.add_status(APP, &sha, "Build", state),
+        };
+        seconds_ago(&site, 600, || report("first", "failure"));
+        report("second", "skipped");
+        assert_status(test, &sha, Failure, "ci failed Build").await;
+        report("first", "success");
+        assert_status(test, &sha, Success, "ci passed Build").await;
+    }
+}
+
+#[tokio::test]
+async fn the_builds_ahead_are_read_before_a_build_becomes_missing() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({})).await;
+    let ForgeSite { test, mock, .. } = &site;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let ahead = push(&site, "ahead").await;
+    push(&site, "behind").await;
+    seconds_ago(&site, 7200, || mock.add_status(APP, &ahead, "ci", "pending"));
+    assert_status(test, &ahead, Pending, "ci running").await;
+    assert_eq!(check.states_after(0).await, "running expected");
+
+    // The deadline has just passed. No read of the running build is scheduled, and no webhook reports its result.
+    mock.add_status(APP, &ahead, "ci", "success");
+    test.execute(
+        "DELETE FROM status_reads;
+         UPDATE expected_builds SET delivered_at = delivered_at - interval '1 hour', counted_from = now() - interval '1 hour';
+         UPDATE expected_builds SET forge_read_at = now() - interval '5 minutes', forge_tried_at = now() - interval '5 minutes'",
+    )
+    .await;
+    assert_eq!(check.states_after(0).await, "running expected");
+    assert_eq!(check.states_after(0).await, "finished expected");
+    assert_eq!(check.states_after(4).await, "finished missing");
+}
+
+#[tokio::test]
 async fn gitlabs_jobs_count_for_their_ref_and_may_be_allowed_to_fail() {
     let receiver = Receiver::accepting().await;
     let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({})).await;

@@ -4,6 +4,7 @@ use clap::Subcommand;
 use jiff::Timestamp;
 use surehook_app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
 use surehook_app::wording::count;
+use surehook_core::model::state::StateWord as _;
 use uuid::Uuid;
 
 use super::client::with_client;
@@ -20,7 +21,7 @@ pub enum BuildCommand {
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
         To request a build again, run: surehook delivery redeliver DELIVERY")]
     List {
-        /// Only builds in this state
+        /// Only builds in this state; expected includes the queued ones
         #[arg(long, value_parser = ["expected", "running", "finished", "missing", "dismissed"])]
         state: Option<String>,
         /// Only builds of this endpoint
@@ -83,7 +84,7 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("REPOSITORY", cell(&build.repository, 40)),
         ("REF", cell(&build.subject(), 40)),
         ("COMMIT", format!("{:.8}", build.commit)),
-        ("STATE", build.state.to_string()),
+        ("STATE", build.word().to_owned()),
         ("DELIVERED", when(build.delivered_at, now)),
         ("STARTED", when_or(build.started_at, now, "-")),
     ]

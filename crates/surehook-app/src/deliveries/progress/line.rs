@@ -35,6 +35,12 @@ pub struct EndpointProgress {
     pub status_code: Option<i32>,
     /// The build's page, as the CI reported it. Always an HTTP or HTTPS URL.
     pub target_url: Option<String>,
+    /// The state is `waiting`, and the CI server is working on builds that were delivered earlier.
+    #[serde(default)]
+    pub is_queued: bool,
+    /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
+    #[serde(default)]
+    pub builds_ahead: usize,
     /// Its ref or pull request ended before a result, so it does not decide the result of the commit's other pushes.
     #[serde(skip)]
     pub(super) has_ended: bool,
@@ -90,6 +96,7 @@ impl StateWord for EndpointProgress {
             ProgressState::NotSent if self.delivery_id.is_some() => DeliveryStatus::Cancelled.word(),
             ProgressState::NotSent => "not sent",
             // As in the list of builds.
+            ProgressState::Waiting if self.is_queued => ProgressState::Queued.into(),
             ProgressState::Waiting => ExpectationState::Expected.into(),
             state => state.into(),
         }
@@ -128,6 +135,8 @@ impl EndpointProgress {
             delivery_id: None,
             status_code: None,
             target_url: None,
+            is_queued: false,
+            builds_ahead: 0,
             has_ended: false,
         }
     }
@@ -156,6 +165,8 @@ impl EndpointProgress {
             delivery_id: Some(delivery.delivery_id),
             status_code: cause.and_then(|cause| cause.status_code),
             target_url: None,
+            is_queued: false,
+            builds_ahead: 0,
             has_ended: false,
         }
     }
@@ -178,6 +189,10 @@ impl EndpointProgress {
                 (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
             }
             (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
+            (BuildState::Running, Some(text)) if build.builds_ahead > 0 => {
+                let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
+                (ProgressState::Running, format!("{text}; {ahead} no result yet{deadline}"))
+            }
             (BuildState::Running, Some(text)) => (ProgressState::Running, text + &deadline),
             (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
                 (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
@@ -186,8 +201,17 @@ impl EndpointProgress {
                 ProgressState::Missing,
                 format!("the CI accepted the webhook, but reported no status for {context} in time"),
             ),
+            _ if build.is_queued => {
+                let ahead = count(build.builds_ahead, "earlier build", "earlier builds");
+                (ProgressState::Waiting, format!("webhook delivered; behind {ahead} in the CI{deadline}"))
+            }
             _ => (ProgressState::Waiting, format!("webhook delivered; no status for {context} yet{deadline}")),
         };
+        if let Some(other) = &build.assumed_for {
+            self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
+        }
+        self.is_queued = build.is_queued;
+        self.builds_ahead = build.builds_ahead;
         self.has_ended = matches!(build.state, BuildState::Ended(_));
         if build.state == BuildState::Dismissed {
             self.detail += "; dismissed by an operator";

@@ -1,10 +1,14 @@
 //! Decides which statuses of a commit belong to one update, when several updates name that commit.
+//!
+//! A status that the forge attributes to a ref counts only there. Any other counts if its build started after the earliest
+//! time at which the update can have happened: the push, the last poll before it, or a pull request's `updated_at`.
 
 use std::collections::{HashMap, HashSet};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use super::rivals::{Rivals, SharedPush};
 use super::{Progress, Update, UpdateKind};
 use crate::model::status::{CommitStatus, StatusOrigin, StatusState};
 
@@ -47,9 +51,10 @@ pub(super) struct Dated<'a> {
 pub(super) type Check<'a> = (&'a str, String);
 
 /// One update, seen by one endpoint, with the other sightings of its commit.
-pub(super) struct Attribution<'a> {
-    pub(super) update: &'a Update,
+pub(super) struct Attribution<'u, 'a> {
+    pub(super) update: &'u Update,
     pub(super) sightings: &'a [Sighting],
+    pub(super) shared: &'a [SharedPush],
     pub(super) endpoint_id: Uuid,
 }
 
@@ -91,9 +96,9 @@ pub(super) fn dated<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Vec<Da
     dated
 }
 
-impl Attribution<'_> {
-    /// The update's own statuses, out of all those of its commit.
-    pub(super) fn own<'r>(&self, all: &[Dated<'r>]) -> Vec<Dated<'r>> {
+impl<'a> Attribution<'_, 'a> {
+    /// The update's own statuses, out of all those of its commit, and the rival that is assumed to have got others.
+    pub(super) fn own(&self, all: &[Dated<'a>]) -> (Vec<Dated<'a>>, Option<&'a Update>) {
         let update = self.update;
         let is_new = self.is_commit_new();
         let taken = self.taken_by_earlier_update(all);
@@ -104,11 +109,16 @@ impl Attribution<'_> {
             None => dated.started_at >= if index < taken { update.target.pushed_at } else { update.earliest_at },
         };
         let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
-        let own = Vec::from_iter(own.map(|(_, dated)| *dated));
-        match self.next_push_at() {
-            Some(claimed_from) => without_later_builds(own, claimed_from),
-            None => own,
+        let candidates = Vec::from_iter(own.map(|(_, dated)| *dated));
+        let division = Rivals::new(update, self.shared, self.sightings, self.endpoint_id).divide(all, candidates);
+        let mut own = self.until_next_push(division.first, update.target.pushed_at);
+        if let Some(first) = division.further.first() {
+            // The pushes up to that status are rivals, whose builds are already removed.
+            let from = first.report.status.created_at.max(update.target.pushed_at) + SignedDuration::from_micros(1);
+            own.extend(self.until_next_push(division.further, from));
+            own.sort_by_key(|dated| dated.report.status.status_id);
         }
+        (own, division.taken_by)
     }
 
     /// Whether the update is satisfied by a build that was made for another one.
@@ -156,14 +166,17 @@ impl Attribution<'_> {
         all.len()
     }
 
-    /// When the commit was next pushed to another ref.
-    fn next_push_at(&self) -> Option<Timestamp> {
+    /// Removes the builds that belong to the commit's next push to another ref, from the time `from` on.
+    fn until_next_push(&self, own: Vec<Dated<'a>>, from: Timestamp) -> Vec<Dated<'a>> {
         let target = &self.update.target;
         let is_other_ref = |other: &&Sighting| match &other.kind {
             SightingKind::Pushed { ref_name } => *ref_name != target.ref_name && *ref_name != self.source_ref(),
             SightingKind::PullRequest { .. } | SightingKind::Present => false,
         };
-        self.others().filter(is_other_ref).map(|other| other.at).filter(|at| *at >= target.pushed_at).min()
+        match self.others().filter(is_other_ref).map(|other| other.at).filter(|at| *at >= from).min() {
+            Some(claimed_from) => without_later_builds(own, claimed_from),
+            None => own,
+        }
     }
 
     fn source_ref(&self) -> String {

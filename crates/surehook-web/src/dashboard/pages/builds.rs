@@ -3,6 +3,7 @@
 use maud::{Markup, html};
 use surehook_app::expectations::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
 use surehook_app::wording::count;
+use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Routes, Screen, Visit, action, links, page};
@@ -10,7 +11,7 @@ use super::{PageResult, Routes, Screen, Visit, action, links, page};
 const STATES: &[(&str, &str)] = &[
     ("", "All"),
     ("missing", "Missing"),
-    ("expected", "Expected"),
+    ("expected", "Expected or queued"),
     ("running", "Running"),
     ("dismissed", "Dismissed"),
 ];
@@ -79,7 +80,8 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
             }
             td { a href=(links::with_query("builds", [endpoint])) { (build.endpoint_name) } }
             td {
-                (ui::badge(tone, ui::label(&build.state.to_string())))
+                (ui::badge(tone, ui::label(build.word())))
+                @if build.is_queued { small { "behind " (count(build.builds_ahead, "earlier build", "earlier builds")) } }
                 @if let Some(reason) = &build.reason { small { (reason) } }
             }
             td { a href=(links::delivery(build.delivery_id)) { (ui::time(build.delivered_at)) } }

@@ -101,10 +101,10 @@ pub(in crate::cli) struct OptionArgs {
     /// Alert if a delivered push gets no commit status whose context matches this glob; '*' for any, none to stop
     #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
     expect_status: Option<String>,
-    /// The time allowed for the first status, from the delivery [default: 5m]
+    /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_within: Option<i32>,
-    /// The time allowed for the build's result, from the delivery [default: none]
+    /// The time allowed for the build's result, from the delivery; a queue that moves postpones it [default: none]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_result_within: Option<i32>,
     /// The delivered pull requests that need that status too; drafts never do [default: all]

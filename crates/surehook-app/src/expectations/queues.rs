@@ -1,0 +1,89 @@
+//! The queues of the CI hosts at which some builds are awaited.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use surehook_core::model::build::{AwaitedBuild, ExpectationState, Queue, QueuePlace};
+use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::store::operate::database_time;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::build_queues;
+use surehook_store::expected_builds::ExpectedBuild;
+use uuid::Uuid;
+
+/// One queue for each host.
+pub(super) struct Queues<'a> {
+    deadlines: &'a [BuildDeadline],
+    by_host: HashMap<&'a str, Queue>,
+}
+
+impl<'a> Queues<'a> {
+    /// Reads the queues in which these builds wait.
+    pub(super) async fn read(
+        database: &Database,
+        deadlines: &'a [BuildDeadline],
+        builds: &[&ExpectedBuild],
+        as_of: Timestamp,
+    ) -> Result<Self, DatabaseError> {
+        let mut periods: HashMap<&str, (Timestamp, Timestamp)> = HashMap::new();
+        for build in builds {
+            let Some(deadline) = deadline_of(deadlines, build) else { continue };
+            let at = build.delivered_at;
+            let (first, last) = periods.entry(&deadline.host).or_insert((at, at));
+            *first = at.min(*first);
+            *last = at.max(*last);
+        }
+        let mut by_host = HashMap::new();
+        for (host, period) in periods {
+            let on_host = deadlines.iter().filter(|deadline| deadline.host == host);
+            let endpoint_ids = Vec::from_iter(on_host.map(|deadline| deadline.endpoint_id));
+            by_host.insert(host, build_queues::read(database, &endpoint_ids, period, as_of).await?);
+        }
+        Ok(Self { deadlines, by_host })
+    }
+
+    /// The queue of one of the builds that were read.
+    pub(super) fn of<'b>(&self, build: &'b ExpectedBuild) -> Option<(&Queue, AwaitedBuild<'b>)> {
+        let deadline = deadline_of(self.deadlines, build)?;
+        let awaited = AwaitedBuild {
+            endpoint_id: build.endpoint_id,
+            push: &build.push,
+            delivered_at: build.delivered_at,
+            expectation: build.expectation,
+            limits: (deadline.within_s, deadline.result_within_s),
+        };
+        Some((self.by_host.get(deadline.host.as_str())?, awaited))
+    }
+}
+
+/// The places of those builds that are expected or running, by event and endpoint.
+pub(super) async fn places(
+    database: &Database,
+    deadlines: &[BuildDeadline],
+    builds: &[ExpectedBuild],
+) -> Result<HashMap<(Uuid, Uuid), QueuePlace>, DatabaseError> {
+    let is_open = |state| matches!(state, ExpectationState::Expected | ExpectationState::Running);
+    let open = Vec::from_iter(builds.iter().filter(|build| is_open(build.expectation.state)));
+    let mut places = HashMap::new();
+    if open.is_empty() {
+        return Ok(places);
+    }
+    let queues = Queues::read(database, deadlines, &open, database_time(database).await?).await?;
+    for build in open {
+        if let Some((queue, awaited)) = queues.of(build) {
+            places.insert((build.push.event_id, build.endpoint_id), queue.place(awaited));
+        }
+    }
+    Ok(places)
+}
+
+/// Whether a build that was delivered to the same host before this one has started, and has no result.
+pub(crate) async fn is_behind_stalled_build(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+    let deadlines = endpoints::build_deadlines(database).await?;
+    let queues = Queues::read(database, &deadlines, &[build], database_time(database).await?).await?;
+    Ok(queues.of(build).is_some_and(|(queue, awaited)| queue.is_stalled(awaited)))
+}
+
+fn deadline_of<'a>(deadlines: &'a [BuildDeadline], build: &ExpectedBuild) -> Option<&'a BuildDeadline> {
+    deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id)
+}
