@@ -44,6 +44,16 @@ CORRECTIONS = (
         r"RepositoryPushed of \w+/app at .* became .*(forge-pusher|4711).*",
         "The pusher of a forge's repository was a placeholder. It is now the account that the forge's webhook names.",
     ),
+    Correction(
+        (4,),
+        r"alert build_missing of [\w-]+ at \w+(: had 1 entries, and has 0|.*\.repositories: had 1 entries, .*)",
+        "Each endpoint sent its own page about missing builds. Those of one host now share one.",
+    ),
+    Correction(
+        (3, 4),
+        r'alert hooks_lost of .*: "(.*)/-1" became "\1"',
+        "The subject ended in the time of the outage. That outage is now a member of the connection's alert.",
+    ),
 )
 
 

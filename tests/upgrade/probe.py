@@ -25,6 +25,9 @@ SAFE_TEMPLATES = {
 DAY_AFTER_STORED_EVENTS = """
     SELECT to_char(max(created_at) + interval '1 day', 'YYYY-MM-DD"T"HH24:MI:SS"Z"') FROM outbox_events"""
 LAST_ALERT = "alerts WHERE kind = 'dead_letters' AND name = 'rejecting'"
+LAST_ALERT_MESSAGES = f"""(SELECT convert_from(payload, 'UTF8')::jsonb AS body FROM outbox_events
+                            WHERE event_type = 'surehook.alert' OFFSET 0) AS e
+    JOIN (SELECT alert_id, resolved_at FROM {LAST_ALERT}) AS a ON a.alert_id::text = body ->> 'alert_id'"""
 PUSH_EVENTS = "outbox_events WHERE event_type = 'RepositoryPushed'"
 UNDECIDED_BUILDS = """expected_builds AS b JOIN endpoints AS e USING (endpoint_id)
     WHERE b.state = 'expected' AND e.expect_within_s = 1
@@ -85,7 +88,7 @@ class Probe:
         # This push opens the last alert. The check that sends it also sends those that opened earlier.
         site.receiver.statuses = {"rejecting": 400}
         self.push_hosted("team/app")
-        site.wait_for_rows(1, f"{LAST_ALERT} AND told = 'open'")
+        site.wait_for_rows(1, f"{LAST_ALERT_MESSAGES} WHERE resolved_at IS NULL")
         wait_for_deliveries(site)
 
     def start_server(self):

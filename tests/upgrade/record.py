@@ -68,7 +68,7 @@ def record_probed_data(binary, number):
         server, _ = fixture.scenario.drain()
         probe.add_cases(site, number)
         # The probe opens this alert again.
-        site.wait_for_rows(1, f"{probe.LAST_ALERT} AND told = 'resolved'")
+        site.wait_for_rows(1, f"{probe.LAST_ALERT_MESSAGES} WHERE body ->> 'state' = 'resolved'")
         probe.wait_for_deliveries(site)
         site.stop(server)
         contents = [name for name in fixture.scenario.contents() if not name.endswith("backup")]

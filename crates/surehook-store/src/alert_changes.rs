@@ -1,14 +1,13 @@
-//! Opens and resolves alerts in bulk, and selects the changes to send.
+//! Opens and resolves alerts in bulk, and reads them as problems.
 
 use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::causes::subject_id;
-use surehook_core::model::problem::paging::{self, RecentAlert, SentState};
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::planner::OpenProblem;
+use surehook_core::model::problem::{Cause, Kind, Problem, subject_id};
 use surehook_outbox::internal::receivers;
+use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 
-use super::alert_causes;
-use super::alerts::read_alert;
+use super::alerts::{members_json, read_alert};
 
 /// Sources with this prefix are processes, which renew their alerts for as long as they run.
 pub const PROCESS_SOURCE: &str = "process:";
@@ -22,8 +21,7 @@ pub enum Scope<'a> {
 }
 
 /// Makes the open alerts in `scope` match `problems`. A tentative problem keeps an alert open, but opens none.
-///
-/// Alerts about missing builds are left to [`build_alerts`](super::build_alerts), whichever source opened them.
+/// If it has neither a cause nor members, its alert keeps the ones that it had.
 pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]) -> Result<(), DatabaseError> {
     let (owned, source): (Vec<&str>, _) = match scope {
         Scope::Kinds(kinds) => (kinds.iter().map(|kind| kind.name()).collect(), None),
@@ -36,22 +34,34 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     let details = column(|problem| &problem.details);
     let names = column(|problem| &problem.name);
     let tentative: Vec<bool> = alerting.iter().map(|problem| problem.is_tentative).collect();
+    let cause = |problem: &&Problem| {
+        let is_unknown = problem.is_tentative && problem.cause == Cause::Unspecified && problem.members.is_empty();
+        (!is_unknown).then(|| problem.cause.to_string())
+    };
+    let causes = Vec::from_iter(alerting.iter().map(cause));
+    let members = Vec::from_iter(alerting.iter().copied().map(members_json));
     let open = "
-        INSERT INTO alerts (kind, subject, details, name, source)
-        SELECT DISTINCT ON (kind, subject) kind, subject, details, name, $6::text
-          FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::boolean[]) AS p (kind, subject, details, name, is_tentative)
-         WHERE NOT is_tentative OR (kind, subject) IN (SELECT a.kind, a.subject FROM alerts AS a WHERE a.resolved_at IS NULL)
-         ORDER BY kind, subject
+        INSERT INTO alerts AS a (kind, subject, details, name, is_tentative, cause, members, source)
+        SELECT DISTINCT ON (kind, subject) kind, subject, details, name, is_tentative, cause, members::jsonb, $8::text
+          FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::boolean[], $6::text[], $7::text[])
+               AS p (kind, subject, details, name, is_tentative, cause, members)
+         WHERE NOT is_tentative OR (kind, subject) IN (SELECT o.kind, o.subject FROM alerts AS o WHERE o.resolved_at IS NULL)
+         ORDER BY kind, subject, is_tentative
             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
-            DO UPDATE SET details = excluded.details, name = excluded.name, source = excluded.source, seen_at = now()
-                WHERE (alerts.details, alerts.source) IS DISTINCT FROM (excluded.details, excluded.source)
-                   OR starts_with(alerts.source, $7)";
+            DO UPDATE SET details = excluded.details, name = excluded.name, source = excluded.source, seen_at = now(),
+                          is_tentative = excluded.is_tentative, cause = coalesce(excluded.cause, a.cause),
+                          members = CASE WHEN excluded.cause IS NULL THEN a.members ELSE excluded.members END
+                WHERE (a.details, a.source, a.is_tentative) IS DISTINCT FROM (excluded.details, excluded.source, excluded.is_tentative)
+                   OR excluded.cause IS NOT NULL AND (a.cause, a.members) IS DISTINCT FROM (excluded.cause, excluded.members)
+                   OR starts_with(a.source, $9)";
     if !alerting.is_empty() {
-        client.execute(open, &[&kinds, &subjects, &details, &names, &tentative, &source, &PROCESS_SOURCE]).await?;
+        let params: Params<'_> =
+            &[&kinds, &subjects, &details, &names, &tentative, &causes, &members, &source, &PROCESS_SOURCE];
+        client.execute(open, params).await?;
     }
     let resolve = "
         UPDATE alerts SET resolved_at = greatest(now(), opened_at)
-         WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4) AND kind <> 'build_missing'
+         WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4)
            AND (kind, subject) NOT IN (SELECT p.kind, p.subject FROM unnest($2::text[], $3::text[]) AS p (kind, subject))";
     client.execute(resolve, &[&owned, &kinds, &subjects, &source]).await.map(drop)
 }
@@ -71,13 +81,16 @@ pub async fn open_sources(client: &impl Sql) -> Result<Vec<String>, DatabaseErro
     client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// The open alerts as problems, oldest first. Omits the kinds of a later release.
+pub async fn list_open(client: &impl Sql) -> Result<Vec<OpenProblem>, DatabaseError> {
+    read_open(client, "true", &[]).await
+}
+
 /// The open alerts of these kinds from `source`, as problems.
 pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
-          FROM alerts WHERE resolved_at IS NULL AND source = $1 AND kind = ANY ($2)";
     let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
-    read_problems(&client.query(sql, &[&source, &names]).await?)
+    let open = read_open(client, "source = $1 AND kind = ANY ($2)", &[&source, &names]).await?;
+    Ok(open.into_iter().map(|open| open.problem).collect())
 }
 
 /// The open `circuit_open` alerts of endpoints that have pending deliveries and have not accepted one since. A circuit
@@ -100,80 +113,25 @@ pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, Da
     Ok(alerts.into_iter().filter(is_unrecovered).map(problem).collect())
 }
 
-fn read_problems(rows: &[tokio_postgres::Row]) -> Result<Vec<Problem>, DatabaseError> {
-    let mut problems = Vec::new();
-    for row in rows {
-        let Alert { kind, subject, name, details, .. } = read_alert(row)?;
-        problems.extend(Kind::parse(&kind).map(|kind| Problem::new(kind, subject, name, details)));
-    }
-    Ok(problems)
-}
-
-/// Marks the state changes that [`paging`] selects as sent, and returns them in the order in which they happened.
-pub async fn take_unsent(transaction: &impl Sql, mute: &[String]) -> Result<Vec<Alert>, DatabaseError> {
-    let recent = list_recent(transaction).await?;
-    let subjects = Vec::from_iter(recent.iter().map(|one| one.alert.subject.as_str()));
-    let changes = paging::plan(&recent, &alert_causes::read(transaction, &subjects).await?, mute);
-    if changes.is_empty() {
-        return Ok(Vec::new());
-    }
-    let sql = "
-        WITH changed AS (
-            UPDATE alerts AS a SET told = c.sent
-              FROM unnest($1::uuid[], $2::text[], $3::text[]) AS c (alert_id, sent, note) WHERE c.alert_id = a.alert_id
-            RETURNING a.alert_id, kind, subject, name, details || note AS details, opened_at,
-                      CASE told WHEN 'resolved' THEN resolved_at END AS resolved_at, told
-        )
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
-          FROM changed
-         WHERE told <> 'muted'
-         ORDER BY coalesce(resolved_at, opened_at), resolved_at";
-    let ids = Vec::from_iter(changes.iter().map(|change| change.alert_id));
-    let states = Vec::from_iter(changes.iter().map(|change| match change.sent {
-        SentState::Unsent => None,
-        SentState::Open => Some("open"),
-        SentState::Resolved => Some("resolved"),
-        SentState::Muted => Some("muted"),
-    }));
-    let notes = Vec::from_iter(changes.iter().map(|change| change.note.as_str()));
-    transaction.query(sql, &[&ids, &states, &notes]).await?.iter().map(read_alert).collect()
-}
-
-/// Empty unless a change is unsent.
-async fn list_recent(client: &impl Sql) -> Result<Vec<RecentAlert>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, told,
-               coalesce(resolved_at, now()) > now() - interval '1 minute' AS is_current,
-               resolved_at IS NOT NULL AND coalesce(told, 'open') = 'open' AND EXISTS (
-                   SELECT FROM alerts AS l
-                    WHERE l.kind = a.kind AND l.subject = a.subject AND l.alert_id <> a.alert_id AND l.opened_at >= a.resolved_at
-               ) AS is_superseded
-          FROM alerts AS a
-         WHERE (coalesce(told, 'open') = 'open' OR coalesce(resolved_at, now()) > now() - interval '1 minute')
-           AND EXISTS (SELECT FROM alerts WHERE told IS NULL OR (told = 'open' AND resolved_at IS NOT NULL))
-         ORDER BY opened_at, name, subject";
-    let mut recent = Vec::new();
-    for row in client.query(sql, &[]).await? {
-        let sent = match row.try_get::<_, Option<&str>>("told")? {
-            None => SentState::Unsent,
-            Some("open") => SentState::Open,
-            Some("resolved") => SentState::Resolved,
-            Some(_) => SentState::Muted,
+async fn read_open(client: &impl Sql, condition: &str, params: Params<'_>) -> Result<Vec<OpenProblem>, DatabaseError> {
+    let sql = format!(
+        "SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, cause, members::text AS members, is_tentative,
+                EXISTS (SELECT FROM alert_pages WHERE page_id = a.alert_id) AS has_page
+           FROM alerts AS a WHERE resolved_at IS NULL AND {condition} ORDER BY opened_at, name, subject, kind"
+    );
+    let mut open = Vec::new();
+    for row in client.query(&sql, params).await? {
+        let Alert { alert_id, kind, subject, name, details, opened_at, .. } = read_alert(&row)?;
+        let Some(kind) = Kind::parse(&kind) else { continue };
+        let cause: Option<&str> = row.try_get("cause")?;
+        let problem = Problem {
+            is_tentative: row.try_get("is_tentative")?,
+            cause: cause.map(Cause::parse).unwrap_or_default(),
+            members: serde_json::from_str(row.try_get("members")?).unwrap_or_default(),
+            ..Problem::new(kind, subject, name, details)
         };
-        let is_current = row.try_get("is_current")?;
-        let is_superseded = row.try_get("is_superseded")?;
-        recent.push(RecentAlert { alert: read_alert(&row)?, sent, is_current, is_superseded });
+        let has_page = row.try_get("has_page")?;
+        open.push(OpenProblem { problem, alert_id, opened_at, is_described: cause.is_some(), has_page });
     }
-    Ok(recent)
-}
-
-/// The open alerts that are not muted, oldest first, each with whether its event has been enqueued.
-pub async fn list_unmuted(client: &impl Sql) -> Result<Vec<(Alert, bool)>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, told IS NOT NULL AS is_enqueued
-          FROM alerts
-         WHERE resolved_at IS NULL AND told IS DISTINCT FROM 'muted'
-         ORDER BY opened_at
-         LIMIT 1000";
-    client.query(sql, &[]).await?.iter().map(|row| Ok((read_alert(row)?, row.try_get("is_enqueued")?))).collect()
+    Ok(open)
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 pub use surehook_core::model::alert::{Alert, AlertKind, KINDS, kind_names};
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Kind, MEMBERS_MAX, Member, Problem};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;
@@ -32,24 +32,13 @@ pub async fn open(
     name: &str,
     details: &str,
 ) -> Result<AlertChange, DatabaseError> {
-    open_named(client, kind.as_str(), subject, name, details).await
-}
-
-/// Like [`open`], for any of [`kind_names`].
-pub(super) async fn open_named(
-    client: &impl Sql,
-    kind: &str,
-    subject: &str,
-    name: &str,
-    details: &str,
-) -> Result<AlertChange, DatabaseError> {
     let row = client
         .query_one(
             "INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
              ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
              DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
              RETURNING xmax = 0",
-            &[&kind, &subject, &name, &details],
+            &[&kind.as_str(), &subject, &name, &details],
         )
         .await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
@@ -77,8 +66,32 @@ pub(super) async fn resolve_named(
 }
 
 /// Opens the alert of a problem that no health check detects, or updates its details. Idempotent.
-pub(crate) async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, DatabaseError> {
-    open_named(client, problem.kind.name(), &problem.subject, &problem.name, &problem.details).await
+pub async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, DatabaseError> {
+    let sql = "
+        INSERT INTO alerts (kind, subject, name, details, cause, members) VALUES ($1, $2, $3, $4, $5, $6::text::jsonb)
+            ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+            DO UPDATE SET name = excluded.name, details = excluded.details, cause = excluded.cause, members = excluded.members,
+                          seen_at = now()
+        RETURNING xmax = 0";
+    let Problem { kind, subject, name, details, cause, .. } = problem;
+    let row = client
+        .query_one(sql, &[&kind.name(), subject, name, details, &cause.to_string(), &members_json(problem)])
+        .await?;
+    Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
+}
+
+/// The value of the column `members`. JSON in PostgreSQL cannot hold a NUL character.
+pub(super) fn members_json(problem: &Problem) -> String {
+    let mut members = Vec::from_iter(problem.members.iter().take(MEMBERS_MAX).cloned());
+    for member in &mut members {
+        for text in [&mut member.id, &mut member.name].into_iter().chain(&mut member.details) {
+            text.retain(|character| character != '\0');
+        }
+    }
+    if problem.members.len() > MEMBERS_MAX {
+        members.push(Member::unlisted(&problem.subject));
+    }
+    serde_json::json!(members).to_string()
 }
 
 /// Resolves an alert that `raise` opened. Idempotent.
@@ -125,12 +138,12 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
     Ok(counts)
 }
 
-/// The alert with this id, or else the oldest open alert of this kind.
+/// The alert with this id or with a page that has it, or else the oldest open alert of this kind.
 pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
     let sql = "
         SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
           FROM alerts
-         WHERE alert_id = $1 OR (kind = $2 AND resolved_at IS NULL)
+         WHERE alert_id = coalesce((SELECT alert_id FROM alert_pages WHERE page_id = $1), $1) OR (kind = $2 AND resolved_at IS NULL)
          ORDER BY opened_at, subject
          LIMIT 1";
     client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()

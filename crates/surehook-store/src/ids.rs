@@ -42,7 +42,7 @@ pub enum Kind {
 pub async fn find(database: &Database, kind: Kind, prefix: Prefix, limit: i64) -> Result<Vec<Uuid>, DatabaseError> {
     let in_outbox = |kind| ids_between(database, kind, prefix.first, prefix.last, limit);
     let (table, id) = match kind {
-        Kind::Alert => ("alerts", "alert_id"),
+        Kind::Alert => ("(SELECT alert_id FROM alerts UNION ALL SELECT page_id FROM alert_pages) AS a", "alert_id"),
         Kind::Token => ("tokens", "token_id"),
         Kind::DeadLetter => return in_outbox(IdKind::DeadLetter).await,
         Kind::Delivery => return in_outbox(IdKind::Delivery).await,

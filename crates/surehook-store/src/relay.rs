@@ -6,6 +6,8 @@ use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
+use crate::scopes::PUSH_EVENT_TYPES;
+
 /// The longest id that is stored as it is.
 pub const ID_BYTES_MAX: usize = 100;
 /// Twice the longest time in which a forge repeats a delivery.
@@ -209,6 +211,16 @@ pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError
 
 pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {
     Ok(client.query_one("SELECT EXISTS (SELECT FROM forges WHERE kind = $1)", &[&kind]).await?.try_get(0)?)
+}
+
+/// Whether this endpoint, or another one with the same URL, selects ref updates.
+pub async fn url_receives_pushes(client: &impl Sql, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT EXISTS (
+            SELECT FROM endpoints AS own JOIN endpoints AS e USING (url)
+             WHERE own.endpoint_id = $1 AND e.state <> 'removed'
+               AND (e.event_types IS NULL OR e.event_types && $2::text[]))";
+    Ok(client.query_one(sql, &[&endpoint_id, &PUSH_EVENT_TYPES.as_slice()]).await?.try_get(0)?)
 }
 
 /// Whether there is a connection of this kind, and the endpoint takes this event from repositories but from none of those.

@@ -37,10 +37,11 @@ pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
     }
     steps.push(webhook(org, hook));
     steps.push(format!(
-        "Send the pushes to your CI:\n  \
-         surehook endpoint add ci --repo '{org}/*' --format {} --url URL\n\
-         For pull requests too, add: --event-type push --event-type pull_request",
-        hook.kind
+        "Send the pushes to your CI, unless an endpoint does already:\n  \
+         surehook endpoint add ci --repo '{org}/*' --format {kind} --url URL\n\
+         For pull requests, add a second endpoint, so that each can expect its own build status:\n  \
+         surehook endpoint add ci-pull-requests --repo '{org}/*' --format {kind} --event-type pull_request --url URL",
+        kind = hook.kind
     ));
     steps.push(
         "Turn off the CI's own webhook in the forge, or every push is built twice. If the CI registers it by itself, as\n\
@@ -98,7 +99,8 @@ mod tests {
             let url = format!("http://{host}/-/hooks/1");
             let steps = after_adding("acme", &HookSetup { kind, url: &url, secret: "s3cret" });
             assert_eq!(Vec::from_iter(optional.into_iter().filter(|text| steps.contains(text))), expected, "{steps}");
-            assert!(steps.contains(&format!("--repo 'acme/*' --format {kind} ")), "{steps}");
+            assert_eq!(steps.matches(&format!("--repo 'acme/*' --format {kind} ")).count(), 2, "{steps}");
+            assert!(!steps.contains("--event-type push"), "only one endpoint may receive the pushes: {steps}");
             assert!(steps.contains(&url) && steps.contains("Secret: s3cret"), "{steps}");
         }
     }

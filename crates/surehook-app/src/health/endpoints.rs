@@ -4,8 +4,7 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::causes::subject_id;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Kind, Problem, subject_id};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitor::Backlog;

@@ -3,8 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::causes::subject_id;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::problem::{Kind, Problem, subject_id};
 use surehook_core::model::remote::RemoteProblem;
 use surehook_outbox::internal::stuck::aggregate_backlogs;
 use surehook_store::health::{self as stored, RepositorySource};

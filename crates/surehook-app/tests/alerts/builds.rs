@@ -1,4 +1,4 @@
-//! Missing builds are gathered into alerts, and each alert is sent once.
+//! Missing builds are gathered into pages, and each page is sent once.
 
 use serde_json::{Value, json};
 use surehook_app::{doctor, endpoints, expectations};
@@ -8,10 +8,10 @@ use surehook_testkit::receiver::Receiver;
 
 use crate::operations::{payloads, show_endpoint};
 
-/// The alert that release 0.3.0 has stored while a build is missing.
+/// The alert that release 0.3.0 has stored and sent while a build is missing.
 const RELEASED_ALERT: &str = "
-    INSERT INTO alerts (kind, subject, name, details, source)
-    SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds' FROM endpoints WHERE name = 'ci'";
+    INSERT INTO alerts (kind, subject, name, details, source, told)
+    SELECT 'build_missing', endpoint_id::text, name, 'old text', 'builds', 'open' FROM endpoints WHERE name = 'ci'";
 
 /// The endpoint `ci` for `acme/*`, and an alert endpoint.
 struct Site {
@@ -58,7 +58,7 @@ impl Site {
     /// Lets the shortest wait pass, and runs the checks of two servers at once. Returns the new messages.
     async fn messages(&self) -> Vec<Value> {
         let before = self.chat.requests().len();
-        self.test.execute("UPDATE alerts SET opened_at = opened_at - interval '15 seconds'").await;
+        self.test.execute("UPDATE alert_pages SET opened_at = opened_at - interval '15 seconds'").await;
         tokio::join!(self.test.check_health(), self.test.check_health());
         self.test.send_alerts().await;
         self.test.drained().await;
@@ -104,7 +104,7 @@ async fn each_new_fault_is_sent_once_while_earlier_ones_stay_open() {
     let details = third["details"].as_str().unwrap();
     assert!(details.contains("acme/app (pull request 7)") && details.contains("builds pull requests"), "{details}");
     assert!(first["dedup_key"] != second["dedup_key"] && second["dedup_key"] != third["dedup_key"]);
-    assert_eq!(show_endpoint(&site.test, "ci").await["now"]["alerts"].as_array().unwrap().len(), 3);
+    assert_eq!(show_endpoint(&site.test, "ci").await["now"]["alerts"].as_array().unwrap().len(), 1);
 
     site.finish("billing").await;
     site.assert_silent().await;
@@ -115,25 +115,17 @@ async fn each_new_fault_is_sent_once_while_earlier_ones_stay_open() {
 }
 
 #[tokio::test]
-async fn doctor_reports_a_miss_that_waits_for_its_alert_and_changes_nothing() {
+async fn doctor_reports_a_miss_before_its_alert_and_changes_nothing() {
     let site = Site::new(&["app", "billing"]).await;
     let test = &site.test;
     site.miss("app").await;
     test.check_health().await;
-    test.execute("UPDATE alerts SET opened_at = now() + interval '1 hour'").await;
     site.miss("billing").await;
-    for recorded in [1, 2] {
-        let report = view(Box::pin(doctor::check(&test.app)).await);
-        let found = report["findings"].as_array().unwrap().iter().filter(|finding| finding["kind"] == "build_missing");
-        let found = Vec::from_iter(found.map(|finding| finding["found"].as_str().unwrap()));
-        assert!(
-            matches!(found[..], [one, two] if one.contains("acme/app") && two.contains("acme/billing")),
-            "{found:?}"
-        );
-        assert_eq!(test.count("SELECT count(*) FROM missing_builds").await, recorded);
-        test.check_health().await;
-        assert_eq!(test.open_alerts().await.len(), 1);
-    }
+    let report = view(Box::pin(doctor::check(&test.app)).await);
+    let found = report["findings"].as_array().unwrap().iter().filter(|finding| finding["kind"] == "build_missing");
+    let found = Vec::from_iter(found.map(|finding| finding["found"].as_str().unwrap()));
+    assert!(matches!(found[..], [one] if one.contains("acme/app, acme/billing")), "{found:?}");
+    assert_eq!(test.count("SELECT count(*) FROM alerts WHERE details NOT LIKE '%billing%'").await, 1);
     endpoints::update(&test.app, "ci", request(json!({ "expect_status": "" }))).await.unwrap();
     test.check_health().await;
     assert_eq!(test.open_alerts().await, Vec::<Value>::new());
@@ -165,11 +157,54 @@ async fn an_alert_of_release_0_3_0_is_kept_until_its_own_builds_finish() {
     site.miss("app").await;
     test.execute(RELEASED_ALERT).await;
     test.send_alerts().await;
-    let inherited = payloads(&site.chat.wait_for(1).await).remove(0);
+    let endpoint_id = show_endpoint(test, "ci").await["endpoint_id"].take();
+    let inherited = json!({ "dedup_key": format!("surehook:build_missing:{}", endpoint_id.as_str().unwrap()) });
     site.assert_silent().await;
 
     site.miss("billing").await;
     site.opened(&["acme/billing"]).await;
     site.finish("app").await;
     site.assert_resolved(&inherited).await;
+}
+
+#[tokio::test]
+async fn a_commit_that_two_endpoints_of_one_host_miss_as_a_branch_and_a_pull_request_is_one_page() {
+    let site = Site::new(&["app"]).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let options = json!({ "repository": "acme/*", "expect_status": "ci" });
+    test.add_endpoint("reviews", &site.chat.url("/reviews"), options).await;
+    site.miss("app").await;
+    let page = site.opened(&["acme/app"]).await;
+    for _ in 0..2 {
+        site.add_build("app", "refs/pull/7/head", "missing").await;
+        site.assert_silent().await;
+        test.execute(
+            "UPDATE expected_builds SET endpoint_id = (SELECT endpoint_id FROM endpoints WHERE name = 'reviews')
+              WHERE ref = 'refs/pull/7/head'",
+        )
+        .await;
+    }
+    assert_eq!(test.open_alerts().await.len(), 2);
+    site.finish("app").await;
+    site.assert_resolved(&page).await;
+}
+
+#[tokio::test]
+async fn further_alerts_of_release_0_4_0_are_taken_over_and_not_opened_again() {
+    let site = Site::new(&["app"]).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    site.miss("app").await;
+    let further = "INSERT INTO alerts (kind, subject, name, details, source, told)
+                   SELECT 'build_missing', endpoint_id || ':' || gen_random_uuid(), name, 'old text', 'missing_builds', 'open'
+                     FROM endpoints WHERE name = 'ci'";
+    test.execute(further).await;
+    let subject = test.open_alerts().await[0]["subject"].take();
+    site.assert_silent().await;
+    test.execute(further).await;
+    assert_eq!(test.open_alerts().await.len(), 1);
+    site.finish("app").await;
+    site.assert_resolved(&json!({ "dedup_key": format!("surehook:build_missing:{}", subject.as_str().unwrap()) }))
+        .await;
 }

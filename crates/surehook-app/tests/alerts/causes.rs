@@ -1,6 +1,7 @@
 //! One cause pages once, and an alert resolves on evidence.
 
 use serde_json::json;
+use surehook_store::alert_pages;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
 
@@ -19,10 +20,12 @@ async fn endpoints_on_one_host_share_a_page_that_outlasts_a_restart() {
     test.capture().await;
     // The state after a restart: the alerts are open, and the circuits have ended with their worker.
     test.execute(
-        "INSERT INTO alerts (kind, subject, name, details) SELECT 'circuit_open', endpoint_id::text, name, 'down' FROM endpoints",
+        "INSERT INTO alerts (kind, subject, name, details, cause)
+         SELECT 'circuit_open', endpoint_id::text, name, 'down', 'timeout' FROM endpoints",
     )
     .await;
-    let sent = "SELECT count(*) FROM alerts WHERE kind = 'circuit_open' AND told = 'open' AND resolved_at IS NULL";
+    alert_pages::take_due(&test.database.session().await.unwrap(), &[]).await.unwrap();
+    let sent = "SELECT count(*) FROM alert_pages WHERE kind = 'circuit_open' AND resolved_at IS NULL";
     for _ in 0..2 {
         test.send_alerts().await;
         assert_eq!(test.count(sent).await, 2);
@@ -32,6 +35,6 @@ async fn endpoints_on_one_host_share_a_page_that_outlasts_a_restart() {
     let _worker = test.start_worker();
     test.drained().await;
     test.send_alerts().await;
-    assert_eq!(test.count("SELECT count(*) FROM alerts WHERE told = 'resolved'").await, 2);
-    assert_eq!(test.count("SELECT count(*) FROM alerts WHERE told = 'muted'").await, 1);
+    assert_eq!(test.count(sent).await, 0);
+    assert_eq!(test.count("SELECT count(*) FROM alert_pages").await, 2);
 }

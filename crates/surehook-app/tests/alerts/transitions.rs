@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_capture::alerting::monitor::{RenderedAlert, WatchSettings, watch};
-use surehook_core::model::alert::Alert;
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
@@ -50,29 +49,22 @@ async fn a_process_that_freezes_during_its_check_does_not_stop_alerts() {
     .await;
 }
 
-/// Both occurrences share one incident in the pager, so the resolution of the first must not close the second.
 #[tokio::test]
-async fn reopened_alert_is_not_closed_by_the_earlier_resolution() {
+async fn each_occurrence_has_its_own_key_and_one_that_no_check_has_seen_is_not_sent() {
     let test = TestApp::new().await;
-    let begins = "INSERT INTO alerts (kind, subject, details, opened_at) VALUES ('storage_unavailable', 'disk', 'away', clock_timestamp())";
+    let begins = "INSERT INTO alerts (kind, subject, details) VALUES ('storage_unavailable', 'disk', 'missing')";
     let ends = "UPDATE alerts SET resolved_at = clock_timestamp() WHERE resolved_at IS NULL";
-    let sent_states = "SELECT string_agg(convert_from(payload, 'UTF8'), ' ' ORDER BY created_at, position_in_call) FROM outbox_events";
-    let states = async || {
-        let settings = WatchSettings { oldest_pending_s: 900, worker_stuck_s: 60, drift_quiet_s: 60, mute: Vec::new() };
-        let state = |alert: &Alert| if alert.resolved_at.is_some() { b"end".to_vec() } else { b"begin".to_vec() };
-        let render = |alert: &Alert| RenderedAlert { native: state(alert), pagerduty: b"{}".to_vec() };
-        watch(&test.database, &settings, render).await.unwrap();
-        test.sql.query_one(sent_states, &[]).await.unwrap().get::<_, String>(0)
-    };
-    for sql in [begins, ends, begins] {
-        test.execute(sql).await;
+    for statements in [&[begins, ends][..], &[begins], &[ends], &[begins], &[ends, begins]] {
+        for sql in statements {
+            test.execute(sql).await;
+        }
+        test.send_alerts().await;
     }
-    assert_eq!(states().await, "begin", "the first occurrence was never sent");
-    for sql in [ends, begins] {
-        test.execute(sql).await;
-    }
-    assert_eq!(states().await, "begin end begin");
-    assert_eq!(states().await, "begin end begin");
+    let sql = "SELECT string_agg(concat(body ->> 'state', ' ', body ->> 'dedup_key'), ', ' ORDER BY created_at)
+                 FROM (SELECT convert_from(payload, 'UTF8')::jsonb AS body, created_at FROM outbox_events) AS e";
+    let key = "surehook:storage_unavailable:disk";
+    let sent: String = test.sql.query_one(sql, &[]).await.unwrap().get(0);
+    assert_eq!(sent, format!("open {key}, resolved {key}, open {key}:2"));
 }
 
 #[tokio::test]

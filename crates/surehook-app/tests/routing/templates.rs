@@ -145,7 +145,7 @@ async fn pushes_and_alerts_reach_chat() {
     let text = &site.field("pushes", "text")[0];
     assert!(text.contains(&format!("created branch `main`\n`{}` Wake &lt;!channel&gt; (", &commit[..8])), "{text}");
     assert!(opened.contains("endpoint broken") && opened.contains("surehook dlq"), "{opened}");
-    assert!(resolved.starts_with("[resolved]"), "{resolved}");
+    assert!(resolved.starts_with("[resolved]") && !resolved.contains('\n'), "{resolved}");
     assert!(site.field("custom", "content").contains(&"resolved dead_letters".into()));
 }
 

@@ -1,21 +1,15 @@
-//! Adds the affected repositories to alerts about an endpoint, which usually serves many.
+//! Names a delivery in the alerts about an endpoint, which usually serves many repositories.
 
 use serde::Deserialize;
-use serde_json::Value;
-use surehook_core::model::alert::Alert;
 use surehook_core::model::event::EVENT_TYPE;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::internal::stuck::{self, Stuck, StuckEvent};
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::build_alerts;
 use uuid::Uuid;
 
-use crate::payload::alert::RenderedAlert;
 use crate::payload::relayed::Relayed;
 
-/// The most names in the `repositories` of an alert. It keeps an event below PagerDuty's limit of 512 KB.
-const REPOSITORIES_LISTED_MAX: i64 = 1_000;
-const NAME_CHARS_MAX: usize = 200;
+pub(super) const NAME_CHARS_MAX: usize = 200;
 /// A read has the start of one payload for each, and an outage can affect any number of them.
 const ENDPOINTS_PER_READ: usize = 100;
 
@@ -42,28 +36,8 @@ pub async fn name_deliveries(client: &impl Sql, problems: &mut [Problem]) -> Res
     Ok(())
 }
 
-/// Adds the field `repositories` to an opened alert about missing builds, whose details have room for only some.
-pub(super) async fn list_repositories(
-    client: &impl Sql,
-    alert: &Alert,
-    bodies: &mut RenderedAlert,
-) -> Result<(), DatabaseError> {
-    if alert.kind != Kind::BuildMissing.name() || alert.resolved_at.is_some() {
-        return Ok(());
-    }
-    let names = build_alerts::repositories(client, alert.alert_id, REPOSITORIES_LISTED_MAX).await?;
-    for (body, pointer) in [(&mut bodies.native, ""), (&mut bodies.pagerduty, "/payload/custom_details")] {
-        let mut json: Value = serde_json::from_slice(body).unwrap_or_default();
-        if let Some(Value::Object(fields)) = json.pointer_mut(pointer) {
-            fields.insert("repositories".into(), names.clone().into());
-            *body = json.to_string().into_bytes();
-        }
-    }
-    Ok(())
-}
-
 /// The aggregate of an application's event may identify a person, so only its type is named.
-fn describe(event: &StuckEvent) -> String {
+pub(super) fn describe(event: &StuckEvent) -> String {
     let StuckEvent { event_type, aggregate_name, .. } = event;
     let repository = format!("{aggregate_name:.NAME_CHARS_MAX$}");
     if let Some(name) = Relayed::name_in(event_type) {

@@ -3,6 +3,7 @@
 pub mod affected;
 pub mod heartbeat;
 pub mod loops;
+pub mod members;
 pub mod monitor;
 pub mod watchdog;
 
@@ -70,7 +71,7 @@ impl PeriodicTask for AlertingTask {
             drift_quiet_s: self.config.drift_quiet_s,
             mute: self.config.mute.clone(),
         };
-        let watched = monitor::watch(&self.database, &settings, |alert| render(alert, &self.origin)).await?;
+        let watched = monitor::check(&self.database, &settings, |page| render(page, &self.origin)).await?;
         if watched.told > 0 {
             self.wake.wake();
         }

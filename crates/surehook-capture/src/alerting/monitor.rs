@@ -1,20 +1,21 @@
-//! Opens and resolves alerts about the outbox, and enqueues an event for every change of any alert.
+//! Opens and resolves alerts about the outbox, and enqueues an event for every page that opens or resolves.
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 pub use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::page::PageMessage;
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitor::{self, Progress};
 use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
 use surehook_store::alert_changes::{self, Scope};
-use surehook_store::alerts;
 use surehook_store::outages::{self, Continuity};
+use surehook_store::{alert_pages, alerts};
 
-use super::affected;
+use super::{affected, members};
 pub use crate::payload::alert::RenderedAlert;
 use crate::routing::EventRouter;
 
@@ -62,16 +63,27 @@ pub struct Vitals {
 }
 
 /// Runs one check in one transaction. Does nothing while another process is checking. Idempotent.
+///
+/// `render` gets each page as an alert. The trigger and the resolve of a page have the same `alert_id`.
 pub async fn watch(
     database: &Database,
     settings: &WatchSettings,
     render: impl Fn(&Alert) -> RenderedAlert,
+) -> Result<Watched, DatabaseError> {
+    check(database, settings, move |page| render(&page.alert)).await
+}
+
+pub(super) async fn check(
+    database: &Database,
+    settings: &WatchSettings,
+    render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     if !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
+    surehook_outbox::internal::mark_outdated_letters(&transaction, crate::payload::subject::subject_of).await?;
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
     let found = alerts::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
@@ -80,6 +92,7 @@ pub async fn watch(
         Some(Problem { is_tentative: found.is_recovering, ..problem })
     }));
     affected::name_deliveries(&transaction, &mut problems).await?;
+    members::add(&transaction, &mut problems, pending_max).await?;
     for problem in alert_changes::unrecovered_endpoints(&transaction).await? {
         if !problems.iter().any(|other| other.kind == problem.kind && other.subject == problem.subject) {
             problems.push(Problem { is_tentative: true, ..problem });
@@ -92,12 +105,12 @@ pub async fn watch(
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
     alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
-    let unsent = alert_changes::take_unsent(&transaction, &settings.mute).await?;
-    if !unsent.is_empty() {
-        enqueue(&transaction, &unsent, render).await?;
+    let due = alert_pages::take_due(&transaction, &settings.mute).await?;
+    if !due.is_empty() {
+        enqueue(&transaction, &due, render).await?;
     }
     transaction.commit().await?;
-    Ok(Watched { told: unsent.len() })
+    Ok(Watched { told: due.len() })
 }
 
 /// Reads the watchdog's measurements.
@@ -109,14 +122,11 @@ pub async fn vitals(database: &Database) -> Result<Vitals, DatabaseError> {
 
 async fn enqueue(
     transaction: &Transaction<'_>,
-    alerts: &[Alert],
-    render: impl Fn(&Alert) -> RenderedAlert,
+    pages: &[PageMessage],
+    render: impl Fn(&PageMessage) -> RenderedAlert,
 ) -> Result<(), DatabaseError> {
-    let aggregates: Vec<String> = alerts.iter().map(Alert::aggregate_id).collect();
-    let mut bodies: Vec<RenderedAlert> = alerts.iter().map(render).collect();
-    for (alert, bodies) in alerts.iter().zip(&mut bodies) {
-        affected::list_repositories(transaction, alert, bodies).await?;
-    }
+    let aggregates: Vec<String> = pages.iter().map(|page| page.alert.aggregate_id()).collect();
+    let bodies: Vec<RenderedAlert> = pages.iter().map(render).collect();
     let mut events = Vec::new();
     let mut renderings = Vec::new();
     for (event, (aggregate_id, bodies)) in aggregates.iter().zip(&bodies).enumerate() {

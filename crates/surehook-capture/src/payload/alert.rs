@@ -2,11 +2,14 @@
 
 use serde_json::json;
 use surehook_core::model::alert::{ALERT_EVENT, Alert, AlertKind};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::problem::page::PageMessage;
+use surehook_core::model::problem::{Cause, Kind};
 use surehook_core::model::runbook::{self, Severity};
 
 /// PagerDuty's limit on a summary.
 const SUMMARY_CHARS_MAX: usize = 1024;
+/// Three lists of this size keep an event below PagerDuty's limit of 512 KB.
+const NAMES_BYTES_MAX: usize = 128 * 1024;
 
 /// The bodies of an event about an alert.
 #[derive(Clone, Debug)]
@@ -25,19 +28,19 @@ pub struct Origin {
     pub public_url: String,
 }
 
-/// Renders an alert. All occurrences with the same kind and subject share a deduplication key.
-pub(crate) fn render(alert: &Alert, origin: &Origin) -> RenderedAlert {
+/// Renders the trigger or the resolve of a page.
+pub(crate) fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
+    let PageMessage { alert, dedup_key, .. } = message;
     let Origin { node, runbook_url, public_url } = origin;
     let dashboard_url = (!public_url.is_empty()).then(|| {
         let page = Kind::parse(&alert.kind).and_then(|kind| kind.subject_page(&alert.name));
         format!("{}/-/{}", public_url.trim_end_matches('/'), page.as_deref().unwrap_or("alerts"))
     });
-    let dedup_key = format!("surehook:{}:{}", alert.kind, alert.subject);
     let entry = runbook::Entry::of(&alert.kind, &alert.name);
     let severity = entry.as_ref().map_or(Severity::Error, |entry| entry.severity).as_str();
     let runbook = entry.is_some().then(|| runbook::link_to(runbook_url, &alert.kind));
     let advice = entry.map(|entry| entry.advice).unwrap_or_default();
-    let native = json!({
+    let mut native = json!({
         "event_type": ALERT_EVENT,
         "alert_id": alert.alert_id,
         "state": if alert.resolved_at.is_some() { "resolved" } else { "open" },
@@ -53,11 +56,12 @@ pub(crate) fn render(alert: &Alert, origin: &Origin) -> RenderedAlert {
         "opened_at": alert.opened_at.to_string(),
         "resolved_at": alert.resolved_at.map(|at| at.to_string()),
     });
+    add_members(&mut native, message);
     let pagerduty = if alert.resolved_at.is_some() {
         json!({ "event_action": "resolve", "dedup_key": dedup_key })
     } else {
         let page = Page {
-            dedup_key: &dedup_key,
+            dedup_key,
             summary: &alert.details,
             source: node,
             severity,
@@ -73,6 +77,7 @@ pub(crate) fn render(alert: &Alert, origin: &Origin) -> RenderedAlert {
             link: (!runbook_url.is_empty()).then_some(runbook.as_deref()).flatten(),
         };
         let mut trigger = page.trigger();
+        add_members(&mut trigger["payload"]["custom_details"], message);
         if let Some(url) = dashboard_url {
             let mut links = trigger["links"].as_array().cloned().unwrap_or_default();
             links.push(json!({ "href": url, "text": "Dashboard" }));
@@ -81,6 +86,31 @@ pub(crate) fn render(alert: &Alert, origin: &Origin) -> RenderedAlert {
         trigger
     };
     RenderedAlert { native: native.to_string().into_bytes(), pagerduty: pagerduty.to_string().into_bytes() }
+}
+
+/// The details have room for only some of the members, so these fields list them.
+fn add_members(fields: &mut serde_json::Value, message: &PageMessage) {
+    let members = within_size(&message.members);
+    fields["cause"] = cause_code(message.cause);
+    fields["members"] = json!(members);
+    fields["subjects"] = json!(within_size(&message.subjects));
+    if message.alert.kind == Kind::BuildMissing.name() && message.alert.resolved_at.is_none() {
+        fields["repositories"] = json!(members);
+    }
+}
+
+/// Null if the cause is unspecified.
+pub(crate) fn cause_code(cause: Cause) -> serde_json::Value {
+    if cause == Cause::Unspecified { serde_json::Value::Null } else { cause.to_string().into() }
+}
+
+fn within_size(names: &[String]) -> &[String] {
+    let mut bytes = 0;
+    let fits = |name: &&String| {
+        bytes += name.len();
+        bytes <= NAMES_BYTES_MAX
+    };
+    &names[..names.iter().take_while(fits).count()]
 }
 
 /// The native payload of a sample alert, for validating and testing templates.
@@ -94,7 +124,7 @@ pub(crate) fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Times
         opened_at,
         resolved_at,
     };
-    serde_json::from_slice(&render(&alert, &Origin::default()).native).unwrap_or_default()
+    serde_json::from_slice(&render(&PageMessage::new(alert, 1), &Origin::default()).native).unwrap_or_default()
 }
 
 /// A trigger of PagerDuty's Events API v2, without the routing key.
@@ -143,16 +173,17 @@ mod tests {
 
     use super::*;
 
-    fn alert(resolved: bool) -> Alert {
-        Alert {
+    fn alert(resolved: bool) -> PageMessage {
+        let alert = Alert {
             alert_id: Uuid::nil(),
             kind: "dead_letters".into(),
-            subject: "7".into(),
+            subject: "7".repeat(300),
             name: "ci".into(),
             details: "é".repeat(2_000),
             opened_at: Timestamp::UNIX_EPOCH,
             resolved_at: resolved.then_some(Timestamp::UNIX_EPOCH),
-        }
+        };
+        PageMessage::new(alert, 2)
     }
 
     #[test]

@@ -134,14 +134,19 @@ pub(super) async fn relay_warnings(
             .into(),
         );
     }
-    if !scopes::takes_pushes(endpoint.settings.event_types.as_deref()) {
+    if !relay::url_receives_pushes(client, endpoint.endpoint_id).await? {
         warnings.push(message![
-            format!("Endpoint {name} receives no pushes. To receive them, also give "),
+            format!(
+                "Endpoint {name} receives no pushes. Unless another endpoint sends them to this receiver, also give "
+            ),
             push_event_type(),
             "."
         ]);
     }
-    if has_filter {
+    // The filter also decides which pull requests need a build.
+    let filters_builds = endpoint.settings.expect_status.is_some()
+        && names.iter().all(|name| ["pull_request", "merge_request"].contains(name));
+    if has_filter && !filters_builds {
         warnings.push(format!("The filter of endpoint {name} applies only to pushes, not to {events} events.").into());
     }
     let event_type = Relayed::new(forge, names[0], None).map(Relayed::event_type).unwrap_or_default();

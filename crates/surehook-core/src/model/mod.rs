@@ -3,7 +3,6 @@
 pub mod alert;
 pub mod budget;
 pub mod build;
-pub mod build_alerts;
 pub mod comparison;
 pub mod cursor;
 pub mod event;

@@ -16,8 +16,6 @@ pub struct ReceiverState {
     pub host: Option<String>,
     /// When it last accepted a delivery.
     pub last_success_at: Option<Timestamp>,
-    /// A worker has stopped sending it anything but probes.
-    pub is_circuit_open: bool,
     /// The endpoint is active, and has pending deliveries.
     pub has_work: bool,
 }
@@ -27,14 +25,13 @@ pub async fn states(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Rece
     let sql = "
         WITH broken AS (SELECT DISTINCT endpoint_id FROM outbox_windows WHERE opened_at IS NOT NULL LIMIT 1000)
         SELECT e.endpoint_id, e.name, lower(substring(e.url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')) AS host, s.last_success_at,
-               e.endpoint_id IN (SELECT endpoint_id FROM broken) AS is_circuit_open,
                e.state = 'active' AND EXISTS (SELECT FROM outbox_lanes AS l
                                                WHERE l.endpoint_id = e.endpoint_id AND l.ready_at IS NOT NULL) AS has_work
           FROM (SELECT unnest($1::uuid[]) AS endpoint_id UNION SELECT endpoint_id FROM broken) AS wanted
           JOIN endpoints AS e USING (endpoint_id)
           LEFT JOIN endpoint_successes AS s USING (endpoint_id)";
     let read = |row: &tokio_postgres::Row| {
-        Ok(read_row!(row => ReceiverState { endpoint_id, name, host, last_success_at, is_circuit_open, has_work }))
+        Ok(read_row!(row => ReceiverState { endpoint_id, name, host, last_success_at, has_work }))
     };
     client.query(sql, &[&endpoint_ids]).await?.iter().map(read).collect()
 }

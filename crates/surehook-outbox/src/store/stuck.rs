@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::{DatabaseError, Sql, read_row};
 
 /// A push names its ref within this many bytes.
-const PAYLOAD_START_BYTES: i32 = 16 * 1024;
+pub(super) const PAYLOAD_START_BYTES: i32 = 16 * 1024;
 
 /// Selects one delivery of an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -111,6 +111,25 @@ fn text(response: TestResponse) -> String {
 }
 
 #[tokio::test]
+async fn no_warning_asks_for_pushes_that_the_receiver_gets_already() {
+    let site = RelaySite::new(Dialect::Gitea).await;
+    site.add("ci", "acme/*", json!({ "format": "gitea" })).await;
+    let options = json!({ "repository": "acme/*", "format": "gitea", "event_types": ["pull_request"] });
+    for (name, path, is_warned) in [("same-receiver", "/ci", false), ("other-receiver", "/other", true)] {
+        let added = site.test.add_endpoint(name, &site.receiver.url(path), options.clone()).await;
+        assert_eq!(added["warnings"].to_string().contains("receives no pushes"), is_warned, "{added}");
+    }
+}
+
+#[tokio::test]
+async fn no_warning_calls_a_filter_useless_that_selects_the_expected_builds() {
+    let site = RelaySite::new(Dialect::Gitea).await;
+    let options = json!({ "format": "gitea", "event_types": ["pull_request"], "skip_ci": true, "expect_status": "*" });
+    let warnings = site.add("ci", "acme/*", options).await;
+    assert!(warnings.contains("Outsiders") && !warnings.contains("applies only to pushes"), "{warnings}");
+}
+
+#[tokio::test]
 async fn an_event_reaches_only_the_endpoints_that_select_it_and_only_once() {
     let site = RelaySite::new(Dialect::Github).await;
     let RelaySite { test, forge, .. } = &site;

@@ -1,12 +1,13 @@
 //! Connects to the database that the global options select, and migrates it.
 
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use surehook_app::migrations::{self, AppliedMigrations};
 use surehook_app::{App, AppError, encryption, installation};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
+use surehook_core::model::problem::Cause;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::{ConnectionSettings, MasterKeys};
 use surehook_outbox::{Database, Pooler, Sessions};
@@ -32,6 +33,7 @@ pub struct Connected {
 
 /// The pool size of a short command.
 const SESSIONS_MAX: usize = 3;
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Connects to the selected database and applies pending migrations. Fails if its master key is missing.
 ///
@@ -71,6 +73,23 @@ pub(super) async fn open_service(
         tracing::warn!("{warning}");
     }
     Ok(connected)
+}
+
+/// Why no connection to an external database can be opened, for the alert about a failed start.
+pub(super) async fn connection_failure(globals: &Globals, config: &DatabaseConfig) -> Cause {
+    if globals.database_url.is_none() {
+        return Cause::Unspecified;
+    }
+    let Ok(connected) = open_pool(globals, Role::Surehook, config, SESSIONS_MAX.into()).await else {
+        return Cause::Unspecified;
+    };
+    let cause = match tokio::time::timeout(DIAGNOSIS_TIMEOUT, connected.database.session()).await {
+        Ok(Ok(_)) => Cause::Unspecified,
+        Ok(Err(error)) => Cause::of_error(&error),
+        Err(_) => Cause::Timeout,
+    };
+    connected.close().await;
+    cause
 }
 
 /// Connects a short command, which prints its warnings instead of logging them.

@@ -12,12 +12,13 @@ use surehook_capture::alerting::watchdog::{Role, report_failed_start};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
+use surehook_core::model::problem::Cause;
 use surehook_core::telemetry::logs::{self, Style};
 use surehook_outbox::{Database, error_chain};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::Selection;
-use super::connect::{data_dir, open_service};
+use super::connect::{connection_failure, data_dir, open_service};
 use super::installation::IfMissing;
 use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat, Out};
@@ -181,7 +182,7 @@ async fn connect(
         Ok(connected) => connected,
         Err(error) => {
             if let Some(to) = to {
-                report_failed_start(config, role, to).await;
+                report_failed_start(config, role, to, connection_failure(globals, &config.database).await).await;
             }
             return Err(error);
         }
@@ -217,7 +218,7 @@ async fn close_and_report(connected: Connected, config: &Config, role: Role) {
     if !matches!(is_paused, Ok(Ok(true)))
         && let Ok(Some(to)) = config.watchdog.direct()
     {
-        report_failed_start(config, role, to).await;
+        report_failed_start(config, role, to, Cause::Unspecified).await;
     }
 }
 

@@ -116,7 +116,7 @@ struct Installation {
     monitor: Receiver,
     world: World,
     volume: LoopVolume,
-    cluster: Cluster,
+    _cluster: Cluster,
 }
 
 impl Installation {
@@ -130,7 +130,7 @@ impl Installation {
         world.set_timing("self_check_stall", Duration::from_secs(2));
         let pager = Receiver::accepting().await;
         let monitor = Receiver::accepting().await;
-        let mut this = Self { _server: None, pager, monitor, world, volume, cluster };
+        let mut this = Self { _server: None, pager, monitor, world, volume, _cluster: cluster };
         this.run(SETUP);
         let data = this.volume.data();
         let library = shift_library(data);
@@ -161,14 +161,16 @@ impl Installation {
         assert!(output.status.success(), "{script}\n{}", String::from_utf8_lossy(&output.stderr));
     }
 
-    /// The first message of each incident since the pager's request number `from`, and whether it is resolved.
+    /// The first message of each incident that began at or after the pager's request number `from`, and whether it is
+    /// resolved.
     fn incidents(&self, from: usize) -> Vec<(Value, bool)> {
         let mut incidents = BTreeMap::new();
-        for message in payloads(&self.pager.requests()[from..]) {
+        for (number, message) in payloads(&self.pager.requests()).into_iter().enumerate() {
             let is_resolved = message["state"] == "resolved";
-            incidents.entry(message["dedup_key"].to_string()).or_insert((message, false)).1 = is_resolved;
+            incidents.entry(message["dedup_key"].to_string()).or_insert((number, message, false)).2 = is_resolved;
         }
-        incidents.into_values().filter(|(first, _)| first["state"] == "open").collect()
+        let later = incidents.into_values().filter(|(number, ..)| *number >= from);
+        later.map(|(_, first, is_resolved)| (first, is_resolved)).collect()
     }
 
     async fn until(&self, case: &Case, what: &str, condition: impl Fn() -> bool) {
@@ -185,16 +187,6 @@ impl Installation {
         let sent = self.monitor.requests().len();
         self.until(case, "further skipped heartbeats", || skipped() > earlier + 2).await;
         assert_eq!(self.monitor.requests().len(), sent, "{}", case.dependency);
-    }
-
-    /// The watchdog can resolve an incident before the outbox has sent its own messages about it. Those would arrive
-    /// during the next case.
-    async fn until_outbox_has_sent_everything(&self, case: &Case) {
-        let client = postgres::connect(&self.cluster.url("surehook")).await;
-        let sql = "SELECT FROM alerts WHERE coalesce(told, 'open') = 'open'
-                   UNION ALL SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL";
-        let is_done = async || client.query(sql, &[]).await.unwrap().is_empty().then_some(());
-        assert!(try_eventually(DEADLINE, is_done).await.is_some(), "{}\n{}", case.dependency, self.world.log_tail());
     }
 
     async fn break_and_repair(&self, case: &Case) {
@@ -224,7 +216,6 @@ impl Installation {
         }
         self.until(case, "heartbeat after the repair", || self.monitor.requests().len() > sent).await;
         if !case.page.is_empty() {
-            self.until_outbox_has_sent_everything(case).await;
             self.until(case, "resolution", || self.incidents(from).iter().all(|(_, is_resolved)| *is_resolved)).await;
             assert_eq!(self.incidents(from).len(), 1, "{}: {:#?}", case.dependency, self.incidents(from));
         }

@@ -23,8 +23,7 @@ async fn a_failing_endpoint_pages_once_with_its_status_and_a_link() {
         Vec::from_iter(requests.map(|request| serde_json::from_str::<Value>(request.text()).unwrap()))
     };
     let page = eventually(DEADLINE, async || pages().pop()).await;
-    let details =
-        "endpoint ci responds with HTTP 500; the oldest failing delivery is the push to refs/heads/main in app";
+    let details = "endpoint ci responds with HTTP 500; the failing delivery is the push to refs/heads/main in app; no later push is waiting";
     assert_eq!(page["details"], details);
     assert_eq!(page["dashboard_url"], "https://git.example.com/hooks/-/endpoints/ci");
     assert!(doctor(&site.world).contains("fail  endpoint: endpoint ci responds with HTTP 500"));
@@ -36,7 +35,7 @@ async fn a_failing_endpoint_pages_once_with_its_status_and_a_link() {
            surehook endpoint set ci --max-attempts 1 --url $RECEIVER/500/again
            wait_until "SELECT count(*) = 1 FROM alerts WHERE kind = 'dead_letters'"
            surehook endpoint set ci --url $RECEIVER/200; surehook dlq replay --endpoint ci
-           wait_until "SELECT bool_and(resolved_at IS NOT NULL AND coalesce(told, 'open') <> 'open') FROM alerts"
+           wait_until "SELECT bool_and(resolved_at IS NOT NULL) FROM (SELECT resolved_at FROM alerts UNION SELECT resolved_at FROM alert_pages) AS a"
            drained"#,
     );
     let sent = Vec::from_iter(pages().iter().map(|page| format!("{} {}", page["kind"], page["state"])));
@@ -49,9 +48,11 @@ async fn a_held_alert_is_sent_if_it_outlasts_its_cause() {
     site.run(
         r#"add_endpoint ops --alerts --url $RECEIVER/alerts
            sql "INSERT INTO alerts (kind, subject, details) VALUES ('disk_full', 'disk', 'full'), ('capture_failing', 'x', 'fails')"
-           wait_until "SELECT told = 'open' FROM alerts WHERE kind = 'disk_full'"
-           [ "$(sql 'SELECT count(told) FROM alerts')" = 1 ]
-           sql "UPDATE alerts SET opened_at = now() - interval '1 hour', resolved_at = now() - interval '2 minutes' WHERE kind = 'disk_full'""#,
+           wait_until "SELECT count(*) = 1 FROM alert_pages WHERE kind = 'disk_full'"
+           sql "UPDATE alerts SET resolved_at = now() WHERE kind = 'disk_full'"
+           wait_until 'SELECT count(resolved_at) = 1 FROM alert_pages'
+           [ "$(sql 'SELECT count(*) FROM alert_pages')" = 1 ]
+           sql "UPDATE alert_pages SET opened_at = now() - interval '1 hour', resolved_at = now() - interval '2 minutes'""#,
     );
     let requests = site.receiver.wait_for(3).await;
     assert_eq!(requests.iter().filter(|request| request.text().contains("capture_failing")).count(), 1);

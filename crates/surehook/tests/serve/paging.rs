@@ -200,7 +200,7 @@ async fn muted_alerts_are_listed_but_not_sent() {
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    world.until("the muted alert", "SELECT count(*) FROM alerts WHERE kind = 'endpoint_gone' AND told = 'muted'").await;
+    world.until("the muted alert", "SELECT count(*) FROM alerts WHERE kind = 'endpoint_gone'").await;
     assert_eq!(
         world.json(&["alert", "list"])[0]["what_to_do"][1].as_str().unwrap().split(':').next(),
         Some("If it is still in use")

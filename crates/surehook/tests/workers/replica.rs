@@ -88,7 +88,7 @@ async fn every_loop_of_a_server_finds_the_new_primary_after_a_freeze() {
     world.git.at(world.data().join("repositories/app.git")).ok(["update-ref", "refs/heads/side", "main"]).await;
     world.sql.batch_execute("INSERT INTO alerts (kind, subject, details) VALUES ('drift', 'x', 'x')").await.unwrap();
     world.until_push_events(3).await;
-    world.until("the alert", "SELECT count(told) FROM alerts WHERE subject = 'x'").await;
+    world.until("the alert", "SELECT count(*) FROM alert_pages WHERE subject = 'x'").await;
     world.drained().await;
     eventually(DEADLINE, async || (server.get("/readyz").await.0 == 200).then_some(())).await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;

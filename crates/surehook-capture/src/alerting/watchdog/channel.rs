@@ -5,7 +5,8 @@ use std::time::Instant;
 
 use serde_json::json;
 use surehook_core::model::alert::{ALERT_EVENT, Alert};
-use surehook_core::model::problem::DATABASE_SUBJECT;
+use surehook_core::model::problem::page::PageMessage;
+use surehook_core::model::problem::{Cause, DATABASE_SUBJECT};
 use surehook_core::model::runbook;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
@@ -55,9 +56,9 @@ impl Channel {
     pub(super) async fn send(&self, context: &Context, tracked: &mut Tracked) {
         let Some(due) = tracked.incident.due(Instant::now()) else { return };
         if let Message::Trigger(details) = &due.message {
-            tracked.alert.details.clone_from(details);
+            tracked.message.alert.details.clone_from(details);
         }
-        let Some(sent) = self.attempt(context, &tracked.alert, &due).await else { return };
+        let Some(sent) = self.attempt(context, tracked, &due).await else { return };
         let outcome = match sent.answer {
             AttemptResponse::Status(200..=299, _) => SendOutcome::Accepted,
             AttemptResponse::Status(409, _) if due.may_have_arrived => SendOutcome::Accepted,
@@ -68,7 +69,7 @@ impl Channel {
             AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
         tracked.incident.record(&due.message, outcome, Instant::now());
-        let kind = tracked.alert.kind.as_str();
+        let kind = tracked.message.alert.kind.as_str();
         let is_open = due.message != Message::Resolve;
         let endpoint = self.endpoint.as_ref().map(|endpoint| endpoint.target.name.as_str());
         if outcome == SendOutcome::Accepted {
@@ -90,12 +91,13 @@ impl Channel {
         }
     }
 
-    async fn attempt(&self, context: &Context, alert: &Alert, due: &Due) -> Option<Sent> {
+    async fn attempt(&self, context: &Context, tracked: &Tracked, due: &Due) -> Option<Sent> {
+        let PageMessage { alert, cause, .. } = &tracked.message;
         let Context { sender, origin, .. } = context;
         let now = context.clock.now();
         let condition = Condition::ALL.into_iter().find(|own| alert.subject.is_empty() && own.as_str() == alert.kind);
         if let (Some(to), Some(condition)) = (&self.direct, condition) {
-            let body = render_condition(condition, due, self.is_pagerduty(), context);
+            let body = render_condition(condition, *cause, due, self.is_pagerduty(), context);
             let endpoint = self.endpoint.as_ref().map(|endpoint| &endpoint.target);
             return Some(send_direct_as(sender, to, endpoint, due.message_id, body, now).await);
         }
@@ -105,13 +107,17 @@ impl Channel {
             resolved_at: (due.message == Message::Resolve).then(|| context.clock.at(due.began)),
             ..alert.clone()
         };
-        let bodies = alert::render(&alert, origin);
+        let aggregate_id = alert.aggregate_id();
+        let message = match condition {
+            Some(_) => PageMessage { cause: *cause, ..PageMessage::new(alert, tracked.number) },
+            None => PageMessage { alert, ..tracked.message.clone() },
+        };
+        let bodies = alert::render(&message, origin);
         let Some(AlertEndpoint { target, subscription, .. }) = &self.endpoint else {
             let body = if self.is_pagerduty() { bodies.pagerduty } else { bodies.native };
             return Some(sender.send_direct(self.direct.as_ref()?, due.message_id, body, now).await);
         };
         let webhook = preview::alert(subscription, bodies);
-        let aggregate_id = alert.aggregate_id();
         let delivery = Delivery {
             seq: 1,
             delivery_id: due.message_id,
@@ -130,13 +136,14 @@ impl Channel {
 }
 
 /// The message about one of the watchdog's own conditions, for the configured destination.
-fn render_condition(condition: Condition, due: &Due, is_pagerduty: bool, context: &Context) -> Vec<u8> {
+fn render_condition(condition: Condition, cause: Cause, due: &Due, is_pagerduty: bool, context: &Context) -> Vec<u8> {
     let Origin { node: name, runbook_url, .. } = &context.origin;
     let kind = condition.as_str();
     let severity = condition.severity().as_str();
     let dedup_key = format!("surehook:watchdog:{kind}:{name}");
     let link = runbook::link_to(runbook_url, kind);
     let advice = condition.advice();
+    let cause = alert::cause_code(cause);
     let began = context.clock.at(due.began).to_string();
     let body = match (&due.message, is_pagerduty) {
         (Message::Resolve, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
@@ -147,7 +154,7 @@ fn render_condition(condition: Condition, due: &Due, is_pagerduty: bool, context
             severity,
             timestamp: &began,
             class: kind,
-            details: json!({ "what to do": advice.join("\n"), "runbook": link, "told by": "watchdog" }),
+            details: json!({ "what to do": advice.join("\n"), "runbook": link, "cause": cause, "told by": "watchdog" }),
             link: (!runbook_url.is_empty()).then_some(&link),
         }
         .trigger(),
@@ -162,6 +169,7 @@ fn render_condition(condition: Condition, due: &Due, is_pagerduty: bool, context
                 "name": name,
                 "severity": severity,
                 "details": match message { Message::Trigger(details) => details, Message::Resolve => "resolved" },
+                "cause": cause,
                 "what_to_do": advice,
                 "runbook": link,
                 "dedup_key": dedup_key,

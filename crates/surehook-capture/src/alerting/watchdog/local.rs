@@ -47,7 +47,7 @@ impl LocalState {
             || situation.known.iter().any(|known| {
                 known.kind.covers_other_subjects()
                     && Kind::PushesFailing.explained_by().contains(&known.kind)
-                    && !situation.stored.scopes.is_watch(&known.open.problem.subject)
+                    && !situation.stored.scopes.is_part_of_storage(&known.open.problem.subject)
                     && !is_partial(&known.open.problem)
             });
         // Stored after the repair, it would be a second alert for the same cause. The next failure reports it again.

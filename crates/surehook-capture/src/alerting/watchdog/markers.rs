@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use url::form_urlencoded;
 use uuid::Uuid;
 
-use super::known::Key;
 use super::on_disk;
+use super::recipient::Key;
 
 const PREFIX: &str = "watchdog.";
 
@@ -57,15 +57,19 @@ impl Markers {
         on_disk(directory, apply).await;
     }
 
-    fn file_name(&self, (recipient, (kind, subject)): &Marker) -> String {
+    fn file_name(&self, (recipient, (kind, subject, number)): &Marker) -> String {
         let recipient = recipient.simple().to_string();
         let pairs = [(self.process.as_str(), recipient.as_str()), (kind.as_str(), subject.as_str())];
-        format!("{PREFIX}{}", form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())
+        let name = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
+        // The markers of earlier releases have no number, and their incidents have the key of the first page.
+        if *number == 1 { format!("{PREFIX}{name}") } else { format!("{PREFIX}{name}&n={number}") }
     }
 
     fn parse(&self, file_name: &str) -> Option<Marker> {
         let mut pairs = form_urlencoded::parse(file_name.strip_prefix(PREFIX)?.as_bytes()).into_owned();
         let (_, recipient) = pairs.next().filter(|(process, _)| *process == self.process)?;
-        Some((recipient.parse().ok()?, pairs.next()?))
+        let (kind, subject) = pairs.next()?;
+        let number = pairs.next().map_or(Some(1), |(_, number)| number.parse().ok())?;
+        Some((recipient.parse().ok()?, (kind, subject, number)))
     }
 }

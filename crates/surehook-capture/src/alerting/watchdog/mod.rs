@@ -14,14 +14,13 @@ mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use surehook_core::config::file::Config;
 use surehook_core::files::Space;
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::causes::Causes;
-use surehook_core::model::problem::{Kind, LocalProblems};
+use surehook_core::model::problem::{Cause, Kind, LocalProblems};
 use surehook_core::model::runbook::{self, Severity};
 pub use surehook_core::telemetry::metrics::Counts;
 use surehook_outbox::http::Sender;
@@ -31,17 +30,18 @@ use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_causes, alert_changes};
+use surehook_store::{alert_changes, alert_pages, alert_scopes};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::channel::{Channel, Context};
 use self::incident::Reading;
-use self::known::Key;
+use self::known::Stored;
 use self::markers::{Marker, Markers};
-use self::recipient::{Recipient, Situation};
+use self::recipient::{Key, Recipient, Situation, key_of};
 use self::task::WatchdogTask;
 use super::loops::LoopHealth;
+use super::members::in_parentheses;
 use super::monitor::{self, Vitals};
 use crate::payload::alert::Origin;
 
@@ -101,10 +101,6 @@ impl Condition {
         self.kind().map_or(runbook::DATABASE_UNAVAILABLE, Kind::name)
     }
 
-    fn key(self) -> Key {
-        (self.as_str().into(), String::new())
-    }
-
     /// At least that of the same kind sent through the outbox, because here delivery has stopped.
     fn severity(self) -> Severity {
         match self {
@@ -128,10 +124,15 @@ struct Outlet {
     context: Context,
     recipients: BTreeMap<Uuid, Recipient>,
     markers: Markers,
-    /// The open alerts at the last reading, each with whether it is enqueued. `None` before the first.
-    stored: Option<Vec<(Alert, bool)>>,
-    causes: Causes,
+    /// `None` before the first reading.
+    stored: Option<Arc<Stored>>,
     continuity: Continuity,
+}
+
+/// Why the database cannot be read.
+struct Unreadable {
+    reason: String,
+    cause: Cause,
 }
 
 impl Watchdog {
@@ -163,8 +164,8 @@ impl Watchdog {
             }
         }
         let now = outlet.context.clock.now();
-        let stored = outlet.stored.as_deref().unwrap_or_default();
-        let known = known::merge(stored, self.problems.all(), &outlet.causes, &self.config.alerts.mute, now);
+        let stored = outlet.stored.clone().unwrap_or_default();
+        let known = known::merge(&stored.problems, self.problems.all(), &self.config.alerts.mute, now);
         // The other conditions already include a duration. A second check filters out momentary readings.
         let long = Duration::from_secs(config.database_away_s);
         let short = every / 2;
@@ -172,7 +173,7 @@ impl Watchdog {
         let is_impaired = vitals.is_err()
             || self.loops.is_alerting_impaired()
             || !self.loops.liveness.failures().is_empty()
-            || known.values().any(|known| matches!(known.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
+            || known.iter().any(|known| matches!(known.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
         let name = &outlet.context.origin.node;
         let conditions = Condition::ALL.map(|condition| {
             let hold = if condition == Condition::DatabaseUnavailable { long } else { short };
@@ -190,9 +191,10 @@ impl Watchdog {
         Situation {
             conditions: conditions.into(),
             known,
-            causes: outlet.causes.clone(),
+            stored,
             outbox_grace: graces.into_iter().filter_map(|(applies, grace)| applies.then_some(grace)).min(),
             is_database_reachable: vitals.is_ok(),
+            database_cause: vitals.as_ref().err().map(|error| error.cause).unwrap_or_default(),
             alerting_delay,
             began,
             ended: Instant::now(),
@@ -200,31 +202,36 @@ impl Watchdog {
         }
     }
 
-    async fn read_vitals(&self) -> Result<Vitals, String> {
-        let reason = match tokio::time::timeout(CHECK_TIMEOUT, monitor::vitals(&self.database)).await {
+    async fn read_vitals(&self) -> Result<Vitals, Unreadable> {
+        let (reason, cause) = match tokio::time::timeout(CHECK_TIMEOUT, monitor::vitals(&self.database)).await {
             Ok(Ok(vitals)) => return Ok(vitals),
             Ok(Err(error)) => {
                 tracing::debug!(error = &error as &dyn std::error::Error, "the watchdog cannot reach the database");
                 // The driver's message may name hosts and roles, which must not reach a third party.
-                "the database is unavailable".to_owned()
+                let cause = Cause::of_error(&error);
+                (format!("the database is unavailable{}", in_parentheses(cause)), cause)
             }
-            Err(_) => format!("the database does not respond within {} s", CHECK_TIMEOUT.as_secs()),
+            Err(_) => (format!("the database does not respond within {} s", CHECK_TIMEOUT.as_secs()), Cause::Timeout),
         };
         let mut note = full_disk_note(&self.config).await;
         if note.is_empty() && self.loops.self_check.is_storage_suspect() {
             note = ", and the self-check cannot use the storage in the data directory";
         }
-        Err(format!("{reason}{note}"))
+        Err(Unreadable { reason: format!("{reason}{note}"), cause })
     }
 
     /// Reads the alerts before the endpoints, so that an endpoint without pending deliveries has received them.
     async fn refresh(&self, outlet: &mut Outlet) -> Result<(), DatabaseError> {
         let session = self.database.session().await?;
-        let stored = alert_changes::list_unmuted(&session).await?;
+        // A page that opens during these reads must not be missing while its number is already taken.
+        let numbers = alert_pages::numbers(&session).await?;
+        let problems = alert_changes::list_open(&session).await?;
+        let pages = alert_pages::list_recent(&session).await?;
         let local = self.problems.all();
-        let subjects = stored.iter().map(|(alert, _)| alert.subject.as_str());
-        let subjects = Vec::from_iter(subjects.chain(local.iter().map(|problem| problem.subject.as_str())));
-        outlet.causes = alert_causes::read(&session, &subjects).await?;
+        let all = problems.iter().map(|open| &open.problem).chain(&local);
+        let subjects = Vec::from_iter(all.map(|problem| problem.subject.as_str()));
+        let scopes = alert_scopes::read(&session, &subjects).await?;
+        let stored = Arc::new(Stored { problems, pages, numbers, scopes });
         outlet.continuity = outages::continuity(&session).await?;
         // Without the master key no endpoint can be read, so those in memory must report it.
         if let Err(DatabaseError::Unsuitable(_)) = require_key(&session).await {
@@ -235,14 +242,37 @@ impl Watchdog {
         drop(session);
         outlet.update(stored, endpoints);
         local::check_writable(&self.problems, &self.loops, &self.database).await?;
-        local::drop_removed(&self.problems, &self.database).await
+        local::drop_removed(&self.problems, &self.database).await?;
+        self.retire_numbers(outlet).await
     }
 
-    fn evaluate(&self, condition: Condition, name: &str, vitals: &Result<Vitals, String>, stuck: &[String]) -> Reading {
+    /// Stores the numbers of the pages that this watchdog has resolved, so that no process uses their keys again.
+    async fn retire_numbers(&self, outlet: &mut Outlet) -> Result<(), DatabaseError> {
+        if self.problems.all().iter().any(|problem| problem.kind == Kind::DatabaseUnwritable) {
+            return Ok(());
+        }
+        for recipient in outlet.recipients.values_mut() {
+            for position in (0..recipient.retired.len()).rev() {
+                let (alert, number) = &recipient.retired[position];
+                if alert_pages::retire_number(&self.database.session().await?, alert, *number).await? {
+                    recipient.retired.remove(position);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn evaluate(
+        &self,
+        condition: Condition,
+        name: &str,
+        vitals: &Result<Vitals, Unreadable>,
+        stuck: &[String],
+    ) -> Reading {
         let config = &self.config.watchdog;
         match (condition, vitals) {
             (Condition::DatabaseUnavailable, Ok(_)) => Reading::Healthy,
-            (Condition::DatabaseUnavailable, Err(reason)) => {
+            (Condition::DatabaseUnavailable, Err(Unreadable { reason, .. })) => {
                 let after = config.database_away_s;
                 Reading::Failing(format!(
                     "{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait"
@@ -272,19 +302,20 @@ impl Watchdog {
 }
 
 /// Sends `database_away` for a process that cannot start, unless an earlier attempt has. The next start resolves it.
-pub async fn report_failed_start(config: &Config, role: Role, to: Direct) {
+pub async fn report_failed_start(config: &Config, role: Role, to: Direct, cause: Cause) {
     let mut outlet = Outlet::open(config, role, Some(to), Counts::default()).await;
     let condition = Condition::DatabaseUnavailable;
     let began = Instant::now();
-    let note = full_disk_note(config).await;
+    let note = format!("{}{}", in_parentheses(cause), full_disk_note(config).await);
     let name = &outlet.context.origin.node;
     let reading = Reading::Failing(format!("{name}: surehook {role} cannot start: it cannot use the database{note}"));
     let situation = Situation {
         conditions: vec![(condition, reading, Duration::ZERO)],
-        known: BTreeMap::new(),
-        causes: Causes::default(),
+        known: Vec::new(),
+        stored: Arc::default(),
         outbox_grace: None,
         is_database_reachable: false,
+        database_cause: cause,
         alerting_delay: Duration::ZERO,
         began,
         ended: began,
@@ -292,10 +323,12 @@ pub async fn report_failed_start(config: &Config, role: Role, to: Direct) {
     };
     let Some(mut recipient) = outlet.recipients.remove(&CONFIGURED) else { return };
     recipient.observe(&situation);
-    let Some(tracked) = recipient.incidents.get_mut(&condition.key()) else { return };
-    recipient.channel.send(&outlet.context, tracked).await;
+    let (channel, outgoing) = recipient.outgoing();
+    for tracked in outgoing.filter(|tracked| tracked.message.alert.kind == condition.as_str()) {
+        channel.send(&outlet.context, tracked).await;
+    }
     let mut wanted = outlet.markers.current.clone();
-    wanted.extend(tracked.incident.is_acknowledged().then(|| (CONFIGURED, condition.key())));
+    wanted.extend(recipient.acknowledged().map(|key| (CONFIGURED, key)));
     outlet.markers.save(wanted).await;
 }
 
@@ -311,14 +344,8 @@ impl Outlet {
         clock.set(Timestamp::now());
         let context =
             Context { sender: Sender::new(), clock, origin: Origin { node, runbook_url, public_url }, counts };
-        let mut outlet = Self {
-            context,
-            recipients: BTreeMap::new(),
-            markers,
-            stored: None,
-            causes: Causes::default(),
-            continuity: Continuity::Steady,
-        };
+        let mut outlet =
+            Self { context, recipients: BTreeMap::new(), markers, stored: None, continuity: Continuity::Steady };
         if to.is_some() {
             outlet.recipient(CONFIGURED).channel.direct = to;
         }
@@ -333,9 +360,8 @@ impl Outlet {
         })
     }
 
-    fn update(&mut self, stored: Vec<(Alert, bool)>, endpoints: Vec<AlertEndpoint>) {
-        let enqueued = stored.iter().filter(|(_, is_enqueued)| *is_enqueued);
-        let enqueued: BTreeSet<Key> = enqueued.map(|(alert, _)| (alert.kind.clone(), alert.subject.clone())).collect();
+    fn update(&mut self, stored: Arc<Stored>, endpoints: Vec<AlertEndpoint>) {
+        let enqueued: BTreeSet<Key> = stored.pages.iter().filter(|page| page.is_open()).map(key_of).collect();
         for recipient in self.recipients.values_mut() {
             recipient.channel.endpoint = None;
         }
@@ -358,8 +384,9 @@ impl Outlet {
     async fn send(&mut self) {
         let mut sends = Vec::new();
         for recipient in self.recipients.values_mut() {
-            for tracked in recipient.incidents.values_mut() {
-                sends.push(recipient.channel.send(&self.context, tracked));
+            let (channel, outgoing) = recipient.outgoing();
+            for tracked in outgoing {
+                sends.push(channel.send(&self.context, tracked));
             }
         }
         futures_util::future::join_all(sends).await;
@@ -367,8 +394,7 @@ impl Outlet {
         let mut wanted: BTreeSet<Marker> = self.markers.current.clone();
         wanted.retain(|(id, _)| self.stored.is_none() && *id != CONFIGURED);
         for (id, recipient) in &self.recipients {
-            let open = recipient.incidents.iter().filter(|(_, tracked)| tracked.incident.is_acknowledged());
-            wanted.extend(open.map(|(key, _)| (*id, key.clone())));
+            wanted.extend(recipient.acknowledged().map(|key| (*id, key)));
         }
         self.markers.save(wanted).await;
     }

@@ -10,7 +10,8 @@ use super::{Push, escape_markup};
 pub(crate) const NAME: &str = "message";
 const COMMITS_MAX: usize = 5;
 const TITLE_BYTES_MAX: usize = 200;
-const DETAILS_BYTES_MAX: usize = 1_000;
+/// With the steps that follow them, the details stay below the 2,000 characters that Discord accepts.
+const DETAILS_BYTES_MAX: usize = 1_300;
 
 /// Describes a push and lists its newest commits.
 pub(crate) fn push(push: &Push) -> Webhook {
@@ -42,16 +43,29 @@ pub(crate) fn push(push: &Push) -> Webhook {
 /// Describes an alert, given its native payload.
 pub(crate) fn alert(alert: &Value) -> Webhook {
     let field = |name: &str| alert[name].as_str().unwrap_or_default();
-    let summary = format!("surehook alert `{}`: {}", field("kind"), excerpt(field("details"), DETAILS_BYTES_MAX));
+    let title = format!("surehook alert `{}`", field("kind"));
     if field("state") == "resolved" {
-        return message(&format!("[resolved] {summary}"));
+        return message(&format!("[resolved] {title}{}", resolved_names(alert)));
     }
-    let mut lines = vec![format!("[{}] {summary}", field("severity"))];
+    let mut lines = vec![format!("[{}] {title}: {}", field("severity"), excerpt(field("details"), DETAILS_BYTES_MAX))];
     let steps = alert["what_to_do"].as_array().into_iter().flatten().filter_map(Value::as_str);
     lines.extend(steps.map(|step| format!("• {step}")));
     lines.extend(alert["dashboard_url"].as_str().map(|url| format!("Dashboard: {url}")));
     lines.extend(alert["runbook"].as_str().map(|runbook| format!("Runbook: {runbook}")));
     message(&lines.join("\n"))
+}
+
+/// The subject and the members of a resolved alert, on one line.
+fn resolved_names(alert: &Value) -> String {
+    let subject = alert["name"].as_str().unwrap_or_default();
+    let members = alert["members"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let members = excerpt(&Vec::from_iter(members.filter(|name| *name != subject)).join(", "), TITLE_BYTES_MAX);
+    let names = match (subject, members.as_str()) {
+        ("", "") => String::new(),
+        (one, "") | ("", one) => format!(": {one}"),
+        _ => format!(": {subject} ({members})"),
+    };
+    names.replace(['\n', '\r'], " ")
 }
 
 /// A message with this text. Escaping keeps a commit message from mentioning `<!channel>` or disguising a link.

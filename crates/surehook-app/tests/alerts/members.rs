@@ -1,0 +1,185 @@
+//! A page is sent for each repository and cause, however many alerts are open.
+
+use serde_json::{Value, json};
+use surehook_app::{alerts, endpoints};
+use surehook_store::alert_pages;
+use surehook_test_app::{TestApp, request};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+
+use crate::operations::payloads;
+
+/// The repositories `api` and `web`, the endpoint `ci` for both, and an alert endpoint.
+struct Site {
+    test: TestApp,
+    ci: Receiver,
+    chat: Receiver,
+}
+
+impl Site {
+    async fn new(mut options: Value) -> Self {
+        let test = TestApp::new().await;
+        let ci = Receiver::start(|_| MockResponse::status(413)).await;
+        let chat = Receiver::accepting().await;
+        options["repository"] = "*".into();
+        test.add_endpoint("ci", &ci.url("/"), options).await;
+        test.add_endpoint("chat", &chat.url("/"), json!({ "alerts": true })).await;
+        Self { test, ci, chat }
+    }
+
+    /// Enqueues a push to the repository, and waits until it is delivered or a dead letter.
+    async fn push(&self, repository: &str) {
+        self.enqueue(repository).await;
+        self.test.drained().await;
+    }
+
+    async fn enqueue(&self, repository: &str) {
+        let sql = format!(
+            r#"SELECT outbox_enqueue_many(ARRAY['RepositoryPushed'], ARRAY['{repository}'],
+                                          ARRAY['{{"ref":"refs/heads/main"}}'::bytea], aggregate_names => ARRAY['{repository}'])"#
+        );
+        self.test.execute(&sql).await;
+    }
+
+    /// Lets the shortest wait pass, runs the checks, and returns the new messages.
+    async fn messages(&self) -> Vec<Value> {
+        let before = self.chat.requests().len();
+        self.test.execute("UPDATE alert_pages SET opened_at = opened_at - interval '15 seconds'").await;
+        self.test.check_health().await;
+        self.test.send_alerts().await;
+        let sent = self.test.count("SELECT count(*) FROM outbox_events WHERE event_type = 'surehook.alert'").await;
+        payloads(&self.chat.wait_for(sent as usize).await[before..])
+    }
+
+    async fn page(&self, kind: &str, cause: &str, members: &[&str]) -> Value {
+        let [page] = <[Value; 1]>::try_from(self.messages().await).unwrap();
+        assert_eq!([&page["state"], &page["kind"], &page["cause"]], ["open", kind, cause], "{page}");
+        assert_eq!(page["members"], json!(members));
+        assert!(members.iter().all(|name| page["details"].as_str().unwrap().contains(name)), "{page}");
+        page
+    }
+
+    async fn assert_silent(&self) {
+        assert_eq!(self.messages().await, Vec::<Value>::new());
+    }
+}
+
+#[tokio::test]
+async fn each_repository_and_each_cause_is_sent_while_one_alert_stays_open() {
+    let site = Site::new(json!({ "max_attempts": 1 })).await;
+    let _worker = site.test.start_worker();
+    site.push("api").await;
+    let first = site.page("dead_letters", "http_413", &["api"]).await;
+    site.push("api").await;
+    site.assert_silent().await;
+    site.push("web").await;
+    let second = site.page("dead_letters", "http_413", &["web"]).await;
+
+    site.ci.respond_to_all(MockResponse::status(401));
+    site.push("api").await;
+    site.push("web").await;
+    let third = site.page("dead_letters", "http_401", &["api", "web"]).await;
+    assert_eq!(
+        third["details"],
+        "endpoint ci has 1 dead letter (max_attempts) with the cause HTTP 401; the latest is the push to \
+         refs/heads/main in web; no later push is waiting; this also affects api"
+    );
+
+    for status in [200, 401] {
+        site.ci.respond_to_all(MockResponse::status(status));
+        site.push("api").await;
+    }
+    let fourth = site.page("dead_letters", "http_401", &["api"]).await;
+    let pages = [first, second, third, fourth];
+    for page in &pages {
+        let shown = alerts::show(&site.test.app, page["alert_id"].as_str().unwrap()).await.unwrap();
+        assert_eq!(json!(shown.alert_id), pages[0]["alert_id"]);
+    }
+
+    site.test.execute("UPDATE outbox_dlq SET state = 'dismissed'").await;
+    let resolves = site.messages().await;
+    assert!(resolves.iter().all(|message| message["state"] == "resolved"), "{resolves:?}");
+    let keys = |messages: &[Value]| Vec::from_iter(messages.iter().map(|message| message["dedup_key"].clone()));
+    assert_eq!(keys(&resolves), keys(&pages));
+}
+
+#[tokio::test]
+async fn a_failure_is_sent_once_as_it_becomes_a_dead_letter_that_blocks_its_lane() {
+    let site = Site::new(json!({ "max_attempts": 1000, "on_dead": "block" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    site.enqueue("api").await;
+    site.enqueue("api").await;
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE last_error IS NOT NULL)").await;
+    // The worker writes the time of the first attempt again with each later one.
+    test.execute(
+        "CREATE FUNCTION age() RETURNS trigger LANGUAGE plpgsql AS
+             $$ BEGIN NEW.first_tried_at := now() - interval '2 minutes'; RETURN NEW; END $$;
+         CREATE TRIGGER age BEFORE UPDATE ON outbox_lanes FOR EACH ROW
+             WHEN (NEW.ordering_key = 'api' AND NEW.first_tried_at IS NOT NULL) EXECUTE FUNCTION age();
+         UPDATE outbox_lanes SET first_tried_at = first_tried_at",
+    )
+    .await;
+    let page = site.page("endpoint_failing", "http_413", &["api"]).await;
+    assert!(page["details"].as_str().unwrap().ends_with("in api; later pushes are waiting"), "{page}");
+
+    let changes = json!({ "max_attempts": 1, "url": site.ci.url("/again") });
+    endpoints::update(&test.app, "ci", request(changes)).await.unwrap();
+    test.until("EXISTS (SELECT FROM outbox_dlq)").await;
+    site.assert_silent().await;
+    test.execute(
+        "UPDATE outbox_deliveries SET created_at = created_at - interval '20 minutes' WHERE aggregate_id = 'api'",
+    )
+    .await;
+    site.assert_silent().await;
+    assert_eq!(test.count("SELECT count(*) FROM alerts WHERE kind IN ('dead_letters', 'oldest_pending')").await, 2);
+}
+
+#[tokio::test]
+async fn an_incident_of_an_earlier_release_resolves_under_its_key_and_hides_nothing_new() {
+    let site = Site::new(json!({ "max_attempts": 1 })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    site.push("api").await;
+    test.execute(
+        "INSERT INTO alerts (kind, subject, name, details, told)
+         SELECT kind, endpoint_id::text, name, 'old text', told FROM endpoints,
+                (VALUES ('endpoint_failing', 'open'), ('dead_letters', NULL)) AS old (kind, told) WHERE name = 'ci';
+         UPDATE alerts SET source = 'endpoints' WHERE kind = 'endpoint_failing'",
+    )
+    .await;
+    test.send_alerts().await;
+    site.assert_silent().await;
+    let unfinished = "SELECT count(*) FROM alerts WHERE told IS DISTINCT FROM 'muted'";
+    assert_eq!(test.count(unfinished).await, 0, "a running process of that release sends nothing more");
+
+    site.push("web").await;
+    let page = site.page("dead_letters", "http_413", &["web"]).await;
+    test.execute("UPDATE outbox_dlq SET state = 'dismissed'").await;
+    let mut keys = Vec::from_iter(site.messages().await.iter().map(|message| message["dedup_key"].to_string()));
+    keys.sort();
+    let old_key = json!(format!("surehook:endpoint_failing:{}", page["subject"].as_str().unwrap()));
+    assert_eq!(keys, [page["dedup_key"].to_string(), old_key.to_string()]);
+}
+
+#[tokio::test]
+async fn retention_removes_only_resolved_alerts_and_pages() {
+    let test = TestApp::new().await;
+    test.execute(
+        "INSERT INTO alerts (kind, subject, details) SELECT 'ref_locked', n::text, '' FROM generate_series(1, 3) AS n",
+    )
+    .await;
+    test.send_alerts().await;
+    test.execute("UPDATE alerts SET resolved_at = now() WHERE subject <> '1'").await;
+    test.send_alerts().await;
+    let old = "opened_at = opened_at - interval '31 days', resolved_at = resolved_at - interval '31 days'";
+    test.execute(&format!(
+        "UPDATE alerts SET {old} WHERE subject <> '2'; UPDATE alert_pages SET {old} WHERE subject <> '2';
+         UPDATE alert_page_numbers SET used_at = now() - interval '31 days'"
+    ))
+    .await;
+    assert!(!alert_pages::prune(&test.database.session().await.unwrap(), 30).await.unwrap());
+    for table in ["alerts", "alert_pages", "alert_page_numbers"] {
+        let sql = format!("SELECT string_agg(subject, ' ' ORDER BY subject) FROM {table}");
+        assert_eq!(test.sql.query_one(&sql, &[]).await.unwrap().get::<_, &str>(0), "1 2", "{table}");
+    }
+}

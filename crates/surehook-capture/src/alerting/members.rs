@@ -1,0 +1,142 @@
+//! Gives the problems about an endpoint's deliveries their cause and members.
+//!
+//! The members of failing, waiting and dead deliveries are their repositories. An open circuit affects the whole endpoint.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_outbox::internal::stuck::{self, FailureGroup, StuckEvent, Undelivered};
+use surehook_outbox::{DatabaseError, Sql};
+use uuid::Uuid;
+
+use super::affected::{NAME_CHARS_MAX, describe};
+
+/// Shorter failures are left to the retries.
+pub const FAILING_MAX_S: f64 = 60.0;
+const GONE: Cause = Cause::Http(410);
+
+/// `pending_max` is the age at which a delivery becomes a member of `oldest_pending`.
+pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Duration) -> Result<(), DatabaseError> {
+    let pending_kinds = [Kind::AlertEndpointFailing, Kind::CircuitOpen, Kind::EndpointFailing, Kind::OldestPending];
+    let pending = read(client, problems, &pending_kinds, Undelivered::Pending).await?;
+    let dead =
+        read(client, problems, &[Kind::AlertEndpointFailing, Kind::DeadLetters], Undelivered::DeadLetters).await?;
+    for problem in problems {
+        let pending = pending.get(&problem.subject).map_or(&[][..], Vec::as_slice);
+        let dead = dead.get(&problem.subject).map_or(&[][..], Vec::as_slice);
+        match problem.kind {
+            Kind::EndpointGone => problem.cause = GONE,
+            Kind::CircuitOpen => problem.cause = latest_cause(pending).or(Cause::Unreachable),
+            Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
+            Kind::DeadLetters => problem.members = dead_letters(problem, dead),
+            Kind::EndpointFailing => problem.members = failing(problem, pending),
+            Kind::OldestPending => problem.members = overdue(problem, pending, pending_max),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The groups of the endpoints that have a problem of these kinds, by subject.
+async fn read(
+    client: &impl Sql,
+    problems: &[Problem],
+    kinds: &[Kind],
+    which: Undelivered,
+) -> Result<HashMap<String, Vec<FailureGroup>>, DatabaseError> {
+    let of_kinds = problems.iter().filter(|problem| kinds.contains(&problem.kind));
+    let ids: BTreeSet<Uuid> = of_kinds.filter_map(|problem| problem.subject.parse().ok()).collect();
+    let mut by_subject: HashMap<String, Vec<FailureGroup>> = HashMap::new();
+    for group in stuck::groups(client, &Vec::from_iter(ids), which).await? {
+        by_subject.entry(group.endpoint_id.to_string()).or_default().push(group);
+    }
+    Ok(by_subject)
+}
+
+fn dead_letters(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
+    let of_group = |group: &FailureGroup| {
+        let letters = match group.deliveries {
+            1 => "1 dead letter".to_owned(),
+            count => format!("{count} dead letters"),
+        };
+        let reason = group.reason.as_deref().unwrap_or_default();
+        let cause = cause(group).describe().map(|cause| format!(" with the cause {cause}")).unwrap_or_default();
+        let state = format!("endpoint {} has {letters} ({reason}){cause}; the latest is", problem.name);
+        Member { is_tentative: group.is_replaying, ..member(group, &state) }
+    };
+    with_unlisted(problem, groups, groups.iter().map(of_group).collect())
+}
+
+fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
+    let of_group = |group: &FailureGroup| {
+        let failure = match cause(group) {
+            Cause::Http(status) => format!("responds with HTTP {status}"),
+            other => format!("fails without an HTTP response{}", in_parentheses(other)),
+        };
+        let state = format!("endpoint {} {failure}; the failing delivery is", problem.name);
+        Member { is_tentative: group.failing_s < FAILING_MAX_S, ..member(group, &state) }
+    };
+    with_unlisted(problem, groups, groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect())
+}
+
+/// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog.
+fn overdue(problem: &Problem, groups: &[FailureGroup], pending_max: Duration) -> Vec<Member> {
+    let overdue = groups.iter().filter(|group| group.age_s >= pending_max.as_secs_f64());
+    let (failed, untried): (Vec<&FailureGroup>, Vec<&FailureGroup>) = overdue.partition(|group| group.cause.is_some());
+    let of_group = |group: &FailureGroup| {
+        let since = group.failed_at.strftime("%Y-%m-%d %H:%M UTC");
+        let cause = in_parentheses(cause(group));
+        member(group, &format!("endpoint {} has had a delivery failing since {since}{cause}; it is", problem.name))
+    };
+    let mut members = Vec::from_iter(failed.into_iter().map(of_group));
+    if members.is_empty() || !untried.is_empty() {
+        members.push(Member::new(&problem.subject, &problem.name));
+    }
+    with_unlisted(problem, groups, members)
+}
+
+/// A problem without a failing delivery is ending, and a sample can miss members that an earlier one had.
+fn with_unlisted(problem: &Problem, groups: &[FailureGroup], mut members: Vec<Member>) -> Vec<Member> {
+    if members.is_empty() || groups.iter().any(|group| group.is_partial) {
+        members.insert(0, Member::unlisted(&problem.subject));
+    }
+    members
+}
+
+/// `state` is followed by the group's latest delivery.
+fn member(group: &FailureGroup, state: &str) -> Member {
+    let FailureGroup { endpoint_id, event_type, aggregate_name, payload_start, .. } = group.clone();
+    let is_repository = group.source.strip_prefix("type:") != Some(event_type.as_str());
+    let name = if is_repository {
+        format!("{aggregate_name:.NAME_CHARS_MAX$}")
+    } else {
+        format!("events of type {event_type}")
+    };
+    let delivery = describe(&StuckEvent { endpoint_id, event_type, aggregate_name, payload_start });
+    let later = match (is_repository, group.has_later) {
+        (true, true) => "later pushes are waiting",
+        (true, false) => "no later push is waiting",
+        (false, true) => "later events are waiting",
+        (false, false) => "no later event is waiting",
+    };
+    Member {
+        cause: cause(group),
+        failed_at: Some(group.failed_at),
+        worked_at: group.worked_at,
+        details: Some(format!("{state} {delivery}; {later}")),
+        ..Member::new(&group.source, name)
+    }
+}
+
+fn cause(group: &FailureGroup) -> Cause {
+    group.cause.as_deref().map(Cause::parse).unwrap_or_default()
+}
+
+fn latest_cause(groups: &[FailureGroup]) -> Cause {
+    groups.iter().max_by_key(|group| group.tried_at).map(cause).unwrap_or_default()
+}
+
+pub(super) fn in_parentheses(cause: Cause) -> String {
+    cause.describe().map(|cause| format!(" ({cause})")).unwrap_or_default()
+}

@@ -1,0 +1,163 @@
+//! Groups the failing, waiting and dead deliveries of endpoints by repository and cause, for the alerts about them.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::stuck::PAYLOAD_START_BYTES;
+use super::{DatabaseError, Sql, read_row};
+
+/// One call reads about this many deliveries, however many endpoints fail.
+const SAMPLE_MAX: usize = 10_000;
+const SAMPLE_PER_ENDPOINT_MIN: usize = 20;
+const SAMPLE_PER_ENDPOINT_MAX: usize = 1_000;
+/// Payloads are read for about this many groups in one call, and at least for the newest of each endpoint.
+const PAYLOADS_MAX: usize = 50;
+
+/// The deliveries to read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Undelivered {
+    /// The first delivery of each lane that has work, whether or not it has been tried.
+    Pending,
+    /// The dead letters, including those whose replay is pending.
+    DeadLetters,
+}
+
+/// The deliveries to one endpoint that have the same source and cause. The fields describe the latest of them.
+#[derive(Clone, Debug)]
+pub struct FailureGroup {
+    /// The endpoint.
+    pub endpoint_id: Uuid,
+    /// The id of the repository, or `type:` and the type of an application's events.
+    pub source: String,
+    /// The code of the cause. `None` if no attempt has failed.
+    pub cause: Option<String>,
+    /// The number of deliveries.
+    pub deliveries: i64,
+    /// The event's type.
+    pub event_type: String,
+    /// The name of its aggregate.
+    pub aggregate_name: String,
+    /// The first bytes of its payload. Only the newest groups have them.
+    pub payload_start: Option<Vec<u8>>,
+    /// Why it became a dead letter.
+    pub reason: Option<String>,
+    /// When it began to fail, or became a dead letter.
+    pub failed_at: Timestamp,
+    /// When it was last tried.
+    pub tried_at: Option<Timestamp>,
+    /// When the last delivery before it succeeded.
+    pub worked_at: Option<Timestamp>,
+    /// The longest time that one of them has been failing, in seconds.
+    pub failing_s: f64,
+    /// The age of the oldest, in seconds.
+    pub age_s: f64,
+    /// Later deliveries wait behind one of them.
+    pub has_later: bool,
+    /// All of them are being replayed.
+    pub is_replaying: bool,
+    /// The endpoint may have further groups, outside the sample.
+    pub is_partial: bool,
+}
+
+/// The lanes that are due last are blocked or backing off.
+const PENDING: &str = "
+    SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, e.event_type, d.aggregate_id, e.aggregate_name,
+           a.cause, NULL::text AS reason, coalesce(l.first_tried_at, d.created_at) AS failed_at, a.started_at AS tried_at,
+           d.created_at AS queued_at, l.last_seq > l.done_seq + 1 AS has_later, false AS is_replaying
+      FROM unnest($1::uuid[]) AS p (id)
+     CROSS JOIN LATERAL (SELECT lane_id, done_seq, last_seq, first_tried_at, last_error FROM outbox_lanes
+                          WHERE endpoint_id = p.id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT $2) AS l
+     CROSS JOIN LATERAL (SELECT event_id, event_created_at, aggregate_id, created_at FROM outbox_deliveries
+                          WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS d
+     CROSS JOIN LATERAL (SELECT event_type, aggregate_name FROM outbox_events
+                          WHERE event_id = d.event_id AND created_at = d.event_created_at LIMIT 1) AS e
+      LEFT JOIN LATERAL (
+               SELECT coalesce(x.cause_code, outbox_failure_cause(x.cause, x.status_code, x.outcome <> 'not_sent', x.error)) AS cause,
+                      x.started_at
+                 FROM outbox_attempts AS x
+                WHERE x.lane_id = l.lane_id AND x.seq = l.done_seq + 1 AND l.last_error IS NOT NULL
+                ORDER BY x.attempt DESC LIMIT 1) AS a ON true";
+
+const DEAD_LETTERS: &str = "
+    SELECT p.id AS endpoint_id, q.lane_id, q.seq, q.event_id, q.event_type, q.aggregate_id, q.aggregate_name,
+           coalesce(q.cause_code, q.cause) AS cause, q.reason, q.failed_at, q.failed_at AS tried_at,
+           coalesce(q.queued_at, q.failed_at) AS queued_at,
+           coalesce((SELECT l.done_seq < q.seq AND l.last_seq > q.seq FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id LIMIT 1), false) AS has_later,
+           q.state = 'replaying' AS is_replaying
+      FROM unnest($1::uuid[]) AS p (id)
+     CROSS JOIN LATERAL (
+               (SELECT lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, cause_code, reason, failed_at, queued_at, state
+                  FROM outbox_dlq
+                 -- An equality would allow a scan of all dead letters by time.
+                 WHERE endpoint_id BETWEEN p.id AND p.id AND state = 'dead' AND NOT is_outdated
+                 ORDER BY endpoint_id DESC, failed_at DESC LIMIT $2)
+               UNION ALL
+               (SELECT lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, cause_code, reason, failed_at, queued_at, state
+                  FROM outbox_dlq WHERE endpoint_id = p.id AND state = 'replaying' AND NOT is_outdated LIMIT $2)) AS q";
+
+/// Follows a CTE named `sample`.
+///
+/// The aggregate of an application's event may identify a person, so such events are grouped by their type. An unordered
+/// endpoint has a lane for each event, so its last success is found among the deliveries of the aggregate.
+const GROUPS: &str = "
+    , sourced AS (
+        SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at, tried_at,
+               queued_at, has_later, is_replaying, count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
+               CASE WHEN event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.relay.') THEN aggregate_id
+                    ELSE 'type:' || event_type END AS source
+          FROM sample
+    ), latest AS (
+        SELECT DISTINCT ON (endpoint_id, source, cause)
+               endpoint_id, source, cause, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, reason, failed_at,
+               queued_at, is_replaying, is_partial, count(*) OVER same AS deliveries, max(tried_at) OVER same AS tried_at,
+               min(failed_at) OVER same AS first_failed_at, min(queued_at) OVER same AS first_queued_at,
+               bool_or(has_later) OVER same AS has_later
+          FROM sourced
+        WINDOW same AS (PARTITION BY endpoint_id, source, cause)
+         ORDER BY endpoint_id, source, cause, is_replaying, failed_at DESC
+    )
+    SELECT endpoint_id, source, cause, deliveries, event_type, aggregate_name, reason, failed_at, tried_at, has_later,
+           is_replaying, is_partial,
+           extract(epoch FROM clock_timestamp() - first_failed_at)::float8 AS failing_s,
+           extract(epoch FROM clock_timestamp() - first_queued_at)::float8 AS age_s,
+           CASE WHEN cause IS NOT NULL AND row_number() OVER (PARTITION BY endpoint_id ORDER BY cause IS NULL, failed_at DESC) <= $3
+                THEN (SELECT substr(payload, 1, $4) FROM outbox_events WHERE event_id = g.event_id LIMIT 1) END AS payload_start,
+           CASE WHEN cause IS NULL THEN NULL
+                WHEN seq > 1 THEN (SELECT started_at FROM outbox_attempts
+                                    WHERE lane_id = g.lane_id AND seq BETWEEN g.seq - 100 AND g.seq - 1 AND ends = 'published'
+                                    ORDER BY seq DESC LIMIT 1)
+                ELSE (SELECT max(a.started_at)
+                        FROM (SELECT lane_id, seq FROM outbox_deliveries
+                               WHERE aggregate_id COLLATE \"C\" = g.aggregate_id AND created_at < g.queued_at
+                               ORDER BY created_at DESC LIMIT 10) AS d
+                       CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
+                       CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
+                                            WHERE lane_id = d.lane_id AND seq = d.seq AND ends = 'published' LIMIT 1) AS a
+                       WHERE l.endpoint_id = g.endpoint_id AND a.started_at < g.failed_at) END AS worked_at
+      FROM latest AS g
+     ORDER BY endpoint_id, failed_at DESC, source, cause";
+
+/// Groups a sample of the deliveries of these endpoints, by endpoint and newest first.
+pub async fn groups(
+    client: &impl Sql,
+    endpoint_ids: &[Uuid],
+    which: Undelivered,
+) -> Result<Vec<FailureGroup>, DatabaseError> {
+    if endpoint_ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let sample = match which {
+        Undelivered::Pending => PENDING,
+        Undelivered::DeadLetters => DEAD_LETTERS,
+    };
+    let sql = format!("WITH sample AS ({sample}){GROUPS}");
+    let limit = (SAMPLE_MAX / endpoint_ids.len()).clamp(SAMPLE_PER_ENDPOINT_MIN, SAMPLE_PER_ENDPOINT_MAX) as i64;
+    let payloads = (PAYLOADS_MAX / endpoint_ids.len()).max(1) as i64;
+    let read = |row: &tokio_postgres::Row| {
+        Ok(read_row!(row => FailureGroup {
+            endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
+            worked_at, failing_s, age_s, has_later, is_replaying, is_partial,
+        }))
+    };
+    client.query(&sql, &[&endpoint_ids, &limit, &payloads, &PAYLOAD_START_BYTES]).await?.iter().map(read).collect()
+}
