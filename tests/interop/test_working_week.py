@@ -1,68 +1,43 @@
-"""A team's ordinary work on a real Gitea and Buildbot sends no alert, and each planted fault sends one."""
+"""A team's ordinary work on a real Gitea and Buildbot sends no alert, and needs no more builds than before."""
 
 import time
-from contextlib import suppress
-from urllib.error import HTTPError
 
 import pytest
 from harness import team as teams
+from harness.buildbot import WORKERS, replace_once
 from harness.history import Clone
 from harness.processes import wait_for
+from harness.work import (
+    POLL_PAUSE_S,
+    PULL_REQUEST,
+    PUSH,
+    assert_no_further_message,
+    assert_no_more_builds,
+    assert_quiet,
+    commit_and_push,
+    expect_missing_build,
+    head,
+    merge,
+    open_pull_request,
+    push,
+    push_and_build,
+    push_code_and_then_docs,
+    statuses,
+    summaries,
+    wait_for_builds,
+    wait_until_delivered,
+)
 
 pytestmark = pytest.mark.working_week
 
-REPOSITORIES = ["api", "web", "billing", "search", "manual"]
-PUSH = "buildbot/test"
-PULL_REQUEST = "buildbot/pull_request/test"
-# Long enough for a deadline, the health check after it, and the gathering of an alert.
-QUIET_S = teams.DEADLINE_S + 45
-
-
-def head(clone):
-    return clone.git("rev-parse", "HEAD")
-
-
-def commit_and_push(clone, branch="main"):
-    clone.commit(f"Work on {clone.directory.name} {branch}", f"{branch}.txt")
-    clone.git("push", "--force", "origin", f"HEAD:refs/heads/{branch}")
-    return head(clone)
-
-
-def wait_for_builds(team, name, commit, context, count=1):
-    def results():
-        statuses = team.forge.request("GET", f"repos/acme/{name}/statuses/{commit}?limit=50")
-        return [status for status in statuses if (status["context"], status["status"]) == (context, "success")]
-
-    wait_for(f"{context} of {commit} in {name}", lambda: len(results()) >= count)
-
-
-def push_and_build(team, clone, branch="main"):
-    commit = commit_and_push(clone, branch)
-    wait_for_builds(team, clone.directory.name, commit, PUSH)
-    return commit
-
-
-def open_pull_request(account, name, branch, title="Change something"):
-    return account.request("POST", f"repos/acme/{name}/pulls", {"head": branch, "base": "main", "title": title})[
-        "number"
-    ]
-
-
-def merge(team, clone, number, style):
-    """Merges a pull request, deletes its branch, and waits for the build of main."""
-    name = clone.directory.name
-
-    def attempt():
-        # Gitea refuses until it has checked for conflicts.
-        with suppress(HTTPError):
-            options = {"Do": style, "delete_branch_after_merge": True}
-            team.developer.request("POST", f"repos/acme/{name}/pulls/{number}/merge", options)
-            return True
-
-    wait_for("the merge", attempt)
-    clone.git("switch", "main")
-    clone.git("pull", "origin", "main")
-    wait_for_builds(team, name, head(clone), PUSH)
+# Buildbot's defaults: it builds every commit of a push, and reports nothing until a build starts.
+PLAIN_SETTINGS = replace_once(teams.BUILDBOT_SETTINGS, '"onlyIncludePushCommit": True,', "")
+PLAIN_SETTINGS = replace_once(PLAIN_SETTINGS, "reporters.BuildRequestGenerator(), ", "")
+BOTH_SETTINGS = pytest.mark.parametrize("settings", [teams.BUILDBOT_SETTINGS, PLAIN_SETTINGS], ids=["guide", "plain"])
+BURST_PULL_REQUESTS = 10
+BURST_BUILD_S = teams.DEADLINE_S // 2
+# Messages and files for which the team's Buildbot builds nothing.
+SKIPPED = [("Reformat [skip ci]", "style.c"), ("Set the version [ci-skip]", "version.c"), ("Fix a typo", "docs/use.md")]
 
 
 def work_on_branches(team, clone):
@@ -100,14 +75,11 @@ def work_on_pull_requests(team, clone):
     merge(team, clone, number, "squash")
 
     # Many teams build no drafts.
-    ignored = team.master / "ignore-pull_request-web"
-    ignored.touch()
     clone.git("switch", "--create", "draft")
     push_and_build(team, clone, "draft")
     number = open_pull_request(team.developer, "web", "draft", "WIP: Try something")
     commit = push_and_build(team, clone, "draft")
     wait_until_delivered(team)
-    ignored.unlink()
     team.developer.request("PATCH", f"repos/acme/web/pulls/{number}", {"title": "Try something"})
     wait_for_builds(team, "web", commit, PULL_REQUEST)
     team.developer.request("PATCH", f"repos/acme/web/pulls/{number}", {"state": "closed"})
@@ -151,73 +123,111 @@ def renew_the_token(team, clone):
     wait_for_builds(team, "search", commit, PUSH)
 
 
-def wait_until_delivered(team):
-    wait_for("the deliveries", lambda: not team.surehook("delivery", "list", "--state=pending"))
+def work_without_builds(team, clone, handbook):
+    commit_and_push(handbook)
+    commit_and_push(handbook, "chapter")
+    open_pull_request(team.developer, "handbook", "chapter")
+
+    push_and_build(team, clone)
+    skipped = []
+    for number, (message, path) in enumerate(SKIPPED):
+        clone.git("switch", "--create", f"skipped-{number}", "main")
+        clone.commit(message, path)
+        skipped.append(push(clone, f"skipped-{number}"))
+        open_pull_request(team.developer, "tools", f"skipped-{number}")
+    # Each has its own branch, because a later push to the same branch could hide a false alert.
+    for number, (message, path) in enumerate(SKIPPED):
+        clone.git("switch", "--create", f"built-{number}", "main")
+        push_and_build(team, clone, f"built-{number}")
+        clone.commit(message, path)
+        skipped.append(push(clone, f"built-{number}"))
+    clone.git("switch", "main")
+    return skipped
 
 
-def summaries(team):
-    return [(each.payload["state"], each.payload["kind"], each.payload["details"]) for each in team.messages]
+def open_a_burst(team, clone):
+    """Does what a dependency bot does. Returns the commits, each of which needs two builds."""
+    commits = {}
+    for number in range(BURST_PULL_REQUESTS):
+        branch = f"update-{number}"
+        clone.git("switch", "--create", branch, "main")
+        clone.commit(f"Update dependency {number}", "dependencies.lock")
+        commits[branch] = head(clone)
+    for branch in commits:
+        clone.git("push", "origin", branch)
+        open_pull_request(team.developer, clone.directory.name, branch)
+    return list(commits.values())
 
 
-def expect_one_message(team, name):
-    count = len(team.messages)
-    wait_for(f"a message about {name}", lambda: len(team.messages) > count)
-    [(state, kind, details)] = summaries(team)[count:]
-    assert state == "open" and f"acme/{name}" in details, (state, kind, details)
-    print(f"{kind}: {details}")
-    return kind
-
-
-def plant_faults(team, clones):
-    """Yields the repository of each fault. None is repaired, so every alert stays open."""
-    (team.master / "ignore-push-billing").touch()
-    commit_and_push(clones["billing"])
-    yield "billing"
-
-    (team.master / "hang-search").touch()
-    commit_and_push(clones["search"])
-    yield "search"
-
-    # The build of the branch must not hide that of the pull request.
-    (team.master / "ignore-pull_request-web").touch()
-    push_and_build(team, clones["web"], "unbuilt")
-    open_pull_request(team.developer, "web", "unbuilt")
-    yield "web"
-
-    # A repository works again on another branch, and then fails again.
-    (team.master / "ignore-push-billing").unlink()
-    clones["billing"].git("switch", "--create", "works", "HEAD~1")
-    push_and_build(team, clones["billing"], "works")
-    (team.master / "ignore-push-billing").touch()
-    commit_and_push(clones["billing"], "works")
-    yield "billing"
-
-    team.forge.request("PATCH", team.hook_path, {"active": False})
-    for _ in range(4):
-        push_and_build(team, clones["manual"])
-    yield "manual"
-
-
-def test_ordinary_work_sends_no_alert_and_each_fault_sends_one(tmp_path):
-    with teams.start(tmp_path, REPOSITORIES) as (team, clones):
+def test_ordinary_work_sends_no_alert(tmp_path):
+    with teams.start(tmp_path, ["api", "web", "billing", "search"]) as (team, clones):
+        direct = team.start_direct_buildbot(teams.BUILDBOT_SETTINGS)
+        clones["search"].commit("Try the guide", "first.c")
+        assert "passed" in team.push_and_wait_as_developer(clones["search"])
         work_on_branches(team, clones["api"])
         work_on_pull_requests(team, clones["web"])
         work_in_a_fork(team, clones["web"])
         work_during_a_restart(team, clones["billing"])
         renew_the_token(team, clones["search"])
-        wait_for_builds(team, "new", head(team.create_repository("new")), PUSH)
-        wait_until_delivered(team)
-        time.sleep(QUIET_S)
-        assert summaries(team) == []
-        assert team.surehook("alert", "list") == []
-        for endpoint in ("pushes", "pull-requests"):
-            states = {build["state"] for build in team.surehook("build", "list", "--endpoint", endpoint)}
-            assert "finished" in states and states <= {"finished", "dismissed"}, endpoint
+        new = team.create_repository("new")
+        wait_for_builds(team, "new", head(new), PUSH)
+        new.commit_many(100)
+        wait_for_builds(team, "new", push(new), PUSH)
+
+        assert_quiet(team)
+        assert_no_more_builds(team, direct)
+        assert team.buildbot.build_counts()["acme/new"] == 2
         [event, *_] = team.surehook("event", "list", "--repo=acme/api")
         assert '"developer"' in str(team.surehook("event", "show", event["event_id"])).replace("'", '"')
 
-        kinds = [expect_one_message(team, name) for name in plant_faults(team, clones)]
-        time.sleep(QUIET_S)
-        assert len(team.messages) == 5, summaries(team)
-        assert kinds[:4] == ["build_missing"] * 4
-        assert len({each.payload["dedup_key"] for each in team.messages}) == 5
+
+@BOTH_SETTINGS
+def test_skipped_work_and_a_long_queue_send_no_alert(tmp_path, settings):
+    with teams.start(tmp_path, ["tools", "app"], settings) as (team, clones):
+        direct = team.start_direct_buildbot(settings)
+        is_guide = settings == teams.BUILDBOT_SETTINGS
+        if not is_guide:
+            for master in (team.buildbot, direct):
+                (master.directory / "skip-docs-commits").touch()
+        skipped = work_without_builds(team, clones["tools"], clones["handbook"])
+        code, docs = push_code_and_then_docs(clones["tools"])
+        built, unbuilt = (docs, code) if is_guide else (code, docs)
+        wait_for_builds(team, "tools", built, PUSH)
+
+        (team.buildbot.directory / "duration").write_text(str(BURST_BUILD_S))
+        for commit in open_a_burst(team, clones["app"]):
+            wait_for_builds(team, "app", commit, PUSH)
+            wait_for_builds(team, "app", commit, PULL_REQUEST)
+        print(f"longest wait in the queue: {team.buildbot.longest_wait_s()} s")
+
+        assert_quiet(team)
+        assert_no_more_builds(team, direct)
+        assert team.buildbot.longest_wait_s() > teams.DEADLINE_S
+        assert team.buildbot.build_counts()["acme/app"] == 2 * BURST_PULL_REQUESTS
+        assert [commit for commit in [*skipped, unbuilt] if statuses(team, "tools", commit)] == []
+
+
+@BOTH_SETTINGS
+def test_an_unbuilt_tag_and_dead_workers_send_one_alert_each(tmp_path, settings):
+    with teams.start(tmp_path, ["library", "app"], settings) as (team, clones):
+        library = clones["library"]
+        (team.buildbot.directory / "ignore-tag-library").touch()
+        library.commit("Release 2.0", "version.c")
+        library.git("tag", "--annotate", "--message=Release", "v2.0")
+        library.git("push", "--follow-tags", "origin", "main")
+        wait_for_builds(team, "library", head(library), PUSH)
+        assert summaries(team) == []
+        expect_missing_build(team, "acme/library", "v2.0")
+
+        (team.buildbot.directory / "duration").write_text(str(BURST_BUILD_S))
+        commits = open_a_burst(team, clones["app"])
+        wait_for_builds(team, "app", commits[0], PUSH)
+
+        def is_busy():
+            return sum(not build["complete"] for build in team.buildbot.list("builds")) == len(WORKERS)
+
+        wait_for("every worker to be busy", is_busy, POLL_PAUSE_S)
+        team.workers.kill()
+        assert len(team.messages) == 1, summaries(team)
+        expect_missing_build(team, "acme/app")
+        assert_no_further_message(team, 2)

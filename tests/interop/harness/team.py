@@ -1,31 +1,30 @@
-"""A team that has set up a real Gitea, Buildbot and surehook as docs/guides/gitea-buildbot.md says."""
+"""A team that has set up a real Gitea, Buildbot and surehook by running the blocks of docs/guides/gitea-buildbot.md."""
 
 import base64
 import os
 import re
 import secrets
-import shlex
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from . import gitea
+from . import buildbot, gitea
 from .history import Clone
-from .processes import environment, free_port, installed, run, server, wait_for
-from .surehook import SECRET, Surehook
+from .processes import environment, free_port, run, server, wait_for
+from .surehook import Surehook
 from .web import Request, call, recorder
 
 GUIDE = (Path(__file__).parents[3] / "docs/guides/gitea-buildbot.md").read_text(encoding="utf-8")
-# The guide's deadlines and the default interval, shortened. Nothing else differs from the guide.
+# The shell blocks. One that is added to the guide fails here until a test runs it.
+SERVE, CREATE_SECRET, CONNECT, CREATE_TOKEN, PUSH_AND_WAIT, SKIP_WORK = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+[BUILDBOT_SETTINGS] = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+CI_ENDPOINTS = ["ci", "ci-pull-requests"]
+# The guide's deadlines and the default interval, shortened.
 DEADLINE_S = 30
 INTERVAL_S = 5
-
-
-def code_block(language: str) -> str:
-    [block] = re.findall(rf"```{language}\n(.*?)```", GUIDE, re.DOTALL)
-    return str(block).replace("\\\n", "")
 
 
 class Account:
@@ -56,15 +55,30 @@ class Account:
 
 
 class Team:
-    def __init__(self, forge: gitea.Gitea, directory: Path, data: Path, messages: list[Request]) -> None:
+    """`running` stops the programs that the steps of the guide start."""
+
+    buildbot: buildbot.Buildbot
+    workers: subprocess.Popen[bytes]
+    messages: list[Request]
+    hook_path: str
+
+    def __init__(self, forge: gitea.Gitea, directory: Path, data: Path, running: ExitStack) -> None:
         self.forge = forge
         self.directory = directory
-        self.master = directory / "master"
-        self.messages = messages
+        self.data = data
+        self.running = running
         self.surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
         self.process = ExitStack()
         self.starts = 0
-        self.hook_path = ""
+        # The repositories whose webhooks the proxy in front of Buildbot refuses.
+        self.too_large: set[str] = set()
+        self.addresses = {
+            "127.0.0.1:8080": f"127.0.0.1:{self.surehook.port}",
+            "https://surehook.example.com": f"http://127.0.0.1:{self.surehook.port}",
+            "https://git.example.com": f"http://127.0.0.1:{forge.port}",
+        }
+        (directory / "bin").mkdir()
+        (directory / "bin/surehook").symlink_to(self.surehook.command[0])
         forge.post("orgs", {"username": "acme"})
         self.developer = self.add_member("developer", "write")
         self.contributor = self.add_member("contributor", "read")
@@ -91,11 +105,36 @@ class Team:
         """Creates a token with the scopes that the guide names."""
         (self.directory / "token.txt").write_text(self.reader.create_token(name, re.findall(r"`(read:\w+)`", GUIDE)))
 
+    def with_addresses(self, block: str) -> str:
+        """Replaces the addresses of a block by those of the test's own servers."""
+        for example, address in self.addresses.items():
+            block = block.replace(example, address)
+        assert "example.com" not in block, block
+        return block
+
+    def environment(self, **extra: str) -> dict[str, str]:
+        return environment(PATH=f"{self.directory / 'bin'}:{os.environ['PATH']}", **extra)
+
+    def run_as_operator(self, block: str) -> str:
+        """Returns all that the commands print."""
+        command = ["sh", "-ec", f"exec 2>&1\n{self.with_addresses(block)}"]
+        return run(command, cwd=self.directory, env=self.environment(SUREHOOK_DATA=str(self.data)))
+
+    def push_and_wait_as_developer(self, clone: Clone) -> str:
+        """Runs the guide's check in a clone, without access to the data directory."""
+        home = self.directory / "home"
+        home.mkdir()
+        [token] = set(re.findall(r"\bsh_[\w-]+", self.run_as_operator(CREATE_TOKEN)))
+        (home / ".surehook-token").write_text(f"{token}\n")
+        command = ["sh", "-ec", self.with_addresses(PUSH_AND_WAIT)]
+        return run(command, cwd=clone.directory, env=self.environment(HOME=str(home)))
+
     def serve(self) -> None:
         self.starts += 1
         log = self.directory / f"surehook-{self.starts}.log"
         port = self.surehook.port
-        self.process.enter_context(server([*self.surehook.command, "serve", f"--listen=127.0.0.1:{port}"], port, log))
+        command = ["sh", "-c", f"exec {self.with_addresses(SERVE)}"]
+        self.process.enter_context(server(command, port, log, env=self.environment(SUREHOOK_DATA=str(self.data))))
         wait_for("surehook to start", lambda: f"http://127.0.0.1:{port}" in log.read_text())
 
     @contextmanager
@@ -106,59 +145,63 @@ class Team:
         finally:
             self.serve()
 
-    @contextmanager
-    def buildbot(self) -> Iterator[str]:
-        port = free_port()
-        program = installed("buildbot") / "bin/buildbot"
-        run([program, "create-master", self.master])
-        settings = code_block("python").replace("https://git.example.com", f"http://127.0.0.1:{self.forge.port}")
-        settings = settings.replace("SECRET", SECRET).replace(
-            "CI_TOKEN", self.ci.create_token("ci", ["write:repository"])
-        )
-        assert settings.count('name="all"') == 1
-        settings = settings.replace('name="all"', 'name="all", change_filter=util.ChangeFilter(filter_fn=is_built)')
-        config = (installed("buildbot") / "organization.cfg").read_text() + settings
-        (self.master / "master.cfg").write_text(config)
-        command = [program, "start", "--nodaemon", self.master]
-        with server(command, port, self.directory / "buildbot.log", env=environment(PORT=str(port))):
-            wait_for("Buildbot to start", lambda: "BuildMaster is running" in (self.master / "twistd.log").read_text())
-            yield f"http://127.0.0.1:{port}"
+    def start_buildbot(self, settings: str) -> None:
+        self.run_as_operator(CREATE_SECRET)
+        secret = (self.directory / "secret.txt").read_text()
+        settings = self.with_addresses(settings).replace("CI_TOKEN", self.ci.create_token("ci", ["write:repository"]))
+        enter = self.running.enter_context
+        self.buildbot = enter(buildbot.start(self.directory / "master", self.forge, settings, secret))
+        self.workers = enter(self.buildbot.workers())
+        self.addresses["https://buildbot.example.com"] = enter(buildbot.proxy(self.buildbot, self.too_large))
 
-    def connect(self, buildbot_url: str, alerts_url: str) -> None:
-        """Runs the guide's commands, and adds the organization's webhook."""
-        (self.directory / "secret.txt").write_text(SECRET)
-        self.write_token("first")
-        script = code_block("sh").replace("https://git.example.com", f"http://127.0.0.1:{self.forge.port}")
-        script = script.replace("https://buildbot.example.com", buildbot_url).replace(
-            "https://ops.example.com/", alerts_url
-        )
-        script = re.sub(r"\w+\.txt", lambda name: str(self.directory / name[0]), script)
-        [add_forge, *add_endpoints] = [shlex.split(line)[1:] for line in script.splitlines()]
-        connection = self.surehook(*add_forge, f"--interval={INTERVAL_S}s")
-        for command in add_endpoints:
-            self.surehook(*command, "--allow-private")
-            if "--expect-status" in command:
-                deadlines = [f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s"]
-                self.surehook("endpoint", "set", command[2], *deadlines)
-        config = {"url": connection["hook_url"], "content_type": "json", "secret": connection["hook_secret"]}
-        events = ["create", "delete", "fork", "push", "issues", "pull_request", "repository", "release", "status"]
+    def start_direct_buildbot(self, settings: str) -> buildbot.Buildbot:
+        """Starts a Buildbot that gets Gitea's own webhook. It only queues its builds, and reports nothing."""
+        secret = secrets.token_hex()
+        settings = f"{self.with_addresses(settings)}c['services'] = []\n"
+        direct = self.running.enter_context(buildbot.start(self.directory / "direct", self.forge, settings, secret))
+        self.add_webhook(f"{direct.url}/change_hook/gitea", secret, ["push", "pull_request"])
+        return direct
+
+    def add_webhook(self, url: str, secret: str, events: list[str]) -> str:
+        config = {"url": url, "content_type": "json", "secret": secret}
         hook = self.forge.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
-        self.hook_path = f"orgs/acme/hooks/{hook['id']}"
+        return f"orgs/acme/hooks/{hook['id']}"
+
+    def connect(self) -> None:
+        self.write_token("first")
+        printed = self.run_as_operator(CONNECT)
+        # A reader who follows such advice would send every push twice.
+        assert "--event-type push" not in printed, printed
+        assert re.findall(r"surehook endpoint add (\S+)", printed) == CI_ENDPOINTS, printed
+        [(url, secret)] = re.findall(r"URL: +(\S+)\s+Secret: (\S+)", printed)
+        events = ["create", "delete", "fork", "push", "issues", "pull_request", "repository", "release", "status"]
+        self.hook_path = self.add_webhook(url, secret, events)
+        self.run_as_operator(SKIP_WORK)
+        self.surehook("forge", "set", "acme", f"--interval={INTERVAL_S}s")
+        for name in CI_ENDPOINTS:
+            deadlines = [f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s"]
+            self.surehook("endpoint", "set", name, *deadlines)
 
 
 @contextmanager
-def start(directory: Path, repositories: list[str]) -> Iterator[tuple[Team, dict[str, Clone]]]:
+def start(
+    directory: Path, repositories: list[str], settings: str = BUILDBOT_SETTINGS
+) -> Iterator[tuple[Team, dict[str, Clone]]]:
     """The repositories have one commit each, which was pushed before surehook and Buildbot were set up."""
     with (
         gitea.start(directory / "gitea.log") as forge,
         tempfile.TemporaryDirectory(prefix="surehook-team.", dir="/var/tmp") as data,
         recorder() as (alerts_url, messages),
+        ExitStack() as running,
     ):
         # Under root, the embedded PostgreSQL runs as another user.
         Path(data).chmod(0o755)
-        team = Team(forge, directory, Path(data), messages)
-        clones = {name: team.create_repository(name) for name in repositories}
-        with team.buildbot() as buildbot_url, team.process:
+        team = Team(forge, directory, Path(data), running)
+        team.messages = messages
+        team.addresses["https://ops.example.com/"] = alerts_url
+        clones = {name: team.create_repository(name) for name in [*repositories, "handbook"]}
+        with team.process:
             team.serve()
-            team.connect(buildbot_url, alerts_url)
+            team.start_buildbot(settings)
+            team.connect()
             yield team, clones

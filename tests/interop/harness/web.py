@@ -2,10 +2,11 @@
 
 import json
 import threading
+import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
@@ -17,6 +18,7 @@ class Request:
     path: str
     headers: dict[str, str]  # Names are lower case.
     body: bytes
+    received_at: float = field(default_factory=time.time, compare=False)
 
     @property
     def payload(self) -> Any:
