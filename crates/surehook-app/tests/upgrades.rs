@@ -74,6 +74,7 @@ impl Installation {
         let sql = "
             SELECT name, retained_settings::text, jsonb_strip_nulls(jsonb_build_object(
                        'expect_pull_requests', nullif(expect_pull_requests, 'all'),
+                       'expect_build_per', nullif(expect_build_per, 'ref'),
                        'template_safe', nullif(template_safe, 'own-text')))::text
               FROM endpoints
             UNION ALL
@@ -103,7 +104,7 @@ fn templates_with(safe: &str) -> Value {
 
 fn settings_of_0_3_0() -> Value {
     let mut settings = templates_with("none");
-    settings["builds"] = json!({ "expect_pull_requests": "none" });
+    settings["builds"] = json!({ "expect_pull_requests": "none", "expect_build_per": "commit" });
     settings["acme"] = json!({ "clone_url_from": "connection" });
     settings
 }
@@ -145,7 +146,7 @@ async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
     let installation = Installation::of(RELEASE_0_3_0).await;
     installation.migrate(RELEASE_0_4_0, ALL_SETS).await;
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
-    assert_eq!(installation.settings().await, json!({}));
+    assert_eq!(installation.settings().await, json!({ "builds": { "expect_build_per": "commit" } }));
 }
 
 #[tokio::test]

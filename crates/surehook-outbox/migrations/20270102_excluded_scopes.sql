@@ -17,7 +17,7 @@ END $$;
 COMMENT ON FUNCTION outbox_is_excluded IS 'Whether an element of endpoints.excluded_scopes matches an aggregate. Internal.';
 
 CREATE OR REPLACE FUNCTION outbox_listed_endpoints(aggregate_id text, aggregate_name text)
- RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
  LANGUAGE plpgsql
  STABLE ROWS 1
  SET plan_cache_mode TO 'force_generic_plan'
@@ -42,7 +42,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION outbox_other_case_endpoints(aggregate_id text, aggregate_name text)
- RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
  LANGUAGE plpgsql
  STABLE ROWS 1
  SET plan_cache_mode TO 'force_generic_plan'

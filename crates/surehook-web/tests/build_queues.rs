@@ -104,3 +104,22 @@ async fn a_tag_that_is_pushed_with_its_branch_needs_its_own_build() {
     assert_eq!(check.states_after(0).await, "finished finished finished");
     assert_status(&test, &released, Success, "ci passed ci/publish").await;
 }
+
+#[tokio::test]
+async fn one_build_counts_for_a_branch_and_its_tag_if_the_endpoint_expects_one_per_commit() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({ "expect_build_per": "commit" })).await;
+    let released = checkout.commit("file", "1").await;
+    checkout.ok(["tag", "-a", "v1", "-m", "v1"]).await;
+    checkout.ok(["push", "--follow-tags", "origin", "HEAD:refs/heads/main"]).await;
+    test.capture().await;
+    test.drained().await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    for state in ["pending", "success"] {
+        assert_eq!(ci.report("app", &released, state, "ci/test").await, 201);
+    }
+    assert_eq!(check.states_after(2).await, "finished finished");
+}

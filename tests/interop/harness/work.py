@@ -37,7 +37,7 @@ def push_code_and_then_docs(clone: Clone) -> tuple[str, str]:
     """Pushes both commits at once, and returns them."""
     clone.commit("Add a feature", "feature.c")
     code = head(clone)
-    clone.commit("Document the feature", "docs/feature.md")
+    clone.commit("Document the feature", "docs/feature.txt")
     return code, push(clone)
 
 

@@ -147,7 +147,11 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
 }
 
 /// The facts as the endpoint with this deadline sees them.
-fn seen_by(reports: Reports, deadline: &BuildDeadline) -> Reports {
+fn seen_by(mut reports: Reports, deadline: &BuildDeadline) -> Reports {
+    if deadline.shares_builds {
+        // No other push competes for a commit's builds.
+        reports.shared.clear();
+    }
     reports.for_endpoint(deadline.endpoint_id, &deadline.context)
 }
 

@@ -74,6 +74,10 @@ macro_rules! __endpoint_options {
             expect_pull_requests(String) -> String {
                 default: "all".into(), parse: one_of(&["all", "no-forks", "none"]), retries: false
             }
+            /// Whether refs that are pushed to one commit together need a build for each `ref`, or one for the `commit`.
+            expect_build_per(String) -> String {
+                default: "ref".into(), parse: one_of(&["ref", "commit"]), retries: false
+            }
             /// The text that a template's `| safe` exempts from escaping: `own-text`, `none`, or `all`, which includes event data.
             template_safe(String) -> String {
                 default: "own-text".into(), parse: one_of(&["own-text", "none", "all"]), retries: false

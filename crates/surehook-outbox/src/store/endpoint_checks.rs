@@ -129,6 +129,8 @@ pub struct BuildDeadline {
     pub result_within_s: Option<i32>,
     /// `all`, `no-forks` or `none`.
     pub pull_requests: String,
+    /// Whether one build counts for all refs that are pushed to its commit together.
+    pub shares_builds: bool,
     pub updated_at: jiff::Timestamp,
 }
 
@@ -168,12 +170,15 @@ pub async fn build_filters(
 pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
     let sql = "SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,
                       expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at,
+                      expect_build_per = 'commit' AS shares_builds,
                       coalesce(lower(substring(url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')), url) AS host
                  FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
     let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter()
         .map(|row| {
-            Ok(read_row!(row => BuildDeadline { endpoint_id, name, host, context, within_s, result_within_s, pull_requests, updated_at }))
+            Ok(read_row!(row => BuildDeadline {
+                endpoint_id, name, host, context, within_s, result_within_s, pull_requests, shares_builds, updated_at
+            }))
         })
         .collect()
 }

@@ -71,6 +71,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20261231_event_type_globs",
     "20261231_move_staged",
     "20270101_retained_settings",
+    "20270102_builds_per_ref",
     "20270102_cause_codes",
     "20270102_excluded_scopes",
 ];

@@ -110,6 +110,9 @@ pub(in crate::cli) struct OptionArgs {
     /// The delivered pull requests that need that status too; drafts never do [default: all]
     #[arg(long, value_name = "WHICH", value_parser = ["all", "no-forks", "none"], help_heading = "Builds")]
     expect_pull_requests: Option<String>,
+    /// Whether a branch and its tag need a build each, or one for their commit [default: ref]
+    #[arg(long, value_name = "UNIT", value_parser = ["ref", "commit"], help_heading = "Builds")]
+    expect_build_per: Option<String>,
     /// A Jinja template for the request body, such as '{"commit": "{{ after }}"}'
     #[arg(long, alias = "body-template", value_name = "TEXT", help_heading = "Templates")]
     template: Option<String>,
@@ -154,6 +157,7 @@ impl OptionArgs {
             expect_within_s: self.expect_within,
             expect_result_within_s: self.expect_result_within,
             expect_pull_requests: self.expect_pull_requests,
+            expect_build_per: self.expect_build_per,
             branches: globs(refs.branches),
             tags: globs(refs.tags),
             refs: globs(refs.refs),
@@ -203,6 +207,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_within_s,
         expect_result_within_s,
         expect_pull_requests,
+        expect_build_per,
         template_safe,
         ca_subjects,
         client_certificate,
@@ -217,6 +222,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
+    let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
         ("ordered", yes_no(ordered)),
@@ -239,6 +245,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
         ("expect pull requests", expect_pull_requests.unwrap_or_default()),
+        ("expect build per", expect_build_per.unwrap_or_default()),
         ("template safe", if has_default_safe { String::new() } else { template_safe }),
         ("trusted certificates", cell(&ca_subjects.join("; "), 200)),
         ("client certificate", client_certificate.map(|found| cell(&found.to_string(), 300)).unwrap_or_default()),

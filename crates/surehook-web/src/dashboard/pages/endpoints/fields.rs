@@ -18,6 +18,7 @@ const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), (
 const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
+const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const TEMPLATE_SAFE: &[(&str, &str)] =
     &[("own-text", "The template's own text"), ("none", "None"), ("all", "All, also event data")];
 const SIGNATURE_PREFIX: &[(&str, &str)] = &[("", "None"), ("sha256=", "sha256=, as Flux expects")];
@@ -121,6 +122,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: number_or_zero("expect_result_within_s")?,
         expect_pull_requests: text("expect_pull_requests"),
+        expect_build_per: text("expect_build_per"),
         accept_statuses: lines("accept_statuses")
             .map(|lines| statuses(&lines))
             .transpose()
@@ -217,12 +219,14 @@ pub(super) fn builds(values: &Params) -> Markup {
     let context = Field::new("expect_status", "Expected status")
         .hint("A glob for the context; * matches any. An alert opens if a delivered push gets no such commit status.");
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
+    let build_per = Field::new("expect_build_per", "Refs pushed together need");
     let fields = html! {
         (context.example("ci/*").input(values.text("expect_status")))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
             (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))
             (pull_requests.select(values.text("expect_pull_requests"), PULL_REQUESTS))
+            (build_per.select(values.text("expect_build_per"), BUILD_PER))
         }
     };
     ui::collapsed("Builds", fields)

@@ -209,6 +209,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
             html! { @if record.options.expect_status.is_some() { (record.options.expect_pull_requests) } },
         ),
         (
+            "One build for each",
+            html! { @if record.options.expect_status.is_some() { (record.options.expect_build_per) } },
+        ),
+        (
             "Text that the filter safe exempts",
             html! { @if record.format == "template" { (record.options.template_safe) } },
         ),
