@@ -37,7 +37,11 @@ BOTH_SETTINGS = pytest.mark.parametrize("settings", [teams.BUILDBOT_SETTINGS, PL
 BURST_PULL_REQUESTS = 10
 BURST_BUILD_S = teams.DEADLINE_S // 2
 # Messages and files for which the team's Buildbot builds nothing.
-SKIPPED = [("Reformat [skip ci]", "style.c"), ("Set the version [ci-skip]", "version.c"), ("Fix a typo", "docs/use.txt")]
+SKIPPED = [
+    ("Reformat [skip ci]", "style.c"),
+    ("Set the version [ci-skip]", "version.c"),
+    ("Fix a typo", "docs/use.txt"),
+]
 
 
 def work_on_branches(team, clone):

@@ -120,7 +120,7 @@ def ten_faults(team, clones):
             lambda: revoke_the_token(team),
             ["second 413", "again", "no webhook"],
             "forge_rejected",
-            ["connection acme", "401"],
+            ["acme: ", "401"],
         ),
     ]
 
@@ -143,7 +143,7 @@ def test_each_of_ten_faults_sends_one_message(tmp_path):
             request = wait_for_message(team, len(reported), f"one of {[fault.name for fault in waiting]}")
             message = request.payload
             matches = [fault.name for fault in waiting if fault.is_reported_by(message)]
-            assert message["state"] == "open" and len(matches) == 1, summaries(team)
+            assert message["state"] == "open" and len(matches) == 1, f"{message['kind']}: {message['details']}"
             reported += matches
             delay_s = request.received_at - planted_at[matches[0]]
             print(f"{matches[0]}: {message['kind']} ({message['cause']}) after {delay_s:.0f} s: {message['details']}")

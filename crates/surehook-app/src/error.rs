@@ -18,8 +18,16 @@ pub struct AppError {
     pub hint: Option<Message>,
     /// The manifest key or form field that is at fault, if it is no setting or more specific, as `headers.NAME` is.
     pub key: Option<String>,
-    /// The kind of object, such as `endpoint`, whose name is unknown.
-    pub unknown_noun: Option<Box<str>>,
+    /// The kind of object whose name is unknown, if lists can be filtered by that kind.
+    pub unknown_noun: Option<FilterNoun>,
+}
+
+/// A kind of object by which lists can be filtered. The filter has the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
+pub enum FilterNoun {
+    Repository,
+    Endpoint,
 }
 
 /// The classes of failure that callers treat differently.
@@ -163,7 +171,7 @@ impl AppError {
             _ => format!("List them with: {list_command}"),
         };
         let error = Self::not_found(format!("There is no {noun} named {name}."));
-        Self { unknown_noun: Some(noun.into()), ..error }.code(ErrorCode::UnknownName).hint(hint)
+        Self { unknown_noun: noun.parse().ok(), ..error }.code(ErrorCode::UnknownName).hint(hint)
     }
 }
 

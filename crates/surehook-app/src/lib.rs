@@ -59,7 +59,7 @@ pub mod wording;
 use std::sync::Arc;
 
 pub use access::Caller;
-pub use error::{AppError, ErrorCode, ErrorKind};
+pub use error::{AppError, ErrorCode, ErrorKind, FilterNoun};
 pub use open_enum::OpenEnum;
 pub use paging::{Page, PageRequest};
 use surehook_core::model::problem::LocalProblems;

@@ -126,7 +126,8 @@ pub mod endpoints {
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
         BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, failing, has_alert_endpoint,
-        has_application_events, recent_aggregates, retained_settings, with_deliveries_of, with_filters,
+        has_application_events, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of,
+        with_filters,
     };
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::forge::HookDelivery;
-use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -215,12 +215,7 @@ pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, Datab
 
 /// Whether this endpoint, or another one with the same URL, selects ref updates.
 pub async fn url_receives_pushes(client: &impl Sql, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "
-        SELECT EXISTS (
-            SELECT FROM endpoints AS own JOIN endpoints AS e USING (url)
-             WHERE own.endpoint_id = $1 AND e.state <> 'removed'
-               AND (e.event_types IS NULL OR e.event_types && $2::text[]))";
-    Ok(client.query_one(sql, &[&endpoint_id, &PUSH_EVENT_TYPES.as_slice()]).await?.try_get(0)?)
+    endpoints::url_receives_any(client, endpoint_id, &PUSH_EVENT_TYPES).await
 }
 
 /// Whether there is a connection of this kind, and the endpoint takes this event from repositories but from none of those.

@@ -39,7 +39,7 @@ pub(super) async fn read(
 }
 
 async fn with_history(database: &Database, update: Update) -> Result<Option<SharedPush>, DatabaseError> {
-    let other_ref_was_built = "SELECT FROM expected_builds AS o WHERE o.state = 'finished' AND o.commit_sha = h.commit_sha AND o.ref <> $3::bytea";
+    let other_ref_was_built = "o.state = 'finished' AND o.commit_sha = h.commit_sha AND o.ref <> $3::bytea";
     let sql = format!(
         "WITH history AS MATERIALIZED (
              SELECT endpoint_id, commit_sha FROM expected_builds
@@ -52,9 +52,11 @@ async fn with_history(database: &Database, update: Update) -> Result<Option<Shar
                 (SELECT min(created_at) FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at > $2) AS replaced_at,
                 ARRAY(SELECT DISTINCT s.context FROM history AS h
                         JOIN commit_statuses AS s ON s.repository_id = $1 AND s.sha = h.commit_sha
-                       WHERE NOT EXISTS ({other_ref_was_built} AND o.ref BETWEEN 'refs/tags/' AND 'refs/tags0')) AS contexts,
+                       WHERE NOT EXISTS (SELECT FROM expected_builds AS o
+                                          WHERE {other_ref_was_built} AND o.ref BETWEEN 'refs/tags/' AND 'refs/tags0')) AS contexts,
                 ARRAY(SELECT DISTINCT h.endpoint_id FROM history AS h
-                       WHERE NOT EXISTS ({other_ref_was_built} AND o.endpoint_id = h.endpoint_id AND o.sequence > 0)) AS built_alone_by"
+                       WHERE NOT EXISTS (SELECT FROM expected_builds AS o
+                                          WHERE {other_ref_was_built} AND o.endpoint_id = h.endpoint_id AND o.sequence > 0)) AS built_alone_by"
     );
     let BuildTarget { repository_id, pushed_at, ref_name, event_id, .. } = &update.target;
     let name = ref_name.as_bytes();

@@ -51,8 +51,13 @@ impl DeadlineCheck<'_> {
     }
 
     async fn run_once(&mut self) {
-        // The pause between two runs must not count as an outage.
-        self.test.execute("UPDATE build_checks SET alive_at = now() + interval '1 hour'").await;
+        self.keep_alive().await;
         self.checker.run_once().await.expect("the check succeeds");
+        self.keep_alive().await;
+    }
+
+    /// The time between two runs must not count as an outage, for the next run or for the health checks.
+    async fn keep_alive(&self) {
+        self.test.execute("UPDATE build_checks SET alive_at = now() + interval '1 hour'").await;
     }
 }

@@ -249,7 +249,7 @@ impl<'a> Reconciler<'a> {
                     self.transfer(member, &found).await?;
                 }
                 Err(ForgeError::NotFound(_)) if self.is_redirected(member).await => {
-                    self.stop(member, Stopped::Gone).await?
+                    self.stop(member, Stopped::Gone).await?;
                 }
                 _ => return Ok(confirmed),
             }

@@ -85,6 +85,20 @@ pub async fn has_application_events(client: &impl Sql, event_types: Option<&[Str
     Ok(client.query_one(sql, &[&event_types]).await?.try_get(0)?)
 }
 
+/// Whether this endpoint, or another one with the same URL, lists one of these event types or has the default ones.
+pub async fn url_receives_any(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    event_types: &[&str],
+) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT EXISTS (
+            SELECT FROM endpoints AS own JOIN endpoints AS e USING (url)
+             WHERE own.endpoint_id = $1 AND e.state <> 'removed'
+               AND (e.event_types IS NULL OR e.event_types && $2::text[]))";
+    Ok(client.query_one(sql, &[&endpoint_id, &event_types]).await?.try_get(0)?)
+}
+
 /// Those of these endpoints that have a filter. Filters withhold only pushes.
 pub async fn with_filters(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
     let sql = "SELECT endpoint_id FROM endpoints

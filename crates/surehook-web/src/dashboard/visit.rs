@@ -127,10 +127,9 @@ impl Visit {
 
     /// Assigns the error about an unknown name to the filter that has this name.
     fn at_filter(&self, error: AppError) -> AppError {
-        let is_named = |filter: &&str| error.unknown_noun.as_deref() == Some(*filter) && self.params().has(filter);
-        match ["repository", "endpoint"].into_iter().find(is_named) {
-            Some(filter) => error.at(filter),
-            None => error,
+        match error.unknown_noun.map(<&str>::from) {
+            Some(filter) if self.params().has(filter) => error.at(filter),
+            _ => error,
         }
     }
 

@@ -245,5 +245,5 @@ async fn allow_long_tasks(progress: &LoopProgress) {
         progress.mark_busy();
         tokio::time::sleep(PROGRESS_EVERY).await;
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
