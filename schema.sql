@@ -63,8 +63,9 @@
 --  46. crates/surehook-outbox/migrations/20261231_event_type_globs.sql
 --  47. crates/surehook-outbox/migrations/20261231_move_staged.sql
 --  48. crates/surehook-outbox/migrations/20270101_retained_settings.sql
---  49. crates/surehook-outbox/migrations/20270102_cause_codes.sql
---  50. crates/surehook-outbox/migrations/20270102_excluded_scopes.sql
+--  49. crates/surehook-outbox/migrations/20270102_builds_per_ref.sql
+--  50. crates/surehook-outbox/migrations/20270102_cause_codes.sql
+--  51. crates/surehook-outbox/migrations/20270102_excluded_scopes.sql
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -183,6 +184,8 @@ CREATE TABLE endpoints (
     -- The values that an upgrade has set to keep the behavior of an earlier release, by column. A manifest that omits
     -- such a setting does not reset that value.
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- Whether refs that are pushed to one commit together need a build for each ref, or one for the commit.
+    expect_build_per text NOT NULL DEFAULT 'ref'::text,
     -- An event must match none of these elements, which are like those of scopes. Applies only if scopes has the
     -- aggregate_id (exclusions).
     excluded_scopes jsonb,
@@ -199,6 +202,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
     CONSTRAINT endpoints_excluded_scopes_check CHECK (jsonb_typeof(excluded_scopes) = 'array'::text),
+    CONSTRAINT endpoints_expect_build_per_check CHECK (expect_build_per = ANY (ARRAY['ref'::text, 'commit'::text])),
     CONSTRAINT endpoints_expect_pull_requests_check CHECK (expect_pull_requests = ANY (ARRAY['all'::text,
         'no-forks'::text, 'none'::text])),
     CONSTRAINT endpoints_expect_result_within_s_check CHECK (expect_result_within_s >= 1

@@ -15,7 +15,6 @@ from harness.work import (
     open_pull_request,
     push_and_build,
     push_code_and_then_docs,
-    summaries,
     wait_for_message,
 )
 
@@ -75,17 +74,22 @@ def stop_the_deployment_server(team, clone):
     commit_and_push(clone)
 
 
-def disable_the_webhook(team, clone):
-    push_and_build(team, clone)
-    team.forge.request("PATCH", team.hook_path, {"active": False})
-    for _ in range(4):
-        push_and_build(team, clone)
+def push_and_capture(team, clone):
+    commit = commit_and_push(clone)
+    repository = f"--repo=acme/{clone.directory.name}"
+    wait_for("the push to be captured", lambda: commit in str(team.surehook("event", "list", repository)))
 
 
 def change_the_secret(team, clone):
     (team.buildbot.directory / "secret").write_text("another secret")
-    commit_and_push(clone)
-    wait_for("the push to be captured", lambda: team.surehook("event", "list", "--repo=acme/shop"))
+    push_and_capture(team, clone)
+
+
+def disable_the_webhook(team, clone):
+    """It is the last fault with a push, because every repository that is pushed to afterward is affected too."""
+    team.forge.request("PATCH", team.hook_path, {"active": False})
+    for _ in range(4):
+        push_and_capture(team, clone)
 
 
 def revoke_the_token(team):
@@ -106,32 +110,25 @@ def ten_faults(team, clones):
         Fault("pull request", at("mobile", ignore_pull_requests), ["hang"], missing, ["acme/mobile", "no status"]),
         Fault("again", at("billing", ignore_pushes_again), ["pull request"], missing, ["acme/billing", "works"]),
         Fault(
-            "no webhook", at("manual", disable_the_webhook), ["pull request"], "forge_hooks_rejected", ["acme/manual"]
-        ),
-        Fault(
             "secret",
             at("shop", change_the_secret),
-            ["second 413", "again", "no webhook"],
+            ["second 413", "again", "down"],
             "endpoint_failing",
             ["acme/shop", "HTTP 400"],
         ),
-        Fault(
-            "token",
-            lambda: revoke_the_token(team),
-            ["second 413", "again", "no webhook"],
-            "forge_rejected",
-            ["acme: ", "401"],
-        ),
+        Fault("no webhook", at("handbook", disable_the_webhook), ["secret"], "forge_hooks_rejected", ["acme/handbook"]),
+        Fault("token", lambda: revoke_the_token(team), ["no webhook"], "forge_rejected", ["acme: ", "401"]),
     ]
 
 
 def test_each_of_ten_faults_sends_one_message(tmp_path):
-    repositories = ["api", "web", "billing", "search", "site", "mobile", "manual", "shop"]
+    repositories = ["api", "web", "billing", "search", "site", "mobile", "shop"]
     with teams.start(tmp_path, repositories) as (team, clones):
         # The refused pushes then become dead letters during the test, which must send no second message.
         team.surehook("endpoint", "set", "ci", "--retry-max-delay=60s")
         for name in ("api", "billing", "mobile"):
             push_and_build(team, clones[name])
+        push_and_capture(team, clones["handbook"])
         faults = ten_faults(team, clones)
         planted_at, reported = {}, []
         while len(reported) < len(faults):

@@ -138,5 +138,12 @@ mod unwind_safety {
         )+};
     }
 
-    unwind_safe!(crate::Liveness, crate::Wake, crate::model::clock::DatabaseClock, crate::store::MasterKeys);
+    unwind_safe!(
+        crate::supervision::loops::LoopProgress,
+        crate::worker::Worker,
+        crate::Liveness,
+        crate::Wake,
+        crate::model::clock::DatabaseClock,
+        crate::store::MasterKeys
+    );
 }
