@@ -74,6 +74,11 @@ pub const OUTBOX: &[Migration] = migrations![
     "20270102_builds_per_ref",
     "20270102_cause_codes",
     "20270102_excluded_scopes",
+    "20270103_owners",
+    "20270103_failing_endpoints",
+    "20270103_fair_fan_out",
+    "20270103_erasure",
+    "20270103_application_tests",
 ];
 
 /// From this migration on, `functions.sql` applies.
