@@ -1,3 +1,10 @@
 -- An endpoint can belong to a customer of the application.
 
-ALTER TABLE endpoints ADD COLUMN owner text;
+ALTER TABLE endpoints
+    ADD COLUMN owner text CHECK (char_length(owner) BETWEEN 1 AND 255 AND owner !~ '[\x01-\x1f\x7f]');
+
+COMMENT ON COLUMN endpoints.owner IS
+    'The customer that the endpoint and its log belong to, as the application names them. NULL: the operator. Once set, surehook never changes it.';
+
+-- Removed endpoints are included, because their log still belongs to the owner.
+CREATE INDEX endpoints_by_owner ON endpoints (owner) WHERE owner IS NOT NULL;

@@ -120,6 +120,7 @@ pub mod endpoints {
     pub use crate::model::client_identity::{
         CertificateSummary, ClientIdentity, IDENTITY_BYTES_MAX, NewClientIdentity,
     };
+    pub use crate::model::owner::check_owner;
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};

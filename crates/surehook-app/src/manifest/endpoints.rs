@@ -62,6 +62,7 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
     let mut values = options(settings);
     values.extend(members(json!({
         "url": url,
+        "owner": settings.owner,
         "format": format.as_str(),
         "event_types": event_types.unwrap_or_default(),
         "secret": expose(&settings.secret),

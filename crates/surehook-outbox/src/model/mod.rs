@@ -10,6 +10,7 @@ pub mod endpoint;
 pub(crate) mod failure;
 pub mod mask;
 pub(crate) mod memory;
+pub(crate) mod owner;
 pub mod pace;
 pub(crate) mod path_keys;
 pub(crate) mod random;

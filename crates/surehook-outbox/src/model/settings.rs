@@ -15,6 +15,7 @@ use super::endpoint::{
     Conflict, EndpointState, HEADERS_MAX, InvalidSetting, OnDead, Scope, check_name, invalid, parse_url,
     subscriber_name,
 };
+use super::owner::check_owner;
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
 use super::setting_error::SettingError;
@@ -36,6 +37,8 @@ const DEFAULT_TIMEOUT_MS: i32 = 10_000;
 macro_rules! __endpoint_options {
     ($generate:ident) => {
         $generate! {
+            /// The customer that the endpoint belongs to: a name that the application chooses. Once set, it cannot change.
+            owner(String) -> Option<String> { default: None, parse: owner, retries: false }
             /// Whether each repository's events are delivered in order.
             ordered(bool) -> bool { default: true, parse: Ok, retries: false }
             /// After a dead letter, `skip` continues with the next delivery and `block` waits for an operator.
@@ -309,6 +312,11 @@ fn one_of(choices: &[&str]) -> impl Fn(String) -> Result<String, String> {
         true => Ok(value),
         false => Err(format!("{value:?} is not one of {}", choices.join(", "))),
     }
+}
+
+fn owner(name: String) -> Result<Option<String>, String> {
+    check_owner(&name)?;
+    Ok(Some(name))
 }
 
 fn conflict(value: String) -> Result<String, String> {

@@ -41,6 +41,7 @@ settings! {
     CaCertificates: "--ca-file", Some("CA certificates");
 
     // Endpoints.
+    Owner: "--owner", Some("Owner");
     Format: "--format", Some("Payload format");
     Repositories: "--repo", Some("Repository");
     AggregateId: "--aggregate", Some("Aggregate id");

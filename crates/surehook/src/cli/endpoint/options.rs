@@ -21,6 +21,9 @@ use crate::cli::values::{parse_header, parse_ms, parse_s};
 /// Retry limits, request options, filters and templates.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OptionArgs {
+    /// The customer that the endpoint belongs to, as your application names them. Once set, it cannot change
+    #[arg(long, value_name = "OWNER")]
+    owner: Option<String>,
     /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     timeout: Option<i32>,
@@ -133,6 +136,7 @@ impl OptionArgs {
         let globs = |given: Vec<Pattern>| non_empty(given.into_iter().map(String::from).collect());
         let refs = self.refs.into_filter();
         Ok(EndpointPatch {
+            owner: self.owner,
             timeout_ms: self.timeout,
             adaptive_timeout: self.adaptive_timeout,
             retry_max_delay_ms: self.retry_max_delay,
@@ -189,6 +193,7 @@ impl OptionArgs {
 /// One row per option, named after its flag. The value is empty if the option is not in use.
 pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let OptionsView {
+        owner,
         ordered,
         on_dead,
         conflict,
@@ -225,6 +230,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
+        ("owner", owner.unwrap_or_default()),
         ("ordered", yes_no(ordered)),
         ("allow private", yes_no(allow_private)),
         ("timeout", milliseconds(timeout_ms)),

@@ -83,6 +83,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
     let patch = EndpointPatch {
         url: text("url"),
         replace_url: is_edited("url"),
+        owner: text("owner"),
         repository: None,
         // An emptied field is an error, unless an aggregate id replaces it.
         repositories: (is_cleared("repository") && !form.has("aggregate_id")).then(Vec::new),
@@ -185,11 +186,13 @@ pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> M
     let url = if needs_url { url.required() } else { url };
     let private = Field::new("allow_private", "Allow private addresses")
         .hint("For a receiver on this machine or on your own network.");
+    let owner = Field::new("owner", "Owner").hint("Only for a customer's endpoint. Once set, it cannot change.");
     html! {
         (url.input(values.text("url")))
         (private.checkbox(values.has("allow_private")))
         // Not a password field, which a browser would fill with the saved access token.
         (Field::new("secret", "Signing secret").hint(secret_hint).input(""))
+        (owner.input(values.text("owner")))
     }
 }
 
