@@ -159,3 +159,28 @@ async fn the_worker_applies_retention_and_deregisters_when_dropped() {
     drop(worker);
     until("SELECT count(*) = 0 FROM events.outbox_workers").await;
 }
+
+#[tokio::test]
+async fn an_owned_endpoint_needs_a_scope_and_replaces_nobody_elses() {
+    let ((database, outbox), receiver) = (migrated().await, Receiver::accepting().await);
+    let endpoint = |name: &str| outbox.endpoint(name, receiver.url("/")).allow_private(true);
+    let owned = |name: &str, owner: &str| endpoint(name).owner(owner).scope(Scope::Group(owner.into()));
+    assert_eq!(invalid_setting(endpoint("hook").owner("acme").save().await), "scopes");
+    assert_eq!(invalid_setting(owned("hook", "").save().await), "owner");
+
+    owned("hook", "acme").save().await.unwrap();
+    endpoint("hook").owner("acme").save().await.unwrap();
+    endpoint("hook").save().await.unwrap();
+    endpoint("billing").save().await.unwrap();
+    for name in ["hook", "billing"] {
+        assert_eq!(invalid_setting(owned(name, "globex").save().await), "name");
+    }
+
+    let client = postgres::connect(database.url()).await;
+    let sql = "SELECT array_agg(concat_ws(' ', name, owner, aggregate_group) ORDER BY name) FROM events.endpoints";
+    assert_eq!(client.query_one(sql, &[]).await.unwrap().get::<_, Vec<String>>(0), ["billing", "hook acme acme"]);
+    for name in ["", "a/b", "a*", "[", "a\\", "!a", " a", "a\n"] {
+        let error = client.execute("UPDATE events.endpoints SET owner = $1", &[&name]).await.unwrap_err();
+        assert_eq!(error.code().map(tokio_postgres::error::SqlState::code), Some("23514"), "{name:?}");
+    }
+}

@@ -8,6 +8,7 @@ mod forges;
 mod git_http;
 mod health;
 mod history;
+mod owned_endpoints;
 mod pages;
 mod problems;
 mod scrapes;

@@ -60,6 +60,20 @@ def test_endpoint_name(api, idle, limit):
     assert_boundary(api, "POST /endpoints", lambda n: {"name": "e" * n, "settings": idle}, limit)
 
 
+@covers_each(
+    "field,value",
+    ("Owner", "owner", lambda n: "o" * n),
+    ("Event types of an owned endpoint", "event_types", lambda n: numbered("t", n)),
+    ("Event type of an owned endpoint", "event_types", lambda n: ["t" * n]),
+    ("Wildcards of an owned endpoint", "event_types", lambda n: ["?" * n]),
+)
+def test_owned_endpoints(api, idle, limit, field, value):
+    def body(n):
+        return {"name": f"owned-{field}-{n}", "settings": idle | {"owner": "acme", field: value(n)}}
+
+    assert_boundary(api, "POST /endpoints", body, limit)
+
+
 @covers("URL")
 def test_urls(api, idle, limit):
     for operation, field in ((ENDPOINT, "url"), (REPOSITORY, "web_url")):

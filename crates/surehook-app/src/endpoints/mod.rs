@@ -3,7 +3,9 @@
 pub mod backfill;
 mod credentials;
 mod errors;
+mod flag_names;
 pub(crate) mod mismatches;
+mod owned;
 mod patch;
 mod preview;
 pub mod probe;
@@ -21,6 +23,7 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use utoipa::ToSchema;
 
+pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
 pub(crate) use self::read::named_like;
@@ -114,9 +117,12 @@ pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppErr
     let found = endpoints::find(&app.database.session().await?, name).await;
     match found {
         Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
-            let names: Vec<_> =
-                endpoints::list(&app.database, false).await?.into_iter().map(|found| found.name).collect();
-            Err(AppError::unknown_name("endpoint", name, &names, "surehook endpoint list"))
+            let all = endpoints::list(&app.database, false).await?;
+            let names = Vec::from_iter(all.iter().map(|found| found.name.clone()));
+            let error = AppError::unknown_name("endpoint", name, &names, "surehook endpoint list");
+            // An application may show the error to one customer, so it must not name the endpoints of others.
+            let has_owners = all.iter().any(|found| found.settings.owner.is_some());
+            Err(if has_owners { error.hint("List them with: surehook endpoint list") } else { error })
         }
         found => Ok(found?),
     }

@@ -25,7 +25,8 @@ macro_rules! define_patch {
     ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
         /// Endpoint settings. An omitted one keeps its value, or its default in a new endpoint. Lists replace the stored list.
         #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
-        #[serde(default, deny_unknown_fields)]
+        // The module `flag_names` wraps the derived code.
+        #[serde(remote = "Self", default, deny_unknown_fields)]
         #[schema(as = EndpointSettings)]
         pub struct EndpointPatch {
             /// The URL that webhooks are sent to. Its path and query may be a template.
@@ -211,6 +212,10 @@ impl EndpointPatch {
 
     /// The fixed part of the URL, and the template of its path if it has one.
     fn split_url(&self) -> Result<Option<(&str, Option<String>)>, ConfigureError> {
+        // A customer has chosen this URL, so its braces are ordinary characters.
+        if self.owner.is_some() {
+            return Ok(self.url.as_deref().map(|url| (url.trim(), None)));
+        }
         self.url
             .as_deref()
             .map(|url| template::split_url(url.trim()))
@@ -274,7 +279,7 @@ mod tests {
     #[test]
     fn requests_are_validated_without_the_command_line() {
         let settings = |value| from_value::<EndpointPatch>(value).unwrap();
-        assert!(from_value::<EndpointPatch>(json!({ "branch": ["main"] })).is_err());
+        assert!(from_value::<EndpointPatch>(json!({ "branchs": ["main"] })).is_err());
         assert!(settings(json!({ "repository": "a", "aggregate_id": "b" })).check_exclusions().is_err());
         assert!(settings(json!({ "branches": ["^main$"] })).routing(Routing::default()).is_err());
     }

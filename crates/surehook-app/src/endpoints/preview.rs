@@ -4,7 +4,7 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 
-use super::CreateEndpoint;
+use super::{CreateEndpoint, owned};
 use crate::{App, AppError};
 
 /// The endpoint as [`super::create`] would store it, with its routing and warnings.
@@ -19,7 +19,8 @@ pub(crate) async fn preview(
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
-    let warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    warnings.extend(owned::wide_scope_warning(&endpoint));
     transaction.rollback().await?;
     Ok((endpoint, routing, warnings))
 }

@@ -19,9 +19,9 @@ use surehook_outbox::store::undelivered;
 use surehook_store::departures;
 use utoipa::ToSchema;
 
-use super::find;
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
+use super::{find, owned};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -38,7 +38,8 @@ pub struct CreateEndpoint {
     /// Subscribes to alerts instead of a repository.
     #[serde(default)]
     pub alerts: bool,
-    /// First delivers the events recorded since this time.
+    /// First delivers the events recorded since this time. Also accepted as `backfill`.
+    #[serde(alias = "backfill")]
     pub backfill_since: Option<TimeSpec>,
     /// A secret is generated if none is given.
     pub settings: EndpointPatch,
@@ -77,7 +78,8 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
-    let warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
+    warnings.extend(owned::wide_scope_warning(&endpoint));
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
     let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
     let job = match &backfill {
@@ -105,7 +107,10 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
             settings.optional_repositories.insert(Selector::split_sign(&text).1.to_owned());
         }
     }
-    app.audited("endpoint.update", stored.name.clone(), settings.audit_details(), apply(app, stored, &settings)).await
+    let details = settings.audit_details();
+    // The owner decides how the other settings are read.
+    settings.owner = settings.owner.or_else(|| stored.settings.owner.clone());
+    app.audited("endpoint.update", stored.name.clone(), details, apply(app, stored, &settings)).await
 }
 
 async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
@@ -133,11 +138,13 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     let stored = Routing::load(&transaction, endpoint_id).await?;
     let was_invalid = stored.error.is_some();
     let routing = settings.routing(stored)?;
+    owned::check_routing(&endpoint, &routing)?;
     let is_repaired = was_invalid && routing.error.is_none();
     let mut warnings = Vec::new();
     if routing.error.is_none() {
         warnings = configure::save(&transaction, &endpoint, &routing).await?;
     }
+    warnings.extend(owned::wide_scope_warning(&endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"
@@ -240,6 +247,11 @@ impl CreateEndpoint {
             return Err(AppError::invalid("A new endpoint has no rotation to end.").hint("Omit end_rotation."));
         }
         if self.alerts {
+            if settings.owner.is_some() {
+                return Err(AppError::invalid("An endpoint for alerts cannot have an owner.")
+                    .about(Setting::Owner)
+                    .hint("Alerts are for the operator, and name the endpoints of every customer."));
+            }
             if settings.scopes.is_some() || settings.event_types.is_some() || self.backfill_since.is_some() {
                 return Err(AppError::invalid("An endpoint for alerts takes no repository, event types or backfill.")
                     .about(Setting::Alerts)

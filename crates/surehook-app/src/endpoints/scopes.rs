@@ -43,6 +43,10 @@ impl EndpointPatch {
                 Err(error) if error.kind == ErrorKind::NotFound && self.optional_repositories.contains(name) => {
                     Selector::Pattern(name.to_owned())
                 }
+                // The usual hint names other repositories, which may be those of other customers.
+                Err(error) if error.kind == ErrorKind::NotFound && self.owner.is_some() => {
+                    return Err(error.about(Setting::Repositories).hint("Name a repository, GROUP/* or a glob."));
+                }
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
                 scope => scope.map_err(|error| error.about(Setting::Repositories))?,
             };

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
-use super::values::{HEADER_PREFIX, Values, members, missing, request, take};
+use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
 use super::{Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
@@ -126,8 +126,9 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
 }
 
 /// An application creates these itself, so a manifest's author may not know of them.
-pub(super) fn is_subscriber(values: &Values) -> bool {
-    values.get("url").and_then(Value::as_str).is_some_and(|url| url.starts_with("subscriber:"))
+pub(super) fn is_managed_by_application(values: &Values) -> bool {
+    let is_subscriber = values.get("url").and_then(Value::as_str).is_some_and(|url| url.starts_with("subscriber:"));
+    is_subscriber || values.contains_key("owner")
 }
 
 fn create_request(name: &str, mut values: Values) -> Result<CreateEndpoint, AppError> {
@@ -155,6 +156,10 @@ pub(super) async fn check(
     stored: Option<&Values>,
     plan: &mut Plan,
 ) -> Result<Values, AppError> {
+    if stored.and_then(|stored| stored.get("owner")).is_some_and(|owner| values.get("owner") != Some(owner)) {
+        return Err(at_key("owner", AppError::conflict("owner cannot be changed."))
+            .hint("Declare another endpoint under a new name."));
+    }
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();

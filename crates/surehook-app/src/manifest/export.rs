@@ -17,7 +17,7 @@ const PREAMBLE: &str = "# Apply with: surehook apply -f FILE\n\
     # Secrets are not exported. With keep = true, an unset variable leaves the stored value unchanged.\n";
 
 /// The keys that begin a table. The others follow in alphabetical order.
-const LEADING_KEYS: [&str; 7] = ["kind", "url", "org", "repositories", "aggregate_id", "alerts", "format"];
+const LEADING_KEYS: [&str; 8] = ["kind", "owner", "url", "org", "repositories", "aggregate_id", "alerts", "format"];
 
 /// An installation's settings.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -11,8 +11,9 @@ use super::document::{Entry, Reference, Source};
 use super::values::{HEADER_PREFIX, Values};
 use super::{Kind, Problems};
 
-/// These have no default to return to: the server generates a secret, and the first push selects a branch.
-const KEPT_IF_OMITTED: [&str; 2] = ["secret", "default_branch"];
+/// These have no default to return to: the server generates a secret, the first push selects a branch, and an owner is
+/// permanent.
+const KEPT_IF_OMITTED: [&str; 3] = ["secret", "default_branch", "owner"];
 const NEVER_REDIRECTED: &str = "a stored credential is never sent to another server";
 
 /// Fills in the referenced values. Returns the unset variables whose stored values were kept, or `None` if a value is

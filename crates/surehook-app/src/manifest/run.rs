@@ -217,7 +217,7 @@ fn undeclared(entries: &[Entry], installation: &Installation) -> Vec<(Kind, Stri
     let declared = BTreeSet::from_iter(entries.iter().map(|entry| (entry.kind, entry.name.clone())));
     let removable = installation.iter().filter(|((kind, _), values)| match kind {
         Kind::Repository => false,
-        Kind::Endpoint => !endpoints::is_subscriber(values),
+        Kind::Endpoint => !endpoints::is_managed_by_application(values),
         Kind::Remote | Kind::Forge => true,
     });
     removable.map(|(key, _)| key.clone()).filter(|key| !declared.contains(key)).rev().collect()

@@ -2,6 +2,7 @@
 
 mod input;
 mod lifecycle;
+mod owners;
 mod portability;
 mod renames;
 mod retained;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Error;
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
+use crate::model::endpoint::{Endpoint, Scope, invalid, subscriber_name};
 use crate::model::scope::Selector;
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
@@ -26,6 +26,15 @@ pub struct EndpointBuilder {
 impl EndpointBuilder {
     pub(super) fn new(database: Database, name: String, url: String) -> Self {
         Self { database, name, url, settings: SettingsChange::default() }
+    }
+
+    /// The customer that the endpoint belongs to, as your application names them. Default: none, or the stored owner.
+    ///
+    /// An owner does not select events, so a new endpoint also needs a [`scope`](Self::scope). An endpoint of another
+    /// owner, or of none, is never updated: its name counts as taken.
+    pub fn owner(mut self, owner: impl Into<String>) -> Self {
+        self.settings.owner = Some(owner.into());
+        self
     }
 
     /// The signing secret. Default: a random one, available from [`Endpoint::expose_secret`].
@@ -102,11 +111,14 @@ impl EndpointBuilder {
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let endpoint = match endpoint_rows::find(&transaction, name).await {
-            // `find` also matches ids, hence the comparison of names.
-            Ok(stored) if stored.name == *name && subscriber_name(&stored.settings.url) == subscriber_name(url) => {
+            Ok(stored) if self.declares(&stored) => {
                 endpoint_rows::update(&transaction, name, change).await.map_err(SaveError::released)
             }
             Ok(_) => Err(EndpointError::NameTaken(name.clone())),
+            // The default scope would send every customer's events to this one.
+            Err(EndpointError::NotFound(_)) if settings.owner.is_some() && settings.scope.is_none() => {
+                Err(invalid("scopes", "an owned endpoint needs a scope, such as the group of its owner").into())
+            }
             Err(EndpointError::NotFound(_)) => {
                 endpoint_rows::add(&transaction, name, NATIVE, change).await.map_err(SaveError::released)
             }
@@ -114,6 +126,13 @@ impl EndpointBuilder {
         }?;
         transaction.commit().await?;
         Ok(endpoint)
+    }
+
+    /// Whether this is the endpoint to update. `find` also matches ids, hence the comparison of names.
+    fn declares(&self, stored: &StoredEndpoint) -> bool {
+        stored.name == self.name
+            && subscriber_name(&stored.settings.url) == subscriber_name(&self.url)
+            && (self.settings.owner.is_none() || self.settings.owner == stored.settings.owner)
     }
 }
 

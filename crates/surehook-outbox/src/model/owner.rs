@@ -1,7 +1,24 @@
-//! The owner of an endpoint: the name that an application gives to one of its customers.
+//! The owner of an endpoint, and the rules that make it safe to fill an owned endpoint with a customer's input.
+
+use super::endpoint::{InvalidSetting, invalid, subscriber_name};
+use super::settings::Settings;
 
 /// The longest name of an owner, in characters.
 const OWNER_CHARS_MAX: usize = 255;
+/// An application builds scopes such as `OWNER/*`, which must never select another owner's aggregates.
+const SCOPE_SYNTAX: [char; 8] = ['/', '*', '?', '[', ']', '{', '}', '\\'];
+
+/// The most event types of an owned endpoint.
+const EVENT_TYPES_MAX: usize = 256;
+/// The longest type that `outbox_publish` accepts.
+const EVENT_TYPE_BYTES_MAX: usize = 200;
+/// Globs are compiled during the fan-out, which all owners share. One with a few hundred wildcards takes seconds.
+const WILDCARDS_MAX: usize = 32;
+
+/// The types of surehook's own events start with this.
+const RESERVED_TYPES: &str = "surehook.";
+/// These reserved types are about one owner's endpoint, and reach no other owner.
+const OWNER_TYPES: &str = "surehook.endpoint.";
 
 /// Validates the name of an owner, and returns the problem. Names are compared exactly, so none is normalized.
 ///
@@ -17,5 +34,72 @@ pub fn check_owner(name: &str) -> Result<(), String> {
     if name.trim() != name {
         return Err("it starts or ends with a space".into());
     }
+    if name.contains(SCOPE_SYNTAX) || name.starts_with('!') {
+        return Err(r"it cannot contain / * ? [ ] { } \ or start with !, which have a meaning in scopes".into());
+    }
     Ok(())
+}
+
+/// An endpoint's log, secret and pending deliveries belong to its owner, so an owner is never replaced or removed.
+/// The error does not name the stored owner, because another customer may read it.
+pub(super) fn check_change(stored: Option<&str>, requested: Option<&str>) -> Result<(), InvalidSetting> {
+    match stored.zip(requested) {
+        Some((stored, requested)) if stored != requested => {
+            Err(invalid("owner", "it cannot be changed or removed; add another endpoint instead"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Validates the settings of an endpoint that has an owner.
+pub(super) fn check_settings(settings: &Settings) -> Result<(), InvalidSetting> {
+    if subscriber_name(&settings.url).is_some() {
+        return Err(invalid("url", "it must begin with http:// or https://"));
+    }
+    let event_types = settings.event_types.as_deref().unwrap_or_default();
+    check_event_types(event_types).map_err(|problem| invalid("event_types", problem))?;
+
+    let in_types: usize = event_types.iter().map(|glob| count_wildcards(glob)).sum();
+    let scopes = settings.scopes.iter().filter_map(|scope| scope.text(|_| None));
+    let in_scopes: usize = scopes.map(|glob| count_wildcards(&glob)).sum();
+    if in_types + in_scopes > WILDCARDS_MAX {
+        let setting = if in_types > in_scopes { "event_types" } else { "scopes" };
+        return Err(invalid(setting, format!("the globs have more than {WILDCARDS_MAX} wildcards and alternatives")));
+    }
+    Ok(())
+}
+
+fn check_event_types(event_types: &[String]) -> Result<(), String> {
+    if event_types.len() > EVENT_TYPES_MAX {
+        return Err(format!("there are more than {EVENT_TYPES_MAX}"));
+    }
+    for name in event_types {
+        if name.len() > EVENT_TYPE_BYTES_MAX || name.contains(char::is_control) {
+            return Err(format!("each must be one line of at most {EVENT_TYPE_BYTES_MAX} bytes"));
+        }
+        if name.starts_with(RESERVED_TYPES) && !name.starts_with(OWNER_TYPES) {
+            return Err(format!("{name:?} is only for endpoints without an owner"));
+        }
+    }
+    Ok(())
+}
+
+/// A final `*` is not counted, because it only makes the glob a prefix.
+fn count_wildcards(glob: &str) -> usize {
+    let glob = glob.strip_suffix('*').unwrap_or(glob);
+    let alternatives = if glob.contains('{') { glob.matches(',').count() } else { 0 };
+    glob.matches(['*', '?', '[', '{']).count() + alternatives
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_final_star_is_free() {
+        let cases = [("order.paid", 0), ("a,b", 0), ("acme/*", 0), ("**", 1), ("*.v[12]", 2), ("?.{a,b,c}*", 4)];
+        for (glob, wildcards) in cases {
+            assert_eq!(count_wildcards(glob), wildcards, "{glob}");
+        }
+    }
 }

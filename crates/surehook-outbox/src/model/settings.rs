@@ -15,7 +15,7 @@ use super::endpoint::{
     Conflict, EndpointState, HEADERS_MAX, InvalidSetting, OnDead, Scope, check_name, invalid, parse_url,
     subscriber_name,
 };
-use super::owner::check_owner;
+use super::owner::{self, check_owner};
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
 use super::setting_error::SettingError;
@@ -38,7 +38,7 @@ macro_rules! __endpoint_options {
     ($generate:ident) => {
         $generate! {
             /// The customer that the endpoint belongs to: a name that the application chooses. Once set, it cannot change.
-            owner(String) -> Option<String> { default: None, parse: owner, retries: false }
+            owner(String) -> Option<String> { default: None, parse: owner_name, retries: false }
             /// Whether each repository's events are delivered in order.
             ordered(bool) -> bool { default: true, parse: Ok, retries: false }
             /// After a dead letter, `skip` continues with the next delivery and `block` waits for an operator.
@@ -205,6 +205,9 @@ impl Settings {
     pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), SettingError> {
         check_name(name)?;
         self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
+        if self.owner.is_some() {
+            owner::check_settings(self)?;
+        }
         if subscriber_name(&self.url).is_some() && format != NATIVE {
             return Err(invalid("format", "in-process subscribers support only the native format").into());
         }
@@ -251,6 +254,7 @@ impl SettingsChange {
 
     /// Validates each given value on its own, and copies it. [`Settings::check`] validates the result.
     pub(crate) fn apply(mut self, settings: &mut Settings) -> Result<(), SettingError> {
+        owner::check_change(settings.owner.as_deref(), self.owner.as_deref())?;
         settings.timeout_fixed |= self.timeout_ms.is_some();
         if self.expect_status.clone().map(context_glob) == Some(Ok(None)) {
             settings.expect_within_s = None;
@@ -314,7 +318,7 @@ fn one_of(choices: &[&str]) -> impl Fn(String) -> Result<String, String> {
     }
 }
 
-fn owner(name: String) -> Result<Option<String>, String> {
+fn owner_name(name: String) -> Result<Option<String>, String> {
     check_owner(&name)?;
     Ok(Some(name))
 }

@@ -221,6 +221,9 @@ async fn save(
     let reset_timeout = change.reset_timeout;
     change.apply(&mut settings)?;
     settings.check(name, format)?;
+    if settings.owner.is_some() && is_id_of_another_endpoint(client, name, endpoint_id).await? {
+        return Err(EndpointError::NameTaken(name.into()).into());
+    }
     let cipher = Cipher::current(client).await?;
     let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
     let key_id = cipher.key_id();
@@ -275,6 +278,13 @@ async fn save(
         }
         Err(error) => Err(error.into()),
     }
+}
+
+/// A name takes precedence over an id, so an endpoint with such a name would get the changes that are meant for the other.
+async fn is_id_of_another_endpoint(client: &impl Sql, name: &str, own_id: Uuid) -> Result<bool, DatabaseError> {
+    let Ok(id) = Uuid::parse_str(name) else { return Ok(false) };
+    let sql = "SELECT FROM endpoints WHERE endpoint_id = $1 AND endpoint_id <> $2";
+    Ok(client.query_opt(sql, &[&id, &own_id]).await?.is_some())
 }
 
 pub(super) fn new_secret() -> Result<SecretString, DatabaseError> {

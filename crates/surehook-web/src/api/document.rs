@@ -1,6 +1,7 @@
 //! Completes the OpenAPI document with the parts that all operations share.
 
 use serde_json::{Value, json};
+use surehook_app::endpoints::flag_schemas;
 use utoipa::openapi::path::{Parameter, ParameterBuilder, ParameterIn};
 use utoipa::openapi::{RefOr, Required, Schema};
 use utoipa::{IntoParams, OpenApi, PartialSchema};
@@ -40,6 +41,9 @@ pub(super) fn complete(generated: &utoipa::openapi::OpenApi) -> Value {
         for (_, operation) in operations.as_object_mut().into_iter().flatten() {
             complete_operation(noun, operation);
         }
+    }
+    for (name, schema) in flag_schemas() {
+        document["components"]["schemas"]["EndpointSettings"]["properties"][name] = schema;
     }
     let schemas = document["components"]["schemas"].clone();
     simplify(&mut document["components"]["schemas"], &schemas);

@@ -230,7 +230,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
-        ("owner", owner.unwrap_or_default()),
+        ("owner", cell(&owner.unwrap_or_default(), 255)),
         ("ordered", yes_no(ordered)),
         ("allow private", yes_no(allow_private)),
         ("timeout", milliseconds(timeout_ms)),

@@ -79,3 +79,30 @@ impl SetArgs {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Command;
+    use serde_json::{from_value, json};
+    use surehook_app::endpoints::CreateEndpoint;
+
+    use super::*;
+    use crate::cli::endpoint_add::AddArgs;
+
+    #[test]
+    fn the_api_takes_every_flag_that_names_no_file() {
+        let is_field = |name: &str| {
+            let setting = from_value::<EndpointPatch>(json!({ name: null })).err();
+            let other = from_value::<CreateEndpoint>(json!({ name: null })).err();
+            [setting, other].iter().any(|error| !error.as_ref().is_some_and(|e| e.to_string().starts_with("unknown")))
+        };
+        assert!(!is_field("no_such_flag"));
+        let commands = [AddArgs::augment_args(Command::new("add")), SetArgs::augment_args(Command::new("set"))];
+        for argument in commands.iter().flat_map(Command::get_arguments) {
+            let names_file = argument.get_value_names().is_some_and(|names| names[0] == "FILE");
+            if let Some(flag) = argument.get_long().filter(|_| !names_file) {
+                assert!(is_field(&flag.replace('-', "_")), "--{flag}");
+            }
+        }
+    }
+}

@@ -11,7 +11,7 @@ use surehook_capture::routing::configure::default_event_types;
 use super::{SecretSource, options};
 use crate::cli::CliError;
 use crate::cli::job::detached_text;
-use crate::cli::output::{Out, cell, count, properties, table, warn, when, when_or};
+use crate::cli::output::{Out, cell, count, properties, tabulate, warn, when, when_or};
 
 /// Names and values. Rows with an empty value are not printed.
 type Rows = Vec<(&'static str, String)>;
@@ -21,32 +21,28 @@ const REQUEST_DEFAULTS: [(&str, &str); 2] = [("format", "native"), ("refs", "bra
 
 pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(), CliError> {
     out.list(endpoints, "There are no endpoints. To add one, see: surehook endpoint add --help", || {
-        let mut table = table(&[
-            "NAME",
-            "HEALTH",
-            "PENDING",
-            "DEAD LETTERS",
-            "RECEIVES",
-            "FORMAT",
-            "URL",
-            "LAST SUCCESS",
-            "LAST ERROR",
-        ]);
-        for endpoint in endpoints.iter().map(|endpoint| endpoint.clone().masked(mask)) {
+        let has_owners = endpoints.iter().any(|endpoint| endpoint.record.options.owner.is_some());
+        tabulate(endpoints, |endpoint| {
+            let endpoint = endpoint.clone().masked(mask);
+            let record = &endpoint.record;
             let note = if endpoint.event_type_warning.is_some() { " (check event types)" } else { "" };
-            table.add_row([
-                endpoint.record.name.clone(),
-                health::summary(endpoint.health, &endpoint.problems) + note,
-                endpoint.pending.to_string(),
-                endpoint.dead_letters.to_string(),
-                cell(&endpoint.scope(), 120) + if endpoint.filter_options.is_empty() { "" } else { " (filtered)" },
-                endpoint.record.format,
-                cell(&endpoint.record.url, 60),
-                when_or(endpoint.record.last_success_at, endpoint.as_of, "never"),
-                cell(endpoint.last_error.as_deref().unwrap_or("-"), 80),
-            ]);
-        }
-        table
+            let filtered = if endpoint.filter_options.is_empty() { "" } else { " (filtered)" };
+            let mut row = vec![
+                ("NAME", record.name.clone()),
+                ("HEALTH", health::summary(endpoint.health, &endpoint.problems) + note),
+                ("PENDING", endpoint.pending.to_string()),
+                ("DEAD LETTERS", endpoint.dead_letters.to_string()),
+                ("RECEIVES", cell(&endpoint.scope(), 120) + filtered),
+                ("FORMAT", record.format.clone()),
+                ("URL", cell(&record.url, 60)),
+                ("LAST SUCCESS", when_or(record.last_success_at, endpoint.as_of, "never")),
+                ("LAST ERROR", cell(endpoint.last_error.as_deref().unwrap_or("-"), 80)),
+            ];
+            if has_owners {
+                row.insert(1, ("OWNER", cell(record.options.owner.as_deref().unwrap_or("-"), 60)));
+            }
+            row
+        })
     })
 }
 

@@ -153,6 +153,7 @@ pub(super) fn table(endpoints: &[EndpointView]) -> Markup {
                 td {
                     a.row-link href=(links::endpoint(record.endpoint_id)) { (record.name) }
                     small { (Mask::Hide.url(&record.url)) }
+                    @if let Some(owner) = &record.options.owner { small { "Owner: " (owner) } }
                 }
                 (health::cell(endpoint.health, &endpoint.problems))
                 td { (scope_summary(&endpoint.scopes())) }
@@ -194,6 +195,7 @@ fn settings(endpoint: &EndpointView) -> Markup {
     let EndpointView { record, filter, .. } = endpoint;
     let chips = |items: &[String]| html! { @for item in items { code.chip { (item) } " " } };
     ui::facts([
+        ("Owner", chips(record.options.owner.as_slice())),
         ("Receives", chips(&endpoint.scopes())),
         ("Format", record.format.render()),
         ("Event types", chips(record.event_types.as_deref().unwrap_or_default())),

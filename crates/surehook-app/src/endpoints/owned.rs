@@ -1,0 +1,29 @@
+//! The rules for owned endpoints that the outbox cannot apply, because they concern templates or warnings.
+
+use surehook_capture::routing::Routing;
+use surehook_core::message;
+use surehook_core::model::message::{Setting, Warning};
+use surehook_outbox::internal::endpoints::{Selector, StoredEndpoint};
+
+use crate::AppError;
+
+/// A URL template that was stored before the endpoint had an owner must be replaced.
+pub(super) fn check_routing(endpoint: &StoredEndpoint, routing: &Routing) -> Result<(), AppError> {
+    if endpoint.settings.owner.is_some() && routing.template.path.is_some() {
+        return Err(AppError::invalid("The URL of an owned endpoint cannot be a template.")
+            .about(Setting::Url)
+            .hint(message!["Set ", Setting::Url, " to a fixed URL."]));
+    }
+    Ok(())
+}
+
+/// Warns if an owned endpoint is not confined to groups or aggregates. That is right only if all events are for everyone.
+pub(super) fn wide_scope_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+    let owner = endpoint.settings.owner.as_ref()?;
+    let glob = endpoint.settings.scopes.iter().find_map(|scope| match scope {
+        Selector::Pattern(glob) if glob.split('/').next().is_some_and(Selector::is_glob) => Some(glob),
+        _ => None,
+    })?;
+    let problem = format!("The scope {glob} can match other customers' events, because an owner does not limit it. ");
+    Some(message![problem, "Use a group in ", Setting::Repositories, format!(", such as {owner}/*.")].into())
+}

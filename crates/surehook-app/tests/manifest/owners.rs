@@ -1,0 +1,54 @@
+//! Owned endpoints in manifests.
+
+use serde_json::json;
+use surehook_testkit::receiver::Receiver;
+
+use super::{Site, changes};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_customers_input_survives_an_export_as_plain_text() {
+    let receiver = Receiver::accepting().await;
+    let url = receiver.url("/hook?a={{total}}");
+    let source = Site::new().await;
+    let input = json!({
+        "owner": "a \"b\" = 'c' # d",
+        "repository": "acme/*",
+        "event_types": ["{ env = \"HOME\" }"],
+        "headers": { "env": "HOME", "file": "secret.txt" },
+        // The default of an endpoint without an owner.
+        "max_attempts": 5,
+    });
+    source.app.add_endpoint("hook", &url, input).await;
+    let manifest = source.export().await;
+    assert_eq!(source.apply(&manifest, json!({})).await["changes"], json!([]));
+
+    let references = json!({
+        "env:SUREHOOK_ENDPOINT_HOOK_URL": url,
+        "env:SUREHOOK_ENDPOINT_HOOK_SECRET": "secret",
+        "env:SUREHOOK_ENDPOINT_HOOK_HEADERS_ENV": "HOME",
+        "env:SUREHOOK_ENDPOINT_HOOK_HEADERS_FILE": "secret.txt",
+    });
+    let copy = Site::new().await;
+    copy.apply(&manifest, json!({ "references": references })).await;
+    assert_eq!(copy.export().await, manifest);
+    let same = "SELECT count(*) FROM endpoints WHERE format = 'native' AND url LIKE '%{{total}}' AND max_attempts = 5";
+    assert_eq!(copy.app.count(same).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_gives_an_owner_but_never_takes_it_away() {
+    let receiver = Receiver::accepting().await;
+    let site = Site::new().await;
+    let url = receiver.url("/");
+    let table = format!("[endpoints.hook]\nurl = '{url}'\nrepositories = ['acme/*']\nallow_private = true\n");
+    site.apply(&table, json!({})).await;
+    let owned = format!("{table}owner = 'acme'");
+    assert_eq!(changes(&site.apply(&owned, json!({})).await), ["update endpoint hook"]);
+
+    for manifest in [owned.as_str(), table.as_str(), ""] {
+        assert_eq!(site.apply(manifest, json!({ "prune": true })).await["changes"], json!([]), "{manifest}");
+    }
+    let error = site.failure(&format!("{table}owner = 'globex'"), json!({ "dry_run": true })).await;
+    assert!(error.starts_with("line 5: endpoint hook: owner cannot be changed"), "{error}");
+    assert_eq!(site.exported_tables().await["endpoints"]["hook"]["owner"], "acme");
+}

@@ -1,0 +1,204 @@
+//! An application passes its customers' input on to their endpoints.
+
+use serde_json::{Value, json};
+use surehook_test_app::{TestApp, TestResponse};
+use surehook_testkit::receiver::Receiver;
+
+use crate::browser::Browser;
+use crate::support::test_app;
+
+/// An application with an admin token, and the one receiver of all its customers.
+struct Application {
+    test: TestApp,
+    token: String,
+    receiver: Receiver,
+}
+
+impl Application {
+    async fn new() -> Self {
+        let test = test_app().await;
+        let token = test.token(json!({ "is_admin": true })).await;
+        Self { test, token, receiver: Receiver::accepting().await }
+    }
+
+    async fn call(&self, method: &str, route: &str, body: Value) -> TestResponse {
+        self.test.call(&self.token, method, &format!("/api/v1/{route}"), Some(&body)).await
+    }
+
+    /// Adds an endpoint of acme, with these settings in place of the usual ones.
+    async fn add(&self, name: &str, input: Value) -> TestResponse {
+        let mut settings =
+            json!({ "owner": "acme", "repository": "acme/*", "url": self.receiver.url("/"), "allow_private": true });
+        settings.as_object_mut().unwrap().extend(input.as_object().unwrap().clone());
+        self.call("POST", "endpoints", json!({ "name": name, "settings": settings })).await
+    }
+
+    async fn set(&self, name: &str, input: Value) -> TestResponse {
+        self.call("PATCH", &format!("endpoints/{name}"), input).await
+    }
+
+    async fn publish(&self) {
+        let event = json!({ "event_type": "order.paid", "aggregate_id": "acme/1", "payload": { "total": 42 } });
+        succeeded(self.call("POST", "events", event).await);
+    }
+}
+
+fn succeeded(response: TestResponse) -> Value {
+    assert!(response.status < 300, "{response:?}");
+    response.json()
+}
+
+fn assert_rejected(response: &TestResponse, setting: &str) {
+    assert_eq!((response.status, &response.json()["setting"]), (422, &json!(setting)), "{response:?}");
+}
+
+#[tokio::test]
+async fn template_and_reference_syntax_is_sent_as_it_was_typed() {
+    let app = Application::new().await;
+    let _worker = app.test.start_worker();
+    let headers = json!({ "X-A": "{{ total }}", "X-B": "env:HOME" });
+    let input =
+        json!({ "url": app.receiver.url("/{{total}}?a={{total}}"), "headers": headers, "secret": "file:secret" });
+    let added = succeeded(app.add("hook", input).await);
+    assert_eq!((&added["format"], &added["owner"]), (&json!("native"), &json!("acme")));
+    app.publish().await;
+    let first = app.receiver.wait_for(1).await.remove(0);
+    assert_eq!(first.path, "/%7B%7Btotal%7D%7D?a={{total}}");
+    assert_eq!((first.header("x-a"), first.header("x-b")), (Some("{{ total }}"), Some("env:HOME")));
+    assert_eq!(app.test.count("SELECT count(*) FROM endpoints WHERE secret = 'file:secret'").await, 1);
+
+    // A change does not repeat the owner. The application's own body template leaves the URL fixed too.
+    succeeded(app.add("chat", json!({ "body_template": "{}" })).await);
+    for name in ["hook", "chat"] {
+        let changed = succeeded(app.set(name, json!({ "url": app.receiver.url("/{%if(1)%}{{total}}") })).await);
+        assert_eq!(changed["template"]["path"], Value::Null, "{changed}");
+    }
+}
+
+#[tokio::test]
+async fn input_that_would_reach_or_delay_others_is_rejected() {
+    let app = Application::new().await;
+    succeeded(app.add("existing", json!({})).await);
+    let many_types = Vec::from_iter((0..257).map(|number| format!("type{number}")));
+    for (setting, input) in [
+        ("url", json!({ "url": "subscriber:billing" })),
+        ("url", json!({ "url": "env:HOME" })),
+        ("url", json!({ "allow_private": false })),
+        ("headers", json!({ "headers": { ":path": "/other" } })),
+        ("event_types", json!({ "event_types": ["surehook.alert"] })),
+        ("event_types", json!({ "event_types": ["order.paid", "surehook.self_check"] })),
+        ("event_types", json!({ "event_types": ["a\u{1b}[2J"] })),
+        ("event_types", json!({ "event_types": ["t".repeat(201)] })),
+        ("event_types", json!({ "event_types": many_types })),
+        ("event_types", json!({ "event_types": ["{*,}".repeat(11)] })),
+        ("repositories", json!({ "repository": format!("acme/{}", "*".repeat(34)) })),
+        ("owner", json!({ "owner": "" })),
+        ("owner", json!({ "owner": "*" })),
+        ("owner", json!({ "owner": "other/acme" })),
+        ("owner", json!({ "owner": "acme " })),
+        ("owner", json!({ "owner": "o".repeat(256) })),
+    ] {
+        assert_rejected(&app.add("new", input.clone()).await, setting);
+        assert_rejected(&app.set("existing", input).await, setting);
+    }
+    let settings = json!({ "owner": "acme", "url": app.receiver.url("/"), "allow_private": true });
+    let for_alerts = json!({ "name": "new", "alerts": true, "settings": settings });
+    assert_rejected(&app.call("POST", "endpoints", for_alerts).await, "owner");
+
+    let types = json!({ "event_types": ["order.{paid,sent}", "*.refunded", "surehook.endpoint.disabled"] });
+    succeeded(app.set("existing", types).await);
+    succeeded(
+        app.add("operator", json!({ "owner": null, "event_types": ["surehook.alert", "{*,}".repeat(11)] })).await,
+    );
+}
+
+#[tokio::test]
+async fn an_owner_can_be_set_once_and_never_changes() {
+    let app = Application::new().await;
+    succeeded(app.add("old", json!({ "owner": null })).await);
+    for _ in 0..2 {
+        assert_eq!(succeeded(app.set("old", json!({ "owner": "acme" })).await)["owner"], "acme");
+    }
+    for owner in ["globex", "Acme", ""] {
+        let refused = app.set("old", json!({ "owner": owner })).await;
+        assert_rejected(&refused, "owner");
+        assert!(!refused.json().to_string().contains("acme"), "{refused:?}");
+    }
+    assert_eq!(succeeded(app.set("old", json!({ "owner": null })).await)["owner"], "acme");
+
+    let url = app.receiver.url("/{{ 1 }}");
+    succeeded(app.add("template", json!({ "owner": null, "url": url, "body_template": "{}" })).await);
+    assert_rejected(&app.set("template", json!({ "owner": "acme" })).await, "url");
+    succeeded(app.set("template", json!({ "owner": "acme", "url": app.receiver.url("/fixed") })).await);
+
+    succeeded(app.add("pager", json!({ "owner": null, "event_types": ["surehook.alert"] })).await);
+    assert_rejected(&app.set("pager", json!({ "owner": "acme" })).await, "event_types");
+}
+
+#[tokio::test]
+async fn a_name_cannot_stand_for_the_id_of_another_endpoint() {
+    let app = Application::new().await;
+    let other = succeeded(app.add("globex-hook", json!({ "owner": "globex" })).await);
+    let id = other["endpoint_id"].as_str().unwrap();
+    for name in [id.to_owned(), id.replace('-', "")] {
+        assert_eq!(app.add(&name, json!({})).await.json()["code"], "name_taken");
+    }
+    succeeded(app.add("0d9bd7e6-2a53-4a4c-9d5e-6f0f9a3b8c11", json!({})).await);
+}
+
+#[tokio::test]
+async fn errors_name_nothing_of_other_customers() {
+    let app = Application::new().await;
+    app.test.create_repository("globex/secret-plan").await;
+    succeeded(app.add("globex-hook", json!({ "owner": "globex", "repository": "globex/*" })).await);
+    succeeded(app.add("acme-hook", json!({})).await);
+    for response in [
+        app.set("glbex-hook", json!({})).await,
+        app.set("unrelated", json!({})).await,
+        app.add("new", json!({ "repository": "acme/plan" })).await,
+        app.set("acme-hook", json!({ "repository": "glbex/secret-plan" })).await,
+    ] {
+        assert_eq!(response.json()["code"], "unknown_name", "{response:?}");
+        assert!(!response.json().to_string().contains("globex"), "{response:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_scope_that_can_match_other_customers_causes_a_warning() {
+    let app = Application::new().await;
+    succeeded(app.add("hook", json!({})).await);
+    for (scope, is_wide) in [("*", true), ("acme*", true), ("*/orders", true), ("acme/*", false), ("acme/a*", false)] {
+        let warnings = succeeded(app.set("hook", json!({ "repository": scope })).await)["warnings"].to_string();
+        assert_eq!(warnings.contains("other customers"), is_wide, "{scope}: {warnings}");
+    }
+}
+
+#[tokio::test]
+async fn options_are_taken_and_documented_under_the_names_of_their_flags() {
+    let app = Application::new().await;
+    let added = succeeded(app.add("hook", json!({ "max_transient_failures": 1500, "max_age": "2d" })).await);
+    assert_eq!((&added["max_unanswered"], &added["max_age_s"]), (&json!(1500), &json!(172_800)));
+    let refused = app.set("hook", json!({ "max_transient_failures": 1, "max_unanswered": 2 })).await;
+    assert_eq!(refused.status, 400);
+    assert!(refused.json()["detail"].as_str().unwrap().contains("max_transient_failures and max_unanswered"));
+
+    let document = app.test.call(&app.token, "GET", "/api/v1/openapi.json", None).await.json();
+    let fields = &document["components"]["schemas"]["EndpointSettings"]["properties"];
+    assert_eq!(fields["max_transient_failures"]["type"], fields["max_unanswered"]["type"]);
+    assert_eq!(fields["max_age"]["type"][0], "string");
+    assert_eq!(fields["event_type"]["oneOf"][1], fields["event_types"]);
+}
+
+#[tokio::test]
+async fn the_dashboard_sets_and_shows_the_owner() {
+    let app = Application::new().await;
+    let browser = Browser::sign_in(&app.test).await;
+    let url = app.receiver.url("/{{total}}");
+    let form = format!("name=hook&repository=acme/*&url={url}&allow_private=on&owner=%3Cacme%3E");
+    browser.submit("/-/add-endpoint", &form).await;
+    for path in ["/-/endpoints", "/-/endpoints/hook", "/-/endpoints/hook/edit"] {
+        let page = browser.page(path).await;
+        assert!(page.contains("&lt;acme&gt;") && !page.contains("<acme>"), "{path}: {page}");
+    }
+    assert_eq!(app.test.count("SELECT count(*) FROM endpoints WHERE format = 'native'").await, 1);
+}
