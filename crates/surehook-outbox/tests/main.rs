@@ -1,6 +1,7 @@
 //! The integration tests of this crate, in one binary so that they link once and run concurrently.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
 
+mod application_tests;
 mod backfill;
 mod claim;
 mod client;

@@ -14,6 +14,7 @@ DECLARE
     internal text[] := ARRAY[
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
         'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
+        'outbox_payload_json', 'outbox_reset_for_tests',
         'outbox_database_identity', 'outbox_delivery_id', 'outbox_enqueue_and_claim', 'outbox_ensure_partitions',
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',
         'outbox_describe_dead_letter', 'outbox_failure_cause', 'outbox_push_ref', 'outbox_set_lane_turn',
