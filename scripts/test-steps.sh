@@ -78,6 +78,12 @@ step_lint_scripts() {
     else
         skip mypy "Python with venv and pip"
     fi
+    # shellcheck disable=SC2046 # one requirement per line
+    if bin=$(python_tools mypy-django mypy==2.5.0 django-stubs==6.1.4 $(cat examples/django/requirements.txt)); then
+        (cd examples/django && "$bin/python" -B -m mypy --strict .)
+    else
+        skip mypy-django "Python with venv and pip"
+    fi
 }
 
 step_units() {
