@@ -1,5 +1,6 @@
 //! Resolves the names in list filters to ids.
 
+use surehook_outbox::internal;
 use surehook_outbox::store::endpoints;
 use surehook_store::lookup;
 use uuid::Uuid;
@@ -32,11 +33,15 @@ pub(super) async fn aggregate_ids(
     })
 }
 
-/// The id of a repository that the caller may read.
+/// The id of a repository that the caller may read. For an owner token, an unknown repository matches nothing, like a
+/// repository of another owner.
 pub(super) async fn repository_id(app: &App, name: &str) -> Result<Uuid, AppError> {
     let name = name.strip_suffix(".git").unwrap_or(name);
     if let Some(id) = lookup::repository_id(&app.database, name).await?.filter(|id| is_visible(app, &id.to_string())) {
         return Ok(id);
+    }
+    if app.actor.owner.is_some() {
+        return Ok(Uuid::nil());
     }
     if app.visible_aggregates().is_some() {
         return Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")));
@@ -49,7 +54,16 @@ pub(super) fn is_visible(app: &App, aggregate_id: &str) -> bool {
     app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
 }
 
-/// For a repository token, an unknown endpoint matches nothing, like an endpoint of another repository.
+/// Validates the name of an owner. An empty one is an error, so that a missing value never selects every owner.
+pub(super) fn check_owner(owner: Option<&str>) -> Result<(), AppError> {
+    owner.map_or(Ok(()), internal::endpoints::check_owner).map_err(|problem| {
+        AppError::invalid(format!("Invalid owner: {problem}."))
+            .hint("Give the owner exactly as its endpoints have it.")
+            .at("owner")
+    })
+}
+
+/// Except for an administrator, an unknown endpoint matches nothing, like an endpoint that the caller cannot read.
 pub(super) async fn endpoint_id(app: &App, name: Option<String>) -> Result<Option<Uuid>, AppError> {
     let Some(name) = name else { return Ok(None) };
     if app.actor.is_admin {

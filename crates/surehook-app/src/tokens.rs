@@ -10,7 +10,7 @@ use surehook_store::tokens::{self, NewToken, Revoked, Token, TokenError, TokenEx
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{App, AppError, time};
+use super::{App, AppError, filters, time};
 
 /// The note is passed to Git's environment with each push.
 const NOTE_BYTES_MAX: usize = 4096;
@@ -31,6 +31,9 @@ pub struct CreateToken {
     // An older server rejects a field that it does not know.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub status: Vec<String>,
+    /// The owner whose endpoints and deliveries it can read. It can then have no other permission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// A future time at which it stops working. By default it never expires.
     pub expires_at: Option<Timestamp>,
 }
@@ -51,6 +54,8 @@ row_view! {
         /// The repositories whose commit statuses it can report.
         #[serde(default)]
         pub status: Vec<String> = extras.status,
+        /// The owner whose endpoints and deliveries it can read.
+        pub owner: Option<String> = extras.owner,
         pub created_at: Timestamp,
         /// Updated at most once a minute.
         pub last_used_at: Option<Timestamp>,
@@ -65,6 +70,9 @@ row_view! {
 impl TokenView {
     /// Where to enter the token, as a sentence.
     pub fn usage(&self) -> &'static str {
+        if self.owner.is_some() {
+            return "Send it to the API in the header Authorization: Bearer TOKEN.";
+        }
         if self.is_admin || !self.push.is_empty() || !self.read.is_empty() {
             return "Use it as the Git password, with any user name.";
         }
@@ -98,7 +106,8 @@ pub struct RevokedToken {
 /// Creates a token.
 pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
     let details = json!(request);
-    let CreateToken { note, is_admin, push, read, status, expires_at } = request;
+    check_owner(&request)?;
+    let CreateToken { note, is_admin, push, read, status, owner, expires_at } = request;
     if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
         let error = AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes."));
         return Err(error.hint("Shorten it.").at("note"));
@@ -117,8 +126,8 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
         AppError::from(error).at(field)
     };
     let new = NewToken { note, is_admin, push, read };
-    let change =
-        async { tokens::create_with(&app.database, new, TokenExtras { expires_at, status }).await.map_err(locate) };
+    let extras = TokenExtras { expires_at, status, owner };
+    let change = async { tokens::create_with(&app.database, new, extras).await.map_err(locate) };
     let (stored, extras, token) =
         app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
     // The token exists by now, so a failed check must not keep it from being returned.
@@ -126,6 +135,18 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
     let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
     let as_of = stored.created_at;
     Ok(CreatedToken { metadata: TokenView::new(stored, extras, as_of), token, warnings })
+}
+
+/// The owner need not have an endpoint yet, because an application can create the token when a customer signs up.
+fn check_owner(request: &CreateToken) -> Result<(), AppError> {
+    filters::check_owner(request.owner.as_deref())?;
+    let has_grants = !request.push.is_empty() || !request.read.is_empty() || !request.status.is_empty();
+    if request.owner.is_some() && (request.is_admin || has_grants) {
+        return Err(AppError::invalid("An owner token cannot have other permissions.")
+            .hint("Create a separate token for them.")
+            .at("owner"));
+    }
+    Ok(())
 }
 
 /// Parses a lifetime such as `90d`, or a date.

@@ -16,7 +16,7 @@ pub use crate::store::encryption::rekey::finish_encryption;
 pub use crate::store::history::feed::feed_cursor_at;
 pub use crate::store::jobs::problems::job_problems;
 pub use crate::store::macros::{migrations, read_row};
-pub use crate::store::operate::causes::{Failure, last_failures};
+pub use crate::store::operate::causes::{Failure, attempt_causes, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
@@ -131,6 +131,7 @@ pub mod endpoints {
         with_filters,
     };
     pub use crate::store::endpoint_rows::{
-        EndpointError, SaveError, add, find, in_scope, list, remove, resubscribe, set_paused, update,
+        EndpointError, SaveError, add, find, find_by_id, in_scope, list, list_of_owner, remove, resubscribe,
+        set_paused, update,
     };
 }

@@ -17,6 +17,8 @@ pub struct TokenAccess {
     pub note: Option<String>,
     /// Whether it can do nothing but report commit statuses.
     pub is_status_only: bool,
+    /// Set for an owner token, which has no grants.
+    pub owner: Option<String>,
     /// `None` for an admin token.
     pub readable: Option<Readable>,
 }
@@ -35,7 +37,7 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
         TokenKey::Id(id) => (None, Some(id)),
     };
     let sql = format!(
-        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS is_use_outdated, readable.ids, readable.names,
+        "SELECT t.token_id, t.note, t.is_admin, t.owner, {IS_USE_OUTDATED} AS is_use_outdated, readable.ids, readable.names,
                 NOT t.is_admin AND NOT EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id)
                     AND EXISTS (SELECT FROM token_status_grants AS g WHERE g.token_id = t.token_id) AS is_status_only
            FROM tokens AS t, LATERAL (
@@ -57,5 +59,6 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
     let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
     let note = row.try_get("note")?;
     let is_status_only = row.try_get("is_status_only")?;
-    Ok(Some(TokenAccess { token_id, note, is_status_only, readable: (!is_admin).then_some(readable) }))
+    let owner = row.try_get("owner")?;
+    Ok(Some(TokenAccess { token_id, note, is_status_only, owner, readable: (!is_admin).then_some(readable) }))
 }

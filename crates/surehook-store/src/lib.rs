@@ -119,6 +119,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270102_outcome_checks",
     "20270102_build_queues",
     "20270102_build_filters",
+    "20270103_owner_tokens",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
@@ -126,7 +127,8 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "20261226_search",
     "20261226_remote_encryption",
     "20261230_forge_encryption",
-    "20261231_forge_name_case"
+    "20261231_forge_name_case",
+    "20270103_event_type_index",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

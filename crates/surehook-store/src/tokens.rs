@@ -78,6 +78,8 @@ pub struct TokenExtras {
     pub expires_at: Option<Timestamp>,
     /// Repositories (or patterns) whose commit statuses it may report.
     pub status: Vec<String>,
+    /// The owner whose endpoints and deliveries it may read. Such a token has no other permission.
+    pub owner: Option<String>,
 }
 
 /// Why a token was not created.
@@ -87,7 +89,7 @@ pub enum TokenError {
     #[error("{0:?} is not a repository name, GROUP/* or *")]
     Pattern(String),
     /// The token would have no permissions.
-    #[error("a token needs at least one of --push, --read, --status and --admin")]
+    #[error("a token needs at least one of --push, --read, --status, --owner and --admin")]
     NoGrant,
     /// The system's random number generator failed.
     #[error("cannot generate random bytes: {0}")]
@@ -122,22 +124,22 @@ pub async fn create(database: &Database, new: NewToken) -> Result<(Token, String
 pub async fn create_with(
     database: &Database,
     new: NewToken,
-    TokenExtras { expires_at, status }: TokenExtras,
+    TokenExtras { expires_at, status, owner }: TokenExtras,
 ) -> Result<(Token, TokenExtras, String), TokenError> {
-    if !new.is_admin && new.push.is_empty() && new.read.is_empty() && status.is_empty() {
+    if !new.is_admin && new.push.is_empty() && new.read.is_empty() && status.is_empty() && owner.is_none() {
         return Err(TokenError::NoGrant);
     }
     let push = normal_patterns(&new.push)?;
     let read = normal_patterns(&new.read)?;
     let status = normal_patterns(&status)?;
-    let text = new_text()?;
+    let text = new_text(if owner.is_some() { OWNER_PREFIX } else { PREFIX })?;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     let row = transaction
         .query_one(
-            "INSERT INTO tokens (token_hash, note, is_admin, expires_at) VALUES ($1, $2, $3, $4)
+            "INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner) VALUES ($1, $2, $3, $4, $5)
              RETURNING token_id, created_at",
-            &[&hash(&text), &new.note, &new.is_admin, &expires_at],
+            &[&hash(&text), &new.note, &new.is_admin, &expires_at, &owner],
         )
         .await?;
     let token_id: Uuid = row.try_get(0)?;
@@ -156,7 +158,7 @@ pub async fn create_with(
     let note = new.note;
     let is_admin = new.is_admin;
     let token = Token { token_id, note, is_admin, push, read, created_at, last_used_at: None, revoked_at: None };
-    Ok((token, TokenExtras { expires_at, status }, text))
+    Ok((token, TokenExtras { expires_at, status, owner }, text))
 }
 
 /// Lists tokens, newest first.
@@ -171,7 +173,7 @@ pub async fn list_with_extras(
     let session = database.session().await?;
     let rows = session
         .query(
-            "SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at,
+            "SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at, t.owner,
                     ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
                     ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'read' ORDER BY 1) AS read,
                     ARRAY(SELECT g.repository FROM token_status_grants AS g WHERE g.token_id = t.token_id ORDER BY 1) AS status
@@ -184,7 +186,7 @@ pub async fn list_with_extras(
             let token = read_row!(row => Token {
                 token_id, note, is_admin, push, read, created_at, last_used_at, revoked_at,
             });
-            Ok((token, read_row!(row => TokenExtras { expires_at, status })))
+            Ok((token, read_row!(row => TokenExtras { expires_at, status, owner })))
         })
         .collect()
 }
@@ -282,13 +284,16 @@ pub(super) const RECORD_USE: &str = "UPDATE tokens SET last_used_at = clock_time
 
 /// Lets secret scanners recognize a leaked token.
 const PREFIX: &str = "sh_";
-/// The prefix and 32 bytes in base64 without padding.
-const TEXT_BYTES: usize = PREFIX.len() + 43;
+/// Releases without owners reject a token of this length, instead of taking it for a repository token.
+const OWNER_PREFIX: &str = "sh_owner_";
+/// 32 bytes in base64 without padding.
+const RANDOM_BYTES: usize = 43;
+const TEXT_BYTES: usize = PREFIX.len() + RANDOM_BYTES;
 
-fn new_text() -> Result<String, TokenError> {
+fn new_text(prefix: &str) -> Result<String, TokenError> {
     use base64::Engine;
     let bytes = surehook_outbox::internal::random_key().map_err(TokenError::Random)?;
-    Ok(format!("{PREFIX}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
+    Ok(format!("{prefix}{}", base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(bytes)))
 }
 
 /// A well-formed token that [`new_text`] never returns.
@@ -298,7 +303,7 @@ pub(super) fn unissued() -> String {
 
 /// A malformed token needs no query.
 pub(super) fn is_well_formed(text: &str) -> bool {
-    text.len() == TEXT_BYTES && text.starts_with(PREFIX)
+    [PREFIX, OWNER_PREFIX].iter().any(|prefix| text.strip_prefix(prefix).is_some_and(|rest| rest.len() == RANDOM_BYTES))
 }
 
 pub(super) fn hash(text: &str) -> Vec<u8> {
@@ -393,6 +398,19 @@ mod tests {
         assert_eq!(authorize(&database, &text, "app", Access::Read).await.unwrap(), Verdict::Unknown);
         assert_eq!(list(&database, false).await.unwrap().len(), 2);
         assert_eq!(list(&database, true).await.unwrap().len(), 3);
+    }
+
+    #[tokio::test]
+    async fn an_owner_token_has_no_git_access_and_is_malformed_for_earlier_releases() {
+        let (database, _kept) = database().await;
+        let extras = TokenExtras { owner: Some("acme".into()), ..TokenExtras::default() };
+        let (_, _, text) = create_with(&database, NewToken::default(), extras.clone()).await.unwrap();
+        for access in [Access::Read, Access::Push] {
+            assert_eq!(authorize(&database, &text, "acme", access).await.unwrap(), Verdict::Forbidden);
+        }
+        assert_ne!(text.len(), 46, "releases up to 0.4.0 look up only tokens of this length");
+        let admin = NewToken { is_admin: true, ..NewToken::default() };
+        assert!(matches!(create_with(&database, admin, extras).await, Err(TokenError::Database(_))));
     }
 
     #[tokio::test]

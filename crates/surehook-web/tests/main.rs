@@ -9,6 +9,7 @@ mod git_http;
 mod health;
 mod history;
 mod owned_endpoints;
+mod owner_tokens;
 mod pages;
 mod problems;
 mod scrapes;

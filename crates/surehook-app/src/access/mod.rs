@@ -1,8 +1,11 @@
 //! Authentication and authorization.
 //!
 //! Use cases take an [`App`], and a [`Caller`] gives its `App` only to an administrator. A new use case is therefore
-//! closed to repository tokens until it is added to `reads`.
+//! closed to repository tokens until it is added to `reads`. An owner token never becomes a `Caller`, and has only the
+//! use cases of [`LogReader`].
 
+mod log_reader;
+mod owner_views;
 mod reads;
 
 use std::sync::Arc;
@@ -15,16 +18,19 @@ use surehook_store::access::{self, TokenAccess, TokenKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+pub use self::log_reader::{LogReader, OwnerCaller};
 use super::{App, AppError};
 
 /// The person or program on whose behalf a use case runs.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct Actor {
-    /// The token's note, or `USER@HOST` without a token.
+    /// The token's note or owner, or `USER@HOST` without a token.
     pub name: String,
     pub token_id: Option<Uuid>,
     /// Whether it has every permission.
     pub is_admin: bool,
+    /// For an owner token, the owner whose endpoints and deliveries it can read.
+    pub owner: Option<String>,
     pub channel: Channel,
 }
 
@@ -45,14 +51,25 @@ pub struct Caller {
     app: App,
 }
 
-/// Identifies the holder of a token.
+/// Identifies the holder of an admin token or a repository token.
 pub async fn authenticate(system: &App, token: &str) -> Result<Caller, AppError> {
     find_caller(system, TokenKey::Value(token)).await
 }
 
-/// Identifies the holder of any token, including one that can only report statuses.
+/// Like [`authenticate`], but also accepts an owner token.
+pub async fn authenticate_log_reader(system: &App, token: &str) -> Result<LogReader, AppError> {
+    let (actor, token) = find_token(system, TokenKey::Value(token)).await?;
+    Ok(match actor.owner.clone() {
+        Some(owner) => LogReader::Owner(OwnerCaller { app: App { actor, ..system.clone() }, owner }),
+        None => LogReader::Caller(into_caller(system, actor, token)?),
+    })
+}
+
+/// Like [`authenticate`], but also accepts a token that can only report statuses.
 pub(super) async fn authenticate_any(system: &App, token: &str) -> Result<Actor, AppError> {
-    Ok(find_token(system, TokenKey::Value(token)).await?.0)
+    let (actor, _) = find_token(system, TokenKey::Value(token)).await?;
+    reject_owner(&actor)?;
+    Ok(actor)
 }
 
 /// Identifies the holder of a session that was started with this token, unless the token is no longer valid.
@@ -62,7 +79,8 @@ pub(crate) async fn resume(system: &App, token_id: Uuid) -> Result<Caller, AppEr
 
 /// An administrator who has proved access to the database instead of presenting a token.
 pub(crate) fn operator(system: &App, name: &str) -> Caller {
-    let actor = Actor { name: name.to_owned(), token_id: None, is_admin: true, channel: Channel::Dashboard };
+    let actor =
+        Actor { name: name.to_owned(), token_id: None, is_admin: true, owner: None, channel: Channel::Dashboard };
     Caller { app: App { actor, ..system.clone() } }
 }
 
@@ -111,7 +129,7 @@ impl Actor {
     /// The account of this process. Its access to the database makes it an administrator.
     pub(super) fn local() -> Self {
         let name = format!("{}@{}", Owner::of_process().name(), surehook_core::config::node_name());
-        Self { name, token_id: None, is_admin: true, channel: Channel::Cli }
+        Self { name, token_id: None, is_admin: true, owner: None, channel: Channel::Cli }
     }
 }
 
@@ -122,7 +140,13 @@ pub(super) fn conceal(error: DatabaseError) -> AppError {
 }
 
 async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError> {
-    let (actor, TokenAccess { is_status_only, readable, .. }) = find_token(system, key).await?;
+    let (actor, token) = find_token(system, key).await?;
+    into_caller(system, actor, token)
+}
+
+fn into_caller(system: &App, actor: Actor, token: TokenAccess) -> Result<Caller, AppError> {
+    let TokenAccess { is_status_only, readable, .. } = token;
+    reject_owner(&actor)?;
     if is_status_only {
         return Err(AppError::forbidden("This token can only report commit statuses.").hint(Message::either(
             "Use a token that was created with --read, --push or --admin.",
@@ -132,13 +156,23 @@ async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError
     Ok(Caller { app: App { actor, readable: readable.map(Arc::new), ..system.clone() } })
 }
 
+fn reject_owner(actor: &Actor) -> Result<(), AppError> {
+    if actor.owner.is_none() {
+        return Ok(());
+    }
+    Err(AppError::forbidden("An owner token can only read its owner's endpoints and deliveries, through the API.")
+        .hint("Use an admin token."))
+}
+
 async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAccess), AppError> {
     let found = access::find(&system.database, key).await.map_err(conceal)?;
     let token = found.ok_or_else(|| {
         AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
             .hint("Check that it was copied completely, or create a new one on the server.")
     })?;
-    let name = token.note.clone().unwrap_or_else(|| format!("token {}", token.token_id));
+    let owner = token.owner.clone();
+    // The note is for the operator, so an owner does not see it.
+    let name = owner.clone().or_else(|| token.note.clone()).unwrap_or_else(|| format!("token {}", token.token_id));
     let is_admin = token.readable.is_none();
-    Ok((Actor { name, token_id: Some(token.token_id), is_admin, channel: Channel::Api }, token))
+    Ok((Actor { name, token_id: Some(token.token_id), is_admin, owner, channel: Channel::Api }, token))
 }

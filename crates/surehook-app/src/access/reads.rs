@@ -3,7 +3,6 @@
 //! Records of other repositories appear not to exist. URLs, errors and responses describe the receivers, so only
 //! administrators see them. The list queries restrict themselves to `App::visible_aggregates`.
 
-use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::Caller;
@@ -14,13 +13,9 @@ use crate::feed::{self, Feed, FeedQuery};
 use crate::mask::HIDDEN;
 use crate::pull::{self, PullQuery, PulledEvents};
 use crate::search::{self, NameMatches, SearchQuery};
-use crate::{AppError, Page, PageRequest, filters, ids, time};
+use crate::{AppError, Page, PageRequest, filters, ids};
 
 impl Caller {
-    pub async fn now(&self) -> Result<Timestamp, AppError> {
-        time::now(&self.app).await
-    }
-
     /// Only administrators may abbreviate ids, because a prefix is matched against all repositories.
     pub async fn resolve_id(&self, kind: ids::Kind, text: &str) -> Result<Uuid, AppError> {
         match self.admin() {
@@ -63,6 +58,10 @@ impl Caller {
 
     pub async fn deliveries(&self, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
         self.check_repository(query.repository.as_deref())?;
+        // This filter would reveal to a repository token which customer has an endpoint.
+        if query.owner.is_some() {
+            self.admin()?;
+        }
         Ok(deliveries::list(&self.app, query, page).await?.map(|delivery| self.redact(delivery)))
     }
 

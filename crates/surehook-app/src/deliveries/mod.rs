@@ -32,6 +32,10 @@ pub struct DeliveryQuery {
     pub status: Option<DeliveryStatus>,
     /// An endpoint's name or id.
     pub endpoint: Option<String>,
+    /// The owner of the endpoint.
+    pub owner: Option<String>,
+    /// An exact event type, such as `order.paid`.
+    pub event_type: Option<String>,
     /// A repository name.
     pub repository: Option<String>,
     /// An aggregate id, instead of `repository`.
@@ -55,7 +59,10 @@ pub struct DeliveryChange {
 
 /// Lists deliveries, newest first.
 pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+    filters::check_owner(query.owner.as_deref())?;
     let mut selection = DeliverySelection::default();
+    selection.owner = query.owner;
+    selection.event_type = query.event_type;
     selection.status = query.status;
     selection.endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     selection.aggregate_ids = filters::aggregate_ids(app, query.repository, query.aggregate_id).await?;

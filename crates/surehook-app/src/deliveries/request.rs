@@ -2,12 +2,13 @@
 
 use surehook_outbox::http::SentRequest;
 use surehook_outbox::internal::bodies::read_excerpt;
+use surehook_outbox::internal::endpoints;
 use surehook_outbox::store::claim::{self, Range};
 
 use super::DeliveryView;
 use crate::endpoints::probe::TestRequest;
 use crate::mask::{HIDDEN, Mask};
-use crate::{App, AppError, endpoints};
+use crate::{App, AppError};
 
 /// More than the dashboard shows, so that it can tell when a body is cut.
 const BODY_BYTES_MAX: usize = 256 * 1024;
@@ -15,8 +16,8 @@ const BODY_BYTES_MAX: usize = 256 * 1024;
 /// The start of the stored body, with the endpoint's current URL and headers, and with credentials hidden. `None` if the
 /// body has expired, or the endpoint was removed or does not use HTTP.
 pub async fn request(app: &App, delivery: &DeliveryView) -> Result<Option<TestRequest>, AppError> {
-    let endpoint = endpoints::find(app, &delivery.endpoint_id.to_string()).await?;
     let session = app.database.session().await?;
+    let endpoint = endpoints::find_by_id(&session, delivery.endpoint_id).await?;
     let Some(target) = claim::target_of(&session, delivery.endpoint_id).await? else { return Ok(None) };
     let range = Range {
         lane_id: delivery.lane_id,

@@ -23,7 +23,17 @@ use super::status::{BacklogView, ConcurrencyView};
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::mask::Mask;
 use crate::warnings::unmatched_scope;
-use crate::{App, AppError, alerts};
+use crate::{App, AppError, alerts, filters};
+
+/// Selects endpoints.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct EndpointQuery {
+    /// Include removed endpoints.
+    pub removed: bool,
+    /// Only the endpoints of this owner.
+    pub owner: Option<String>,
+}
 
 /// An endpoint's settings and health.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -115,6 +125,15 @@ pub async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>,
     views(app, endpoints::list(&app.database, include_removed).await?).await
 }
 
+/// Like [`list`], optionally for one owner.
+pub async fn list_matching(app: &App, query: EndpointQuery) -> Result<Vec<EndpointView>, AppError> {
+    filters::check_owner(query.owner.as_deref())?;
+    match &query.owner {
+        Some(owner) => views(app, endpoints::list_of_owner(&app.database, owner, query.removed).await?).await,
+        None => list(app, query.removed).await,
+    }
+}
+
 /// The first `limit` endpoints whose scopes include a repository, and the number of all of them.
 pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
     let session = app.database.session().await?;
@@ -153,7 +172,7 @@ pub async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
     detail(app, find(app, name).await?).await
 }
 
-pub(super) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
+pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
     let id = endpoint.endpoint_id;
     let alerts = alerts::open_for(app, &id.to_string()).await?;
     let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;

@@ -14,6 +14,18 @@ async fn id_of(app: &TestApp, name: &str) -> Uuid {
     app.sql.query_one("SELECT md5($1::text)::uuid", &[&name]).await.unwrap().get(0)
 }
 
+async fn three_pages(app: &TestApp, selection: &DeliverySelection, size: i64) -> Vec<Uuid> {
+    let mut found = Vec::new();
+    let mut after = None;
+    for _ in 0..3 {
+        let page = history::deliveries(&app.database, selection, after, size).await.unwrap();
+        found.extend(page.iter().map(|delivery| delivery.delivery_id));
+        let Some(last) = page.get(size as usize - 1) else { break };
+        after = Some((last.created_at, last.lane_id, last.seq));
+    }
+    found
+}
+
 #[tokio::test]
 async fn pages_of_deliveries_agree_with_the_status_view() {
     const PAGE: i64 = 12;
@@ -40,15 +52,53 @@ async fn pages_of_deliveries_agree_with_the_status_view() {
             selection.status = status.and_then(DeliveryStatus::from_word);
             selection.endpoint_id = endpoint_id;
             selection.aggregate_ids = aggregate_ids;
-            let mut found = Vec::new();
-            let mut after = None;
-            for _ in 0..3 {
-                let page = history::deliveries(&app.database, &selection, after, PAGE).await.unwrap();
-                found.extend(page.iter().map(|delivery| delivery.delivery_id));
-                let Some(last) = page.get(PAGE as usize - 1) else { break };
-                after = Some((last.created_at, last.lane_id, last.seq));
-            }
+            let found = three_pages(&app, &selection, PAGE).await;
             assert_eq!(found, rows.iter().map(|row| row.get(0)).collect::<Vec<Uuid>>(), "{selection:?}");
+        }
+    }
+}
+
+/// Gives some endpoints an owner, and the events with the numbers that `numbers` selects the type `order.paid`.
+async fn add_owners_and_orders(app: &TestApp, numbers: &str) {
+    app.execute(&format!(
+        "UPDATE endpoints SET owner = CASE WHEN name IN ('rare', 'retired') THEN 'dormant' WHEN name = 'unused' THEN 'new'
+                                           WHEN name IN ('chat', 'team-1') THEN 'busy' END;
+         UPDATE outbox_events SET event_type = 'order.paid'
+          WHERE event_id IN (SELECT md5('event ' || n)::uuid FROM {numbers} AS n)"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn pages_by_owner_and_event_type_agree_with_the_status_view() {
+    const PAGE: i64 = 4;
+    let app = seeded(1_200).await;
+    add_owners_and_orders(&app, "generate_series(10, 300, 10)").await;
+    // A replay is newer than its event.
+    app.replay_many(json!({ "filter": { "endpoint": "rare" }, "options": { "force": true } })).await;
+    app.execute(
+        "CREATE TEMPORARY TABLE expected AS SELECT s.*, owner FROM outbox_status AS s JOIN endpoints USING (endpoint_id)",
+    )
+    .await;
+    assert!(app.count("SELECT count(*) FROM expected WHERE replay AND event_type = 'order.paid'").await > PAGE);
+    let oracle = "SELECT delivery_id FROM expected
+                   WHERE ($1::text IS NULL OR owner = $1) AND event_type = coalesce($2, event_type)
+                     AND status = coalesce($3, status) AND ($4::text[] IS NULL OR aggregate_id = ANY ($4))
+                   ORDER BY created_at DESC, lane_id, seq DESC LIMIT $5";
+    let one = vec![id_of(&app, "team-0/app-0").await.to_string()];
+    let others = [(None, None), (Some("published"), None), (Some("failed"), None), (None, Some(one))];
+    for owner in [None, Some("dormant"), Some("busy"), Some("unknown")] {
+        for event_type in [None, Some("order.paid"), Some("RepositoryPushed"), Some("order.*")] {
+            for (status, aggregate_ids) in &others {
+                let rows = app.sql.query(oracle, &[&owner, &event_type, status, aggregate_ids, &(3 * PAGE)]).await;
+                let mut selection = DeliverySelection::default();
+                selection.owner = owner.map(String::from);
+                selection.event_type = event_type.map(String::from);
+                selection.status = status.and_then(DeliveryStatus::from_word);
+                selection.aggregate_ids.clone_from(aggregate_ids);
+                let expected: Vec<Uuid> = rows.unwrap().iter().map(|row| row.get(0)).collect();
+                assert_eq!(three_pages(&app, &selection, PAGE).await, expected, "{selection:?}");
+            }
         }
     }
 }
@@ -65,6 +115,7 @@ async fn rows_read(app: &TestApp) -> i64 {
 #[tokio::test]
 async fn a_page_reads_a_small_part_of_the_history() {
     let app = seeded(16_000).await;
+    add_owners_and_orders(&app, "generate_series(61, 70)").await;
     app.database.close().await;
     app.execute("SET default_statistics_target = 3; ANALYZE; SELECT pg_stat_force_next_flush()").await;
     let commit = id_of(&app, "commit 99").await.to_string();
@@ -81,6 +132,15 @@ async fn a_page_reads_a_small_part_of_the_history() {
         ("deliveries", json!({ "repository": "dormant" }), 3),
         ("deliveries", json!({ "repository": "team-0/app-0" }), 3),
         ("deliveries", json!({ "repository": "team-0/app-0", "endpoint": "team-2" }), 0),
+        ("deliveries", json!({ "owner": "busy" }), 3),
+        ("deliveries", json!({ "owner": "dormant" }), 3),
+        ("deliveries", json!({ "owner": "dormant", "status": "failed" }), 3),
+        ("deliveries", json!({ "owner": "new" }), 0),
+        ("deliveries", json!({ "event_type": "RepositoryPushed" }), 3),
+        ("deliveries", json!({ "event_type": "order.paid" }), 3),
+        ("deliveries", json!({ "event_type": "order.unknown" }), 0),
+        ("deliveries", json!({ "owner": "busy", "event_type": "order.paid" }), 3),
+        ("deliveries", json!({ "owner": "dormant", "event_type": "RepositoryPushed" }), 3),
         ("events", json!({}), 3),
         ("events", json!({ "repository": "dormant", "ref": "main" }), 3),
         ("events", json!({ "ref": "main" }), 3),

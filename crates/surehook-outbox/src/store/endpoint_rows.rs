@@ -153,6 +153,27 @@ pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredE
     session.query(&sql, &[&with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
 }
 
+/// Finds an endpoint, including a removed one. Unlike [`find`], it ignores another endpoint that is named like the id.
+pub async fn find_by_id(client: &impl Sql, endpoint_id: Uuid) -> Result<StoredEndpoint, EndpointError> {
+    let sql = format!("SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1");
+    let row = client.query_opt(&sql, &[&endpoint_id]).await?;
+    Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))?)?)
+}
+
+/// Like [`list`], for the endpoints of one owner.
+pub async fn list_of_owner(
+    database: &Database,
+    owner: &str,
+    with_removed: bool,
+) -> Result<Vec<StoredEndpoint>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = format!(
+        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE e.owner = $1 AND ($2 OR state <> 'removed')
+          ORDER BY state = 'removed', name, created_at, endpoint_id"
+    );
+    session.query(&sql, &[&owner, &with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
+}
+
 /// Pauses an endpoint for a reason, or resumes it with `None`. Updates one row, whatever the size of the backlog.
 pub async fn set_paused(
     database: &Database,

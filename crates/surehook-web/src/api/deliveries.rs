@@ -1,18 +1,20 @@
 //! `/deliveries`: webhooks and their attempts.
 
 use serde::Deserialize;
+use surehook_app::Page;
+use surehook_app::access::LogReader;
 use surehook_app::deliveries::{
     self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
 };
+use surehook_app::endpoints::probe::TestRequest;
 use surehook_app::replay::{self, QueuedRedelivery, ReplayOptions};
-use surehook_app::{Caller, Page};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path};
 use super::{Reply, ok};
 
-define_routes!(list, show, explain, explain_many, retry, skip, redeliver);
+define_routes!(list, show, show_request, explain, explain_many, retry, skip, redeliver);
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -24,20 +26,30 @@ struct SkipDelivery {
 
 /// List deliveries, newest first
 ///
-/// Open to repository tokens.
+/// Open to repository tokens and owner tokens.
 #[utoipa::path(get, path = "/deliveries", params(Paged<DeliveryQuery>),
     responses((status = 200, body = Page<DeliveryView>)))]
-async fn list(caller: Caller, Paged(query, page): Paged<DeliveryQuery>) -> Reply<Page<DeliveryView>> {
+async fn list(caller: LogReader, Paged(query, page): Paged<DeliveryQuery>) -> Reply<Page<DeliveryView>> {
     ok(caller.deliveries(query, page).await?)
 }
 
 /// Show a delivery and its attempts
 ///
-/// Open to repository tokens.
+/// Open to repository tokens and owner tokens.
 #[utoipa::path(get, path = "/deliveries/{id}", params(("id" = Uuid, Path)),
     responses((status = 200, body = DeliveryDetail)))]
-async fn show(caller: Caller, Path(id): Path<Uuid>) -> Reply<DeliveryDetail> {
+async fn show(caller: LogReader, Path(id): Path<Uuid>) -> Reply<DeliveryDetail> {
     ok(caller.delivery(id).await?)
+}
+
+/// Show the request of a delivery
+///
+/// It has the first 256 KiB of the stored body, and the endpoint's current URL and headers. Credentials and signatures
+/// are always hidden. Open to owner tokens.
+#[utoipa::path(get, path = "/deliveries/{id}/request", params(("id" = Uuid, Path)),
+    responses((status = 200, body = TestRequest)))]
+async fn show_request(caller: LogReader, Path(id): Path<Uuid>) -> Reply<TestRequest> {
+    ok(caller.request(id).await?)
 }
 
 /// Explain why a delivery is waiting or has failed

@@ -2,11 +2,12 @@
 
 use serde::Deserialize;
 use surehook_app::Page;
+use surehook_app::access::LogReader;
 use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
-    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView,
-    RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
+    self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
+    EndpointView, RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
 use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;
@@ -32,14 +33,6 @@ define_routes!(
 
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
-struct EndpointFilter {
-    /// Include removed endpoints.
-    #[serde(default)]
-    removed: bool,
-}
-
-#[derive(Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
 struct PauseEndpoint {
     /// A note for other operators.
     reason: Option<String>,
@@ -53,13 +46,15 @@ struct TestEndpoint {
 }
 
 /// List endpoints with their health
-#[utoipa::path(get, path = "/endpoints", params(Paged<EndpointFilter>),
+///
+/// Open to owner tokens.
+#[utoipa::path(get, path = "/endpoints", params(Paged<EndpointQuery>),
     responses((status = 200, body = Page<EndpointView>)))]
-async fn list(Admin(app): Admin, Paged(query, page): Paged<EndpointFilter>) -> Reply<Page<EndpointView>> {
+async fn list(caller: LogReader, Paged(query, page): Paged<EndpointQuery>) -> Reply<Page<EndpointView>> {
     let key = |EndpointView { record, .. }: &EndpointView| {
         (record.state == EndpointState::Removed, record.name.clone(), record.endpoint_id)
     };
-    ok(page.slice(endpoints::list(&app, query.removed).await?, key)?)
+    ok(page.slice(caller.endpoints(query).await?, key)?)
 }
 
 /// Add an endpoint
@@ -72,10 +67,12 @@ async fn create(Admin(app): Admin, Body(request): Body<CreateEndpoint>) -> Creat
 }
 
 /// Show an endpoint
+///
+/// Open to owner tokens.
 #[utoipa::path(get, path = "/endpoints/{name}", params(("name" = String, Path)),
     responses((status = 200, body = EndpointDetail)))]
-async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<EndpointDetail> {
-    ok(endpoints::show(&app, &name).await?)
+async fn show(caller: LogReader, Path(name): Path<String>) -> Reply<EndpointDetail> {
+    ok(caller.endpoint(&name).await?)
 }
 
 /// Change an endpoint's settings

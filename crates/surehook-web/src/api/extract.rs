@@ -10,6 +10,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use surehook_app::access::LogReader;
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
 use utoipa::ToSchema;
@@ -74,13 +75,15 @@ impl FromRequestParts<WebState> for Caller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
-        let credentials =
-            parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
-        let (_, token) = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).ok_or_else(|| {
-            AppError::unauthenticated("The request has no bearer token.")
-                .hint("Send the header Authorization: Bearer TOKEN. Create a token with: surehook token create --admin")
-        })?;
-        Ok(access::authenticate(state.system(), token.trim()).await?)
+        Ok(access::authenticate(state.system(), bearer_token(parts)?).await?)
+    }
+}
+
+impl FromRequestParts<WebState> for LogReader {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
+        Ok(access::authenticate_log_reader(state.system(), bearer_token(parts)?).await?)
     }
 }
 
@@ -134,6 +137,15 @@ impl<T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<WebState> for Body
         let parsed = axum::Json::from_bytes(body);
         parsed.map(|json| Self(json.0)).map_err(|rejection| Problem::malformed(rejection.body_text()))
     }
+}
+
+fn bearer_token(parts: &Parts) -> Result<&str, AppError> {
+    let credentials = parts.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+    let (_, token) = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")).ok_or_else(|| {
+        AppError::unauthenticated("The request has no bearer token.")
+            .hint("Send the header Authorization: Bearer TOKEN. Create a token with: surehook token create --admin")
+    })?;
+    Ok(token.trim())
 }
 
 /// Uses axum's parser, whose errors name the parameter.

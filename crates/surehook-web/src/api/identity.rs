@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_app::Caller;
-use surehook_app::access::Actor;
+use surehook_app::access::{Actor, LogReader};
 use surehook_app::ids::Kind;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -34,9 +34,9 @@ pub struct ResolvedId {
 
 /// Show the token's permissions and the server's time
 ///
-/// Open to repository tokens.
+/// Open to repository tokens and owner tokens.
 #[utoipa::path(get, path = "/me", responses((status = 200, body = Identity)))]
-async fn show(caller: Caller) -> Reply<Identity> {
+async fn show(caller: LogReader) -> Reply<Identity> {
     ok(Identity {
         actor: caller.actor().clone(),
         repositories: caller.repositories().map(<[String]>::to_vec),

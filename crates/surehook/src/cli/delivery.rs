@@ -27,6 +27,7 @@ pub enum DeliveryCommand {
     #[command(after_help = "Examples:\n  \
         surehook delivery list --state pending\n  \
         surehook delivery list --repo team/app --endpoint ci --since 1d\n  \
+        surehook delivery list --owner acme --event-type order.paid\n  \
         surehook delivery list --commit 3f2a91c        find the webhooks of a push\n  \
         surehook delivery list --state dead-letter --json")]
     List {
@@ -36,6 +37,12 @@ pub enum DeliveryCommand {
         /// Only for this endpoint
         #[arg(long, value_name = "NAME")]
         endpoint: Option<String>,
+        /// Only for the endpoints of this owner
+        #[arg(long, value_name = "OWNER")]
+        owner: Option<String>,
+        /// Only for events of exactly this type
+        #[arg(long, value_name = "TYPE")]
+        event_type: Option<String>,
         /// The repository or aggregate.
         #[command(flatten)]
         of: OfArgs,
@@ -115,10 +122,24 @@ pub enum DeliveryCommand {
 pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<(), CliError> {
     let mask = globals.mask();
     with_client(globals, async |client| match command {
-        DeliveryCommand::List { state, endpoint, of, event, commit, since, until, limit, cursor } => {
+        DeliveryCommand::List {
+            state,
+            endpoint,
+            owner,
+            event_type,
+            of,
+            event,
+            commit,
+            since,
+            until,
+            limit,
+            cursor,
+        } => {
             let query = DeliveryQuery {
                 status: serde_json::from_value(state.into()).unwrap_or_default(),
                 endpoint,
+                owner,
+                event_type,
                 repository: of.repo,
                 aggregate_id: of.aggregate,
                 event_id: event,

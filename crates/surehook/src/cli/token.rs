@@ -17,6 +17,7 @@ pub enum TokenCommand {
         surehook token create --push team/app --note laptop\n  \
         surehook token create --read 'team/*' --push team/docs\n  \
         surehook token create --status 'team/*' --note jenkins\n  \
+        surehook token create --owner acme\n  \
         surehook token create --admin --expires 90d\n\n\
         Use the token as the Git password, with any user name.")]
     Create {
@@ -29,6 +30,9 @@ pub enum TokenCommand {
         /// Allow reporting the commit statuses of a repository, GROUP/* or *. May be repeated
         #[arg(long, value_name = "REPO")]
         status: Vec<String>,
+        /// Allow only reading this owner's endpoints and deliveries, through the API
+        #[arg(long, value_name = "OWNER", conflicts_with_all = ["push", "read", "status", "admin"])]
+        owner: Option<String>,
         /// Grant every permission
         #[arg(long)]
         admin: bool,
@@ -57,12 +61,12 @@ pub enum TokenCommand {
 
 pub(super) async fn run(globals: &Globals, command: TokenCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        TokenCommand::Create { push, read, status, admin, note, expires } => {
+        TokenCommand::Create { push, read, status, owner, admin, note, expires } => {
             let expires_at = match expires {
                 Some(text) => Some(parse_expiry(&text, client.now().await?)?),
                 None => None,
             };
-            let request = CreateToken { note, is_admin: admin, push, read, status, expires_at };
+            let request = CreateToken { note, is_admin: admin, push, read, status, owner, expires_at };
             print_created(&client.create_token(request).await?, out)
         }
         TokenCommand::List { revoked } => print_list(&client.list_tokens(revoked).await?, out),
@@ -122,6 +126,7 @@ fn permissions(token: &TokenView) -> String {
         .iter()
         .map(|name| format!("push {name}"))
         .chain(token.read.iter().map(|name| format!("read {name}")))
-        .chain(token.status.iter().map(|name| format!("status {name}")));
+        .chain(token.status.iter().map(|name| format!("status {name}")))
+        .chain(token.owner.iter().map(|name| format!("owner {name}")));
     grants.collect::<Vec<_>>().join(", ")
 }

@@ -134,6 +134,26 @@ fn unreachable_database_is_reported_in_two_lines() {
 }
 
 #[tokio::test]
+async fn tokens_and_lists_take_an_owner() {
+    let world = world().await;
+    assert!(world.text(&["token", "create", "--owner", "acme"]).contains("Authorization: Bearer"));
+    assert!(world.text(&["token", "list"]).contains("owner acme"));
+    for owner in ["acme", "globex"] {
+        let receiver = ["--url", "http://127.0.0.1:1/", "--allow-private"];
+        let add = ["endpoint", "add", owner, "--owner", owner, "--repo", "*", "--event-type", "order.*"];
+        assert!(world.run(&[&add[..], &receiver[..]].concat()).status.success());
+    }
+    let events = "SELECT outbox_enqueue(name, 'order-1', '{}') FROM unnest(ARRAY['order.paid', 'order.sent']) AS name";
+    world.client.batch_execute(events).await.unwrap();
+
+    let endpoints = world.json(&["endpoint", "list", "--owner", "globex"]);
+    assert_eq!((endpoints.as_array().unwrap().len(), endpoints[0]["name"].as_str()), (1, Some("globex")));
+    assert!(world.text(&["endpoint", "list", "--owner", "initech"]).contains("This owner has no endpoints"));
+    let log = world.text(&["delivery", "list", "--owner", "globex", "--event-type", "order.sent"]);
+    assert!(log.contains("globex") && !log.contains("acme") && log.lines().count() == 2, "{log}");
+}
+
+#[tokio::test]
 async fn tokens_can_be_created_listed_and_revoked() {
     let world = world().await;
     assert!(world.text(&["token", "list"]).contains("There are no tokens"));

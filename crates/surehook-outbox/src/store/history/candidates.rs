@@ -1,5 +1,8 @@
-//! The sources of candidates for a page of deliveries. Each yields a superset of the matches, in list order, and applies
-//! every condition except the endpoint and the status.
+//! The sources of candidates for a page of deliveries. Each yields a superset of the matches, in list order.
+//!
+//! `endpoint_ids` stands for the endpoint and the owner of a selection.
+
+use uuid::Uuid;
 
 use super::{DeliveryKey, DeliverySelection, merge_newest};
 use crate::store::operate::DeliveryStatus;
@@ -21,6 +24,7 @@ pub(super) enum Source {
     Aggregates,
     Lanes,
     Events,
+    EventType,
     DeadLetters,
     Skips,
 }
@@ -45,10 +49,11 @@ impl Source {
         self,
         database: &Database,
         selection: &DeliverySelection,
+        endpoint_ids: Option<&[Uuid]>,
         after: Option<DeliveryKey>,
         limit: i64,
     ) -> Result<Vec<DeliveryKey>, DatabaseError> {
-        let DeliverySelection { endpoint_id, aggregate_ids, event_ids, since, .. } = selection;
+        let DeliverySelection { aggregate_ids, event_ids, event_type, since, .. } = selection;
         let at = after.map(|key| key.0);
         let lane_id = after.map(|key| key.1);
         let seq = after.map(|key| key.2);
@@ -57,8 +62,9 @@ impl Source {
             Self::Time => (Plan::Indexed, range.to_vec()),
             Self::Aggregates | Self::Skips => (Plan::Indexed, [range, &[aggregate_ids]].concat()),
             Self::Events => (Plan::Indexed, [range, &[aggregate_ids, event_ids]].concat()),
-            Self::Lanes => (Plan::Indexed, [range, &[aggregate_ids, endpoint_id]].concat()),
-            Self::DeadLetters => (Plan::Custom, [range, &[aggregate_ids, endpoint_id]].concat()),
+            Self::EventType => (Plan::Indexed, [range, &[event_type]].concat()),
+            Self::Lanes => (Plan::Indexed, [range, &[aggregate_ids, &endpoint_ids]].concat()),
+            Self::DeadLetters => (Plan::Custom, [range, &[aggregate_ids, &endpoint_ids]].concat()),
         };
         let sql = format!(
             "SELECT created_at, lane_id, seq FROM ({}) AS c ORDER BY created_at DESC, lane_id, seq DESC LIMIT $1",
@@ -94,11 +100,21 @@ impl Source {
                                   WHERE event_id = e.id OFFSET 0) AS d
                   WHERE {IN_RANGE} AND {OF_AGGREGATES}"
             ),
+            // A delivery that was created with its event is found through that event. Later ones have an index of their own.
+            Self::EventType => format!(
+                r#"(SELECT {KEY}
+                      FROM (SELECT e.created_at, d.lane_id, d.seq FROM outbox_events AS e,
+                                   LATERAL (SELECT lane_id, seq FROM outbox_deliveries
+                                             WHERE event_id = e.event_id AND created_at = e.created_at OFFSET 0) AS d
+                             WHERE e.event_type COLLATE "C" = $6 AND octet_length(e.event_type) > 0) AS d
+                     WHERE {IN_RANGE} {newest})
+                   UNION ({in_range} AND d.created_at <> d.event_created_at AND octet_length(d.aggregate_id) > 0 {newest})"#
+            ),
             Self::DeadLetters => format!(
                 "SELECT {KEY}
                    FROM (SELECT queued_at AS created_at, lane_id, seq, aggregate_id, endpoint_id FROM outbox_dlq
                           WHERE state = 'dead') AS d
-                  WHERE {IN_RANGE} AND {OF_AGGREGATES} AND ($7::uuid IS NULL OR d.endpoint_id = $7) {newest}"
+                  WHERE {IN_RANGE} AND {OF_AGGREGATES} AND ($7::uuid[] IS NULL OR d.endpoint_id = ANY ($7)) {newest}"
             ),
             Self::Skips => format!(
                 "SELECT DISTINCT c.created_at, c.lane_id, c.seq FROM outbox_attempts AS a,
@@ -113,17 +129,18 @@ impl Source {
 pub(super) async fn lanes_fit(
     database: &Database,
     selection: &DeliverySelection,
+    endpoint_ids: Option<&[Uuid]>,
     lanes_max: i64,
 ) -> Result<bool, DatabaseError> {
-    if selection.endpoint_id.is_none() && selection.status.is_none() {
+    if endpoint_ids.is_none() && selection.status.is_none() {
         return Ok(false);
     }
     let sql = format!("{} OFFSET $2 LIMIT 1", lane_ids(selection, "$1"));
-    Ok(Plan::Indexed.query(database, &sql, &[&selection.endpoint_id, &lanes_max]).await?.is_empty())
+    Ok(Plan::Indexed.query(database, &sql, &[&endpoint_ids, &lanes_max]).await?.is_empty())
 }
 
-/// Selects the lanes that can hold matches. `endpoint` is the parameter with the endpoint's id.
-fn lane_ids(selection: &DeliverySelection, endpoint: &str) -> String {
+/// Selects the lanes that can hold matches. `endpoints` is the parameter with the endpoints' ids.
+fn lane_ids(selection: &DeliverySelection, endpoints: &str) -> String {
     let lanes = match selection.status {
         Some(DeliveryStatus::Pending) => "outbox_lanes WHERE ready_at IS NOT NULL AND",
         Some(DeliveryStatus::Cancelled) => "outbox_lane_keys WHERE p.state = 'removed' AND",
@@ -131,7 +148,7 @@ fn lane_ids(selection: &DeliverySelection, endpoint: &str) -> String {
     };
     format!(
         "SELECT k.lane_id FROM endpoints AS p, LATERAL (SELECT lane_id FROM {lanes} endpoint_id = p.endpoint_id OFFSET 0) AS k
-          WHERE {endpoint}::uuid IS NULL OR p.endpoint_id = {endpoint}"
+          WHERE {endpoints}::uuid[] IS NULL OR p.endpoint_id = ANY ({endpoints})"
     )
 }
 

@@ -1,7 +1,7 @@
 //! Pages through deliveries.
 //!
-//! A delivery's endpoint and status belong to its lane and attempts, and cannot be indexed. A page is therefore filled in
-//! rounds: read candidate keys from the narrowest source, then keep those that match.
+//! A delivery's endpoint, status and event type are stored in other tables, and cannot be indexed. A page is therefore
+//! filled in rounds: read candidate keys from the narrowest source, then keep those that match.
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -28,6 +28,10 @@ pub struct DeliverySelection {
     pub status: Option<DeliveryStatus>,
     /// To this endpoint.
     pub endpoint_id: Option<Uuid>,
+    /// To an endpoint of this owner, including removed ones.
+    pub owner: Option<String>,
+    /// Of an event of exactly this type that has not expired.
+    pub event_type: Option<String>,
     /// Of one of these aggregates.
     pub aggregate_ids: Option<Vec<String>>,
     /// Of one of these events.
@@ -44,20 +48,26 @@ pub async fn deliveries(
     mut after: Option<DeliveryKey>,
     limit: i64,
 ) -> Result<Vec<Delivery>, DatabaseError> {
+    let endpoint_ids = selected_endpoints(database, selection).await?;
+    let endpoint_ids = endpoint_ids.as_deref();
     let mut found = Vec::new();
     let mut missing = limit.min(LIMIT_MAX + 1);
     let mut source = Source::first_for(selection);
     let mut budget = missing.saturating_mul(2);
+    // The event type or the other conditions can be the narrower ones, so their sources take turns at the same cursor.
+    let alternates = selection.event_type.is_some() && source.is_by_time();
+    let mut is_turn_of_type = false;
     while missing > 0 {
         // Reading by time is cheap if matches are common, and reading by lane if lanes are few. Switching when the first
         // has cost about as much as the second keeps the total near the cheaper one.
-        if source.is_by_time() && candidates::lanes_fit(database, selection, budget).await? {
+        if source.is_by_time() && candidates::lanes_fit(database, selection, endpoint_ids, budget).await? {
             source = Source::Lanes;
             budget = 2 * missing;
         }
         let batch = budget.min(BATCH_MAX);
-        let keys = source.read(database, selection, after, batch).await?;
-        for delivery in matching(database, selection, &keys, missing).await? {
+        let current = if is_turn_of_type { Source::EventType } else { source };
+        let keys = current.read(database, selection, endpoint_ids, after, batch).await?;
+        for delivery in matching(database, selection, endpoint_ids, &keys, missing).await? {
             found.push(delivery);
             missing -= 1;
         }
@@ -66,8 +76,21 @@ pub async fn deliveries(
         }
         after = keys.last().copied();
         budget = budget.saturating_mul(GROWTH);
+        is_turn_of_type = alternates && !is_turn_of_type;
     }
     Ok(found)
+}
+
+/// The endpoints that match the selection's endpoint and owner, or `None` if it has neither.
+async fn selected_endpoints(
+    database: &Database,
+    selection: &DeliverySelection,
+) -> Result<Option<Vec<Uuid>>, DatabaseError> {
+    let Some(owner) = &selection.owner else { return Ok(selection.endpoint_id.map(|id| vec![id])) };
+    let sql =
+        "SELECT ARRAY(SELECT endpoint_id FROM endpoints WHERE owner = $1 AND ($2::uuid IS NULL OR endpoint_id = $2))";
+    let row = database.session().await?.query_one(sql, &[owner, &selection.endpoint_id]).await?;
+    Ok(Some(row.try_get(0)?))
 }
 
 /// Reads the first `limit` of `keys` that match. The lane rules out most candidates before the view is evaluated.
@@ -76,6 +99,7 @@ pub async fn deliveries(
 async fn matching(
     database: &Database,
     selection: &DeliverySelection,
+    endpoint_ids: Option<&[Uuid]>,
     keys: &[DeliveryKey],
     limit: i64,
 ) -> Result<Vec<Delivery>, DatabaseError> {
@@ -83,13 +107,18 @@ async fn matching(
         "SELECT {COLUMNS} FROM (
              SELECT k.created_at, k.lane_id, k.seq, k.n
                FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS k (created_at, lane_id, seq, n)
-              WHERE (SELECT ($4::uuid IS NULL OR l.endpoint_id = $4)
+              WHERE (SELECT ($4::uuid[] IS NULL OR l.endpoint_id = ANY ($4))
                             AND CASE $5::text WHEN 'pending' THEN k.seq > l.done_seq WHEN 'published' THEN k.seq <= l.done_seq
                                 WHEN 'cancelled' THEN l.endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM endpoints WHERE state = 'removed'))
                                 ELSE true END
                        FROM outbox_lanes AS l WHERE l.lane_id = k.lane_id ORDER BY l.turn DESC LIMIT 1)
               ORDER BY n OFFSET 0) AS k,
-             LATERAL (SELECT delivery_id FROM outbox_deliveries WHERE lane_id = k.lane_id AND seq = k.seq AND created_at = k.created_at LIMIT 1) AS d,
+             LATERAL (SELECT d.delivery_id FROM outbox_deliveries AS d
+                       WHERE d.lane_id = k.lane_id AND d.seq = k.seq AND d.created_at = k.created_at
+                         AND ($7::text[] IS NULL OR d.aggregate_id = ANY ($7))
+                         AND ($8::text IS NULL OR $8 = (SELECT e.event_type FROM outbox_events AS e
+                                                         WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at))
+                       LIMIT 1) AS d,
              LATERAL (SELECT delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name,
                              endpoint_id, endpoint_name, webhook_url, status, attempts, last_error, created_at,
                              published_at, next_attempt_at, is_head, replay, lane_id, seq
@@ -102,6 +131,7 @@ async fn matching(
     let lanes = column(keys, |key| key.1);
     let positions = column(keys, |key| key.2);
     let status = selection.status.map(DeliveryStatus::as_str);
-    let params: Params<'_> = &[&times, &lanes, &positions, &selection.endpoint_id, &status, &limit];
+    let DeliverySelection { aggregate_ids, event_type, .. } = selection;
+    let params: Params<'_> = &[&times, &lanes, &positions, &endpoint_ids, &status, &limit, aggregate_ids, event_type];
     Plan::Indexed.query(database, &sql, params).await?.iter().map(from_row).collect()
 }

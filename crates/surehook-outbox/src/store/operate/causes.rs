@@ -84,3 +84,17 @@ pub async fn last_failures(
     };
     Plan::Indexed.query(database, sql, &[&delivery_ids]).await?.iter().map(failure).collect()
 }
+
+/// The class of each of a delivery's latest 1,000 failed attempts, as in `outbox_dlq.cause`, by `seq` and `started_at`.
+pub async fn attempt_causes(
+    database: &Database,
+    delivery_id: Uuid,
+) -> Result<HashMap<(i64, Timestamp), String>, DatabaseError> {
+    let sql =
+        "SELECT a.seq, a.started_at, outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error)
+                 FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
+                WHERE d.delivery_id = $1 AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
+                ORDER BY a.created_at DESC LIMIT 1000";
+    let read = |row: &Row| Ok(((row.try_get(0)?, row.try_get(1)?), row.try_get(2)?));
+    Plan::Indexed.query(database, sql, &[&delivery_id]).await?.iter().map(read).collect()
+}

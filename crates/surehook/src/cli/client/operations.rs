@@ -231,8 +231,8 @@ operations! {
 operations! {
     sent with Remote::all_pages;
 
-    fn list_endpoints(removed: bool) -> Vec<EndpointView>
-        = endpoints::list, GET["endpoints"].query(json!({ "removed": removed }));
+    fn list_endpoints(query: endpoints::EndpointQuery) -> Vec<EndpointView>
+        = endpoints::list_matching, GET["endpoints"].query(query);
     fn list_forges() -> Vec<ForgeView>
         = forges::list, GET["forges"];
     fn list_trash() -> Vec<TrashedRepository>

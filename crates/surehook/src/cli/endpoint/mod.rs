@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
-use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch};
+use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch, EndpointQuery};
 
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
@@ -59,6 +59,9 @@ pub enum EndpointCommand {
         /// Include removed endpoints
         #[arg(long)]
         removed: bool,
+        /// Only the endpoints of this owner
+        #[arg(long, value_name = "OWNER")]
+        owner: Option<String>,
     },
     /// Show an endpoint's health and settings
     #[command(after_help = "Example:\n  surehook endpoint show ci")]
@@ -138,7 +141,10 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             show::added(&client.create_endpoint(args.into_request().await?).await?, secret_source, mask, out)
         }
         EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,
-        EndpointCommand::List { removed } => show::list(&client.list_endpoints(removed).await?, mask, out),
+        EndpointCommand::List { removed, owner } => {
+            let is_filtered = owner.is_some();
+            show::list(&client.list_endpoints(EndpointQuery { removed, owner }).await?, is_filtered, mask, out)
+        }
         EndpointCommand::Show { name } => show::detail(&client.show_endpoint(&name).await?, mask, out),
         EndpointCommand::Set(args) => {
             let name = args.name.clone();

@@ -16,11 +16,14 @@ use crate::cli::output::{Out, cell, count, properties, tabulate, warn, when, whe
 /// Names and values. Rows with an empty value are not printed.
 type Rows = Vec<(&'static str, String)>;
 
+const NO_ENDPOINTS: &str = "There are no endpoints. To add one, see: surehook endpoint add --help";
+
 /// The rows of [`request_rows`] that no option has changed.
 const REQUEST_DEFAULTS: [(&str, &str); 2] = [("format", "native"), ("refs", "branches and tags")];
 
-pub(super) fn list(endpoints: &[EndpointView], mask: Mask, out: Out) -> Result<(), CliError> {
-    out.list(endpoints, "There are no endpoints. To add one, see: surehook endpoint add --help", || {
+pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, out: Out) -> Result<(), CliError> {
+    let if_empty = if is_filtered { "This owner has no endpoints." } else { NO_ENDPOINTS };
+    out.list(endpoints, if_empty, || {
         let has_owners = endpoints.iter().any(|endpoint| endpoint.record.options.owner.is_some());
         tabulate(endpoints, |endpoint| {
             let endpoint = endpoint.clone().masked(mask);

@@ -50,6 +50,9 @@ async fn list(visit: Visit) -> PageResult {
             html! { p { "Add your CI server's webhook URL. It then receives every push, signed and in order." } };
         return Ok(screen.show_live(ui::empty("No endpoints yet", advice)));
     }
+    let has_owners = endpoints.iter().any(|endpoint| endpoint.record.options.owner.is_some());
+    let owner = visit.params().optional("owner");
+    endpoints.retain(|endpoint| owner.is_none() || endpoint.record.options.owner == owner);
     let wanted = visit.params().text("match");
     endpoints.retain(|endpoint| {
         let state = summary(endpoint.health, &endpoint.problems);
@@ -57,7 +60,10 @@ async fn list(visit: Visit) -> PageResult {
         text.to_lowercase().contains(&wanted.to_lowercase())
     });
     Ok(screen.show_live(html! {
-        (visit.filters(Field::new("match", "Name, repository or health").input(wanted)))
+        (visit.filters(html! {
+            (Field::new("match", "Name, repository or health").input(wanted))
+            @if has_owners { (Field::new("owner", "Owner").input(visit.params().text("owner"))) }
+        }))
         @if endpoints.is_empty() {
             (ui::empty("No matching endpoints", html! { p { "Change or clear the filter." } }))
         } @else {
