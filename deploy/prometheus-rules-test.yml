@@ -88,6 +88,15 @@ tests:
               summary: "the loop claims of b:8080 has made no progress for 5m 0s"
               description: "Save the log and restart the process."
               runbook: "docs/runbook.md#worker_stuck"
+  - name: the only requests are the probes of a customer's dead endpoint
+    interval: 1m
+    input_series:
+      - { series: 'surehook_attempts_total{job="surehook",instance="a:8080",outcome="unanswered"}', values: "0+1x30" }
+      - { series: 'surehook_attempts_total{job="surehook",instance="a:8080",outcome="success"}', values: "9x30" }
+      - { series: 'surehook_outbox_oldest_pending_age_seconds{job="surehook",instance="a:8080"}', values: "0x30" }
+      - { series: 'surehook_outbox_dead_letters{job="surehook",instance="a:8080"}', values: "0x30" }
+    alert_rule_test:
+      - { eval_time: 20m, alertname: SurehookNothingGetsThrough }
   - name: every receiver is down, and the process is scraped by another job as well
     interval: 1m
     input_series:

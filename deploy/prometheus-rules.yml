@@ -75,10 +75,12 @@ groups:
           summary: "{{ $value }} dead letters"
           description: "Run `surehook dlq list`, fix the receiver, then run `surehook dlq replay`."
           runbook: "docs/runbook.md#dead_letters"
+      # The last condition excludes a quiet period in which only endpoints with an owner are retried.
       - alert: SurehookNothingGetsThrough
         expr: |
           sum(increase(surehook_attempts_total{job="surehook"}[10m])) > 0
             and sum(increase(surehook_attempts_total{job="surehook",outcome=~"success|conflict"}[10m])) == 0
+            and (max(surehook_outbox_oldest_pending_age_seconds{job="surehook"}) > 0 or max(surehook_outbox_dead_letters{job="surehook"}) > 0)
         for: 5m
         labels: { severity: critical }
         annotations:

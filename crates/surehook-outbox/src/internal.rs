@@ -124,12 +124,14 @@ pub mod endpoints {
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
     pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
+    pub use crate::model::shared_failure::SharedFailure;
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
         BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, failing, has_alert_endpoint,
         has_application_events, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of,
         with_filters,
     };
+    pub use crate::store::endpoint_failures::{shared_failure, with_owner};
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, find_by_id, in_scope, list, list_of_owner, remove, resubscribe,
         set_paused, update,

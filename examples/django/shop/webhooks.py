@@ -52,6 +52,7 @@ def enable(customer: Customer) -> None:
     if customer.backfill_since:
         since = customer.backfill_since.isoformat()
         api.call_as_admin("POST", f"endpoints/{customer.owner}/backfill", {"since": since})
+        api.call_as_admin("POST", "dead-letters/replay", {"filter": {"endpoint": customer.owner}})
         customer.backfill_since = None
         customer.save(update_fields=["backfill_since"])
 

@@ -109,6 +109,7 @@ fn record(record: EndpointRecord) -> EndpointRecord {
         rotating_secret: record.rotating_secret,
         state: record.state,
         state_reason: None,
+        disabled_at: record.disabled_at,
         options: OptionsView { allowed_ranges: Vec::new(), ..record.options },
         last_success_at: record.last_success_at,
         created_at: record.created_at,

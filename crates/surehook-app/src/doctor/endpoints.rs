@@ -1,6 +1,6 @@
 //! Checks for endpoints that fail, are paused, are invalid, match nothing or have an expiring certificate, and that alerts can reach somebody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
@@ -21,7 +21,7 @@ use surehook_store::lookup::Health;
 use surehook_store::scopes::{self, FormerName, UnmatchedEndpoint};
 use uuid::Uuid;
 
-use super::Finding;
+use super::{Finding, owners};
 use crate::AppError;
 use crate::endpoints::mismatches::{Mismatch, glob_aggregates, missing_branches};
 use crate::wording::count;
@@ -41,7 +41,8 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     let is_reported =
         |id| empty.iter().any(|scope| scope.endpoint_id == id && scope.expects_pushes && !scope.has_other_matches);
     departed.retain(|departure| !is_reported(departure.endpoint_id));
-    let mut findings = unmatched(empty);
+    let mut findings = Vec::from_iter(owners::shared_failure(database).await?);
+    findings.extend(unmatched(empty, &all));
     findings.extend(departed.iter().filter_map(|departure| renamed(departure, &all)));
     findings.extend(scopes::former_names(&database.session().await?, &all).await?.into_iter().map(former_name));
     findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, health.now)).map(Finding::problem));
@@ -53,11 +54,20 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
         found => findings.extend(found?),
     }
     let session = database.session().await?;
-    let mut problems = Vec::from_iter(endpoints::failing(&session).await?.iter().map(failing));
+    let (owned, unowned): (Vec<_>, Vec<_>) =
+        endpoints::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
+    let mut problems = Vec::from_iter(unowned.iter().map(failing));
     affected::name_deliveries(&session, &mut problems).await?;
     members::add(&session, &mut problems, Duration::MAX).await?;
+    // These become notices, which need no members.
+    problems.extend(owned.iter().map(failing));
     for name in &health.endpoints_paused {
-        problems.push(Problem::new(Kind::EndpointPaused, name, name, format!("{name} is paused")));
+        let disabled_at = all.iter().find(|endpoint| endpoint.name == *name).and_then(|endpoint| endpoint.disabled_at);
+        let details = match disabled_at {
+            Some(at) => format!("{name} was disabled at {at:.0}, and needs a backfill when it is resumed"),
+            None => format!("{name} is paused"),
+        };
+        problems.push(Problem::new(Kind::EndpointPaused, name, name, details));
     }
     if !endpoints::has_alert_endpoint(&session).await? {
         problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
@@ -242,16 +252,19 @@ fn failing(endpoint: &FailingEndpoint) -> Problem {
     Problem { is_tentative: !is_certain, ..Problem::new(kind, endpoint_id, name, details) }
 }
 
-/// The endpoints that lost the same repository or group share one alert.
-fn unmatched(endpoints: Vec<UnmatchedEndpoint>) -> Vec<Finding> {
+/// The endpoints that lost the same repository or group share one alert, unless they have an owner.
+fn unmatched(endpoints: Vec<UnmatchedEndpoint>, all: &[StoredEndpoint]) -> Vec<Finding> {
+    let owned = all.iter().filter(|endpoint| endpoint.settings.owner.is_some());
+    let owned = BTreeSet::from_iter(owned.map(|endpoint| endpoint.endpoint_id));
     let mut findings = Vec::new();
     let mut by_scope = BTreeMap::new();
     for endpoint in endpoints {
-        if endpoint.expects_pushes {
+        if endpoint.expects_pushes && !owned.contains(&endpoint.endpoint_id) {
             let member = Member::new(endpoint.endpoint_id, &endpoint.name);
             by_scope.entry(endpoint.scope.clone()).or_insert((endpoint, Vec::new())).1.push(member);
         } else {
-            let problem = Problem::new(Kind::EndpointUnused, endpoint.endpoint_id, endpoint.name, endpoint.problem);
+            let kind = if endpoint.expects_pushes { Kind::EndpointUnmatched } else { Kind::EndpointUnused };
+            let problem = Problem::new(kind, endpoint.endpoint_id, endpoint.name, endpoint.problem);
             findings.push(Finding::problem(problem).with_advice(endpoint.advice));
         }
     }

@@ -54,10 +54,11 @@ impl DoctorReport {
         let mut seen = std::collections::HashMap::new();
         let mut findings = Vec::new();
         for finding in all.iter().filter(|finding| finding.unchecked.is_empty()) {
-            let position = seen.entry(&finding.kind).and_modify(|position| *position += 1).or_insert(0);
+            let position = seen.entry(finding.group()).and_modify(|position| *position += 1).or_insert(0);
             match &finding.kind {
                 Some(kind) if *position == LISTED_PER_KIND_MAX => {
-                    let more = all.iter().filter(|other| other.kind == finding.kind).count() - LISTED_PER_KIND_MAX;
+                    let more =
+                        all.iter().filter(|other| other.group() == finding.group()).count() - LISTED_PER_KIND_MAX;
                     let found = format!("and {more} more of the kind {kind}");
                     findings.push(Finding { found, advice: None, ..finding.clone() });
                 }
@@ -85,6 +86,16 @@ impl Finding {
         let result = if *is_tentative { Level::Warn } else { level(*kind) };
         let finding = Self::new(check_name(*kind), result, details, Some(kind.advice(name).join("\n")));
         Self { kind: Some(kind.name().into()), problem: Some(problem), ..finding }
+    }
+
+    /// Makes it a warning that opens no alert, so it also explains no other problem.
+    pub(super) fn into_notice(self) -> Self {
+        Self { result: Level::Warn, problem: None, ..self }
+    }
+
+    /// The findings that share a limit in a report. Notices must not displace the problems of their kind.
+    fn group(&self) -> (Option<&str>, bool) {
+        (self.kind.as_deref(), self.problem.is_some())
     }
 
     /// Replaces the advice of the kind with one for this case. Only `doctor` shows it.

@@ -19,6 +19,7 @@ mod missing_builds;
 mod missing_builds_text;
 pub mod monitor;
 mod overdue;
+mod owners;
 mod parts;
 mod public_urls;
 mod relay;
@@ -102,9 +103,9 @@ impl Check {
             Self::Tokens => tokens::check(&app.database).await,
             Self::Secrets => secrets::check(app).await,
             Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
-            Self::Endpoints => endpoints::check(&app.database, health).await,
+            Self::Endpoints => owners::demote(&app.database, endpoints::check(&app.database, health).await?).await,
             Self::Builds => builds::check(&app.database).await,
-            Self::MissingBuilds => missing_builds::check(&app.database).await,
+            Self::MissingBuilds => owners::demote(&app.database, missing_builds::check(&app.database).await?).await,
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,

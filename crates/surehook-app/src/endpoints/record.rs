@@ -36,6 +36,10 @@ pub struct EndpointRecord {
     pub state: EndpointState,
     /// Why it is paused.
     pub state_reason: Option<String>,
+    /// When it was disabled, or null. A disabled endpoint is `paused` and gets no new deliveries. After resuming it,
+    /// start a backfill from this time.
+    #[serde(default)]
+    pub disabled_at: Option<Timestamp>,
     #[serde(flatten)]
     pub options: OptionsView,
     pub last_success_at: Option<Timestamp>,
@@ -59,6 +63,7 @@ impl From<StoredEndpoint> for EndpointRecord {
             rotating_secret: settings.secret_next.is_some(),
             state: endpoint.state,
             state_reason: endpoint.state_reason,
+            disabled_at: endpoint.disabled_at,
             last_success_at: endpoint.last_success_at,
             created_at: endpoint.created_at,
             updated_at: endpoint.updated_at,

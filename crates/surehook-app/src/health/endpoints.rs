@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::{Kind, Problem, subject_id};
+use surehook_core::model::problem::{Kind, NOTICE, Problem, subject_id};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitor::Backlog;
@@ -80,7 +80,11 @@ impl EndpointProblems {
             EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
             EndpointState::Active => HealthState::Healthy,
         };
-        Assessment::of(otherwise, problems)
+        let mut assessment = Assessment::of(otherwise, problems);
+        if endpoint.settings.owner.is_some() {
+            assessment.problems.iter_mut().for_each(|problem| problem.severity = NOTICE.into());
+        }
+        assessment
     }
 }
 

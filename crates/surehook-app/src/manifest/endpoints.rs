@@ -45,6 +45,15 @@ pub(super) fn defaults() -> Values {
     values
 }
 
+/// The defaults that depend on whether an endpoint with these values has an owner.
+pub(super) fn owned_defaults(values: &Values) -> Values {
+    let has_owner = values.get("owner").is_some_and(|owner| !owner.is_null());
+    let general = options(&Settings::default());
+    let mut owned = options(&Settings::owned_defaults());
+    owned.retain(|key, value| has_owner && general.get(key) != Some(value));
+    owned
+}
+
 /// Everything but the scopes.
 fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
     let expose = |secret: &SecretString| secret.expose_secret().to_owned();

@@ -205,6 +205,15 @@ impl Kind {
         }
     }
 
+    /// Like [`Self::defaults`], for a resource with these values.
+    fn defaults_for(self, values: &Values) -> Values {
+        let mut defaults = self.defaults();
+        if self == Self::Endpoint {
+            defaults.extend(endpoints::owned_defaults(values));
+        }
+        defaults
+    }
+
     /// The settings that are chosen at creation.
     fn fixed_keys(self) -> &'static [&'static str] {
         match self {
@@ -228,7 +237,7 @@ impl Kind {
     }
 
     fn without_defaults(self, mut values: Values) -> Values {
-        let defaults = self.defaults();
+        let defaults = self.defaults_for(&values);
         values.retain(|key, value| !value.is_null() && defaults.get(key) != Some(value));
         values
     }

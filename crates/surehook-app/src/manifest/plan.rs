@@ -61,7 +61,7 @@ impl Step {
 
     /// The settings that change, with the default for each that was removed.
     pub(super) fn changes(&self) -> Values {
-        let defaults = self.entry.kind.defaults();
+        let defaults = self.entry.kind.defaults_for(&self.wanted);
         let value = |key: &String| self.wanted.get(key).or(defaults.get(key)).cloned().unwrap_or_default();
         self.changed_keys().into_iter().map(|key| (key.clone(), value(key))).collect()
     }

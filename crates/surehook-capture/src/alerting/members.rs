@@ -18,7 +18,8 @@ const GONE: Cause = Cause::Http(410);
 
 /// `pending_max` is the age at which a delivery becomes a member of `oldest_pending`.
 pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Duration) -> Result<(), DatabaseError> {
-    let pending_kinds = [Kind::AlertEndpointFailing, Kind::CircuitOpen, Kind::EndpointFailing, Kind::OldestPending];
+    let pending_kinds =
+        [Kind::AlertEndpointFailing, Kind::CircuitOpen, Kind::EndpointFailing, Kind::EndpointGone, Kind::OldestPending];
     let pending = read(client, problems, &pending_kinds, Undelivered::Pending).await?;
     let dead =
         read(client, problems, &[Kind::AlertEndpointFailing, Kind::DeadLetters], Undelivered::DeadLetters).await?;
@@ -26,7 +27,9 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
         let pending = pending.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         let dead = dead.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         match problem.kind {
-            Kind::EndpointGone => problem.cause = GONE,
+            Kind::EndpointGone if pending.iter().any(|group| cause(group) == GONE) => problem.cause = GONE,
+            // It was disabled after other failures.
+            Kind::EndpointGone => problem.cause = latest_cause(pending).or(GONE),
             Kind::CircuitOpen => problem.cause = latest_cause(pending).or(Cause::Unreachable),
             Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
             Kind::DeadLetters => problem.members = dead_letters(problem, dead),

@@ -87,9 +87,17 @@ impl EndpointBuilder {
         self
     }
 
-    /// The number of rejected attempts that dead-letters a delivery, from 1 to 1,000. Default: 5.
+    /// The number of rejected attempts that dead-letters a delivery, from 1 to 1,000. Default: 5, or 11 with an owner.
     pub fn max_attempts(mut self, attempts: u16) -> Self {
         self.settings.max_attempts = Some(attempts.into());
+        self
+    }
+
+    /// Disables the endpoint after it has failed for this long without a success, from a second to a year. Zero means
+    /// never. Default: five days if it has an owner, and otherwise never.
+    pub fn disable_after(mut self, time: Duration) -> Self {
+        let seconds = time.as_secs().max(u64::from(!time.is_zero()));
+        self.settings.disable_after_s = Some(i32::try_from(seconds).unwrap_or(i32::MAX));
         self
     }
 

@@ -21,5 +21,6 @@ pub mod routing;
 pub(crate) mod scope;
 pub(crate) mod setting_error;
 pub(crate) mod settings;
+pub(crate) mod shared_failure;
 pub(crate) mod sql_enum;
 pub mod target;

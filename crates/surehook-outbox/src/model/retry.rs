@@ -19,6 +19,14 @@ const REJECTION_DELAYS_S: [u64; 4] = [5, 30, 120, 300];
 /// Delays after transient failures grow from one second to this.
 const TRANSIENT_DELAY_MAX_S: u64 = 60;
 
+/// Delays after successive rejections at an endpoint with an owner. Together they take about a day. The fourth attempt
+/// comes just after a minute, when the owner is notified.
+const OWNED_REJECTION_DELAYS_S: [u64; 10] = [5, 25, 60, 300, 1_800, 3_600, 7_200, 14_400, 28_800, 36_000];
+
+/// An endpoint with an owner gets at least this many retries within its `disable_after_s`, because only a failed request
+/// disables it.
+const RETRIES_BEFORE_DISABLING: u32 = 4;
+
 /// The minimum range of the jitter, if `retry_max_delay` allows it.
 const SPREAD_MIN: Duration = Duration::from_secs(1);
 
@@ -27,6 +35,28 @@ pub(crate) const QUICK_RETRIES: u32 = 3;
 
 /// The shortest quick wait. It doubles with each retry, and jitter adds up to as much again.
 const QUICK_DELAY: Duration = Duration::from_millis(50);
+
+/// The delays between attempts, before `retry_max_delay` and jitter.
+#[derive(Clone, Copy)]
+struct Schedule {
+    rejection_delays_s: &'static [u64],
+    transient_delay_max_s: u64,
+}
+
+impl Schedule {
+    const GENERAL: Self =
+        Self { rejection_delays_s: &REJECTION_DELAYS_S, transient_delay_max_s: TRANSIENT_DELAY_MAX_S };
+    const OWNED: Self = Self { rejection_delays_s: &OWNED_REJECTION_DELAYS_S, transient_delay_max_s: 36_000 };
+}
+
+/// The longest wait between attempts or probes at an endpoint with an owner. `None` if it has no owner.
+pub(crate) fn owned_delay_max(target: &Target) -> Option<Duration> {
+    let settings = target.settings();
+    settings.owner.as_ref()?;
+    let disable_after = settings.disable_after_s.map(|seconds| Duration::from_secs(seconds.unsigned_abs().into()));
+    let share = disable_after.map_or(Duration::MAX, |time| (time / RETRIES_BEFORE_DISABLING).max(SPREAD_MIN));
+    Some(target.policy.retry_max_delay.min(share))
+}
 
 /// The meaning of a 409 response at an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +193,7 @@ pub struct Verdict {
 
 /// Applies the policy to one attempt. `jitter` returns a random number in `0.0..1.0` and is called only for a retry.
 pub fn evaluate(policy: &Policy, head: Head, answer: AttemptResponse, jitter: impl FnOnce() -> f64) -> Verdict {
-    evaluate_as(classify(policy, &head, answer), policy, head, answer, jitter)
+    evaluate_as(classify(policy, &head, answer), policy, Schedule::GENERAL, head, answer, jitter)
 }
 
 /// [`evaluate`] with the statuses that mean something else at this endpoint.
@@ -173,19 +203,23 @@ pub(crate) fn evaluate_for(
     answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
-    let policy = &target.policy;
+    let (policy, schedule) = match owned_delay_max(target) {
+        Some(retry_max_delay) => (Policy { retry_max_delay, ..target.policy }, Schedule::OWNED),
+        None => (target.policy, Schedule::GENERAL),
+    };
+    let policy = &policy;
     match answer {
         AttemptResponse::Status(status, _) if target.settings().accept_statuses.contains(&status.into()) => {
-            evaluate_as(AttemptOutcome::Success, policy, head, answer, jitter)
+            evaluate_as(AttemptOutcome::Success, policy, schedule, head, answer, jitter)
         }
         // PagerDuty asks clients to retry every 5xx and never a 400.
         AttemptResponse::Status(500..=599, _) if target.format == PAGERDUTY => {
-            evaluate_as(AttemptOutcome::Busy, policy, head, answer, jitter)
+            evaluate_as(AttemptOutcome::Busy, policy, schedule, head, answer, jitter)
         }
         AttemptResponse::Status(400, _) if target.format == PAGERDUTY => {
             evaluate(&Policy { max_attempts: 1, ..*policy }, head, answer, jitter)
         }
-        _ => evaluate(policy, head, answer, jitter),
+        _ => evaluate_as(classify(policy, &head, answer), policy, schedule, head, answer, jitter),
     }
 }
 
@@ -213,6 +247,7 @@ pub(crate) fn quick_delay(
 fn evaluate_as(
     outcome: AttemptOutcome,
     policy: &Policy,
+    schedule: Schedule,
     head: Head,
     answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
@@ -221,9 +256,9 @@ fn evaluate_as(
     match outcome {
         AttemptOutcome::Success | AttemptOutcome::Conflict => Verdict { outcome, head, next: Next::Published },
         AttemptOutcome::Gone => Verdict { outcome, head, next: Next::PauseEndpoint },
-        AttemptOutcome::Strike => evaluate_rejection(policy, head, answer, jitter),
+        AttemptOutcome::Strike => evaluate_rejection(policy, schedule, head, answer, jitter),
         AttemptOutcome::Unanswered | AttemptOutcome::Busy | AttemptOutcome::NotSent => {
-            evaluate_transient(policy, head, answer, outcome, jitter)
+            evaluate_transient(policy, schedule, head, answer, outcome, jitter)
         }
     }
 }
@@ -243,21 +278,29 @@ fn classify(policy: &Policy, head: &Head, answer: AttemptResponse) -> AttemptOut
     }
 }
 
-fn evaluate_rejection(policy: &Policy, head: Head, answer: AttemptResponse, jitter: impl FnOnce() -> f64) -> Verdict {
+fn evaluate_rejection(
+    policy: &Policy,
+    schedule: Schedule,
+    head: Head,
+    answer: AttemptResponse,
+    jitter: impl FnOnce() -> f64,
+) -> Verdict {
     let head = Head { strikes: head.strikes + 1, ..head };
     let next = if head.strikes >= policy.max_attempts {
         Next::Dead(DeathReason::MaxAttempts)
     } else if too_old(policy, &head) {
         Next::Dead(DeathReason::MaxAge)
     } else {
-        let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(REJECTION_DELAYS_S.len() - 1);
-        Next::Retry(delay(policy, Duration::from_secs(REJECTION_DELAYS_S[index]), answer, jitter()))
+        let delays_s = schedule.rejection_delays_s;
+        let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(delays_s.len() - 1);
+        Next::Retry(delay(policy, Duration::from_secs(delays_s[index]), answer, jitter()))
     };
     Verdict { outcome: AttemptOutcome::Strike, head, next }
 }
 
 fn evaluate_transient(
     policy: &Policy,
+    schedule: Schedule,
     head: Head,
     answer: AttemptResponse,
     outcome: AttemptOutcome,
@@ -281,7 +324,7 @@ fn evaluate_transient(
         Next::Dead(DeathReason::MaxAge)
     } else {
         let failures = head.attempts.saturating_sub(head.strikes).saturating_sub(1);
-        let seconds = 1u64.checked_shl(failures).unwrap_or(TRANSIENT_DELAY_MAX_S).min(TRANSIENT_DELAY_MAX_S);
+        let seconds = 1u64.checked_shl(failures).unwrap_or(u64::MAX).min(schedule.transient_delay_max_s);
         Next::Retry(delay(policy, Duration::from_secs(seconds), answer, jitter()))
     };
     Verdict { outcome, head, next }

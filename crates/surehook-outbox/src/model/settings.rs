@@ -59,6 +59,8 @@ macro_rules! __endpoint_options {
             count_every_silence(bool) -> bool { default: false, parse: Ok, retries: false }
             /// How long a delivery is retried.
             max_age_s(i32) -> i32 { default: 259_200, parse: between(1, 31_536_000), retries: false }
+            /// How long the endpoint can fail without a success before it is disabled. Setting 0 means never.
+            disable_after_s(i32) -> Option<i32> { default: None, parse: disable_after, retries: false }
             /// The most concurrent requests per worker.
             in_flight_max(i32) -> i32 { default: 256, parse: between(1, 2_048), retries: false }
             /// The most requests per second per worker. Setting 0 removes the limit.
@@ -182,6 +184,7 @@ pub struct StoredEndpoint {
     pub format: String,
     pub state: EndpointState,
     pub state_reason: Option<String>,
+    pub disabled_at: Option<Timestamp>,
     pub settings: Settings,
     /// The timeout of the next attempt.
     pub current_timeout_ms: i32,
@@ -191,6 +194,24 @@ pub struct StoredEndpoint {
 }
 
 impl Settings {
+    /// The defaults of an endpoint with an owner. Its retries take about a day, and it is disabled after five.
+    pub fn owned_defaults() -> Self {
+        Self { max_attempts: 11, retry_max_delay_ms: 36_000_000, disable_after_s: Some(432_000), ..Self::default() }
+    }
+
+    /// Replaces the values that are still the general defaults.
+    fn use_owned_defaults(&mut self) {
+        let general = Self::default();
+        let owned = Self::owned_defaults();
+        if self.max_attempts == general.max_attempts {
+            self.max_attempts = owned.max_attempts;
+        }
+        if self.retry_max_delay_ms == general.retry_max_delay_ms {
+            self.retry_max_delay_ms = owned.retry_max_delay_ms;
+        }
+        self.disable_after_s = self.disable_after_s.or(owned.disable_after_s);
+    }
+
     /// Whether the timeout grows when the receiver is slow.
     pub fn has_adaptive_timeout(&self) -> bool {
         !self.timeout_fixed && self.timeout_ms == DEFAULT_TIMEOUT_MS
@@ -259,6 +280,9 @@ impl SettingsChange {
         if self.expect_status.clone().map(context_glob) == Some(Ok(None)) {
             settings.expect_within_s = None;
             settings.expect_result_within_s = None;
+        }
+        if settings.owner.is_none() && self.owner.is_some() {
+            settings.use_owned_defaults();
         }
         self.apply_options(settings)?;
         if self.reset_timeout {
@@ -348,6 +372,10 @@ fn deadline(seconds: i32) -> Result<Option<i32>, String> {
     (seconds != 0).then(|| between(1, 604_800)(seconds)).transpose()
 }
 
+fn disable_after(seconds: i32) -> Result<Option<i32>, String> {
+    (seconds != 0).then(|| between(1, 31_536_000)(seconds)).transpose()
+}
+
 fn statuses(statuses: Vec<u16>) -> Result<Vec<i32>, String> {
     BTreeSet::from_iter(statuses).into_iter().map(i32::from).map(between(200, 599)).collect()
 }
@@ -378,6 +406,7 @@ mod tests {
             ("on_dead", SettingsChange { on_dead: Some("stop".into()), ..unchanged() }),
             ("conflict", SettingsChange { conflict: Some(String::new()), ..unchanged() }),
             ("timeout_ms", SettingsChange { timeout_ms: Some(99), ..unchanged() }),
+            ("disable_after_s", SettingsChange { disable_after_s: Some(-1), ..unchanged() }),
             ("rate_max_per_s", SettingsChange { rate_max_per_s: Some(-1), ..unchanged() }),
             ("accept_statuses", SettingsChange { accept_statuses: Some(vec![301, 600]), ..unchanged() }),
         ] {

@@ -96,8 +96,19 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
     TimeColumns {
         table: "endpoints",
         rows: "true",
-        columns: &[("updated_at", TimeRule::Past), ("slow_response_at", TimeRule::Past)],
+        columns: &[
+            ("updated_at", TimeRule::Past),
+            ("slow_response_at", TimeRule::Past),
+            ("resumed_at", TimeRule::Past),
+            ("disabled_at", TimeRule::Past),
+        ],
     },
+    TimeColumns {
+        table: "endpoint_failures",
+        rows: "true",
+        columns: &[("began_at", TimeRule::Past), ("failed_at", TimeRule::Past)],
+    },
+    TimeColumns { table: "outbox_uptime", rows: "true", columns: &[("checked_at", TimeRule::Past)] },
     TimeColumns { table: "endpoint_successes", rows: "true", columns: &[("last_success_at", TimeRule::Past)] },
     TimeColumns { table: "outbox_dlq", rows: "t.state = 'dead'", columns: &[("failed_at", TimeRule::Past)] },
     TimeColumns { table: "outbox_identity", rows: "true", columns: &[("since", TimeRule::Past)] },

@@ -39,7 +39,7 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
         .query_one(
             "SELECT current_setting('server_version') AS server_version,
                     (SELECT max(name) FROM surehook_migrations) AS schema_version,
-                    ARRAY(SELECT name FROM endpoints WHERE state = 'paused' ORDER BY name LIMIT 100) AS endpoints_paused,
+                    ARRAY(SELECT name FROM endpoints WHERE state = 'paused' ORDER BY owner IS NOT NULL, name LIMIT 100) AS endpoints_paused,
                     (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
                     (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)
                       + (SELECT count(*) FROM outbox_staged_events) AS pending,

@@ -11,6 +11,8 @@ pub struct FailingEndpoint {
     pub endpoint_id: Uuid,
     /// Its name.
     pub name: String,
+    /// It belongs to a customer.
+    pub has_owner: bool,
     /// It receives only alerts.
     pub is_for_alerts: bool,
     /// It is paused, which is a failure only for an alert endpoint.
@@ -26,7 +28,7 @@ pub struct FailingEndpoint {
 }
 
 const FAILING: &str = "
-    SELECT e.endpoint_id, e.name, x.is_for_alerts, e.state = 'paused' AS is_paused,
+    SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts, e.state = 'paused' AS is_paused,
            EXISTS (SELECT FROM outbox_windows AS o WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
            extract(epoch FROM clock_timestamp() - lane.first_tried_at)::float8 AS failing_s, dead.failed_at IS NOT NULL AS is_dead,
            coalesce((SELECT a.status_code FROM outbox_attempts AS a WHERE a.lane_id = lane.lane_id AND a.seq = lane.done_seq + 1
@@ -50,7 +52,7 @@ const FAILING: &str = "
 pub async fn failing(client: &impl Sql) -> Result<Vec<FailingEndpoint>, DatabaseError> {
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => FailingEndpoint {
-            endpoint_id, name, is_for_alerts, is_paused, is_circuit_open, failing_s, is_dead, status,
+            endpoint_id, name, has_owner, is_for_alerts, is_paused, is_circuit_open, failing_s, is_dead, status,
         }))
     };
     client.query(FAILING, &[]).await?.iter().map(read).collect()

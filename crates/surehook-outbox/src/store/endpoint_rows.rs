@@ -22,7 +22,7 @@ use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_
 use crate::model::{credentials, scope};
 
 /// The columns of a [`StoredEndpoint`] that workers do not read.
-const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.created_at, e.scopes::text AS scopes,
+const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
 
@@ -341,6 +341,7 @@ fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseErro
         format: row.try_get("format")?,
         state: row.try_get("state")?,
         state_reason: row.try_get("state_reason")?,
+        disabled_at: row.try_get("disabled_at")?,
         settings: Settings { scopes, ..read_settings(EndpointSecrets::from_row(client, row)?, row)? },
         current_timeout_ms: row.try_get("current_timeout_ms")?,
         last_success_at: row.try_get("last_success_at")?,

@@ -70,7 +70,8 @@ pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
     Ok(())
 }
 
-/// A snapshot of the outbox's gauges.
+/// A snapshot of the outbox's gauges. The ages, dead letters and blocked lanes, which alert rules use, leave out the
+/// endpoints with an owner.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Gauges {
     /// Deliveries that have not ended, plus published events that await fan-out.
@@ -106,6 +107,7 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
                     coalesce(extract(epoch FROM clock_timestamp() - (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1)), 0)::float8 AS oldest_staged,
                     (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::float8
                        FROM (SELECT DISTINCT endpoint_id FROM outbox_lanes WHERE ready_at IS NOT NULL) AS w
+                       JOIN endpoints AS p ON p.endpoint_id = w.endpoint_id AND p.owner IS NULL
                       CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
                                             WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at LIMIT 100)
                                            UNION
@@ -114,9 +116,10 @@ pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
                       CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
                                            WHERE d.lane_id = o.lane_id AND d.seq = o.done_seq + 1 LIMIT 1) AS h) AS oldest,
                     count(*) FILTER (WHERE l.ready_at <= clock_timestamp() AND e.state = 'active') AS lanes_due,
-                    coalesce(extract(epoch FROM clock_timestamp() - min(l.ready_at) FILTER (WHERE e.state = 'active' AND l.ready_at <= clock_timestamp())), 0)::float8 AS oldest_due,
-                    count(*) FILTER (WHERE l.ready_at = 'infinity') AS lanes_blocked,
-                    (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
+                    coalesce(extract(epoch FROM clock_timestamp() - min(l.ready_at) FILTER (WHERE e.state = 'active' AND e.owner IS NULL AND l.ready_at <= clock_timestamp())), 0)::float8 AS oldest_due,
+                    count(*) FILTER (WHERE l.ready_at = 'infinity' AND e.owner IS NULL) AS lanes_blocked,
+                    (SELECT count(*) FROM outbox_dlq AS q WHERE state = 'dead'
+                        AND NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = q.endpoint_id AND p.owner IS NOT NULL)) AS dead_letters,
                     (SELECT count(*) FROM endpoints WHERE state = 'paused') AS endpoints_paused,
                     (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds') AS workers_alive,
                     (SELECT count(*) FROM outbox_workers WHERE stalled IS NOT NULL)

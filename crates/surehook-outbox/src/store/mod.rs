@@ -18,6 +18,7 @@ mod deadline;
 pub mod diagnostics;
 pub mod encryption;
 pub(crate) mod endpoint_checks;
+pub(crate) mod endpoint_failures;
 pub mod endpoint_gauges;
 pub(crate) mod endpoint_rows;
 pub mod endpoints;

@@ -75,7 +75,8 @@ impl Backlog {
 }
 
 /// Lists current problems, including deliveries pending for longer than `pending_max` and workers lost for longer than
-/// `lost_max`. Endpoints that receive only alerts are ignored, so that an alert never causes another.
+/// `lost_max`. Endpoints that receive only alerts are ignored, so that an alert never causes another. So are the
+/// faults of endpoints with an owner, which are not the operator's to fix.
 pub async fn problems(
     client: &impl Sql,
     pending_max: Duration,
@@ -141,9 +142,11 @@ const PROBLEMS: &str = concat!(
     endpoints_with!("busy", "outbox_lanes WHERE ready_at IS NOT NULL", "endpoint_id, ready_at"),
     endpoints_with!("dead", "outbox_dlq WHERE state = 'dead' AND NOT is_outdated", "endpoint_id, cause"),
     endpoints_with!("replaying", "outbox_dlq WHERE state = 'replaying' AND NOT is_outdated", "endpoint_id"),
-    "watched AS NOT MATERIALIZED (
-        SELECT endpoint_id, name, state, state_reason, gone_reason FROM endpoints
+    "served AS NOT MATERIALIZED (
+        SELECT endpoint_id, name, state, state_reason, gone_reason, owner FROM endpoints
          WHERE state <> 'removed' AND event_types IS DISTINCT FROM ARRAY['surehook.alert']
+    ), watched AS NOT MATERIALIZED (
+        SELECT endpoint_id, name, state, state_reason, gone_reason FROM served WHERE owner IS NULL
     ), responses AS NOT MATERIALIZED (
         SELECT w.endpoint_id, (
                    SELECT '; the last response was HTTP ' || (
@@ -206,9 +209,15 @@ const PROBLEMS: &str = concat!(
       FROM watched AS w JOIN (SELECT endpoint_id, min(since) AS since FROM waiting GROUP BY endpoint_id) AS x ON x.endpoint_id = w.endpoint_id
      WHERE x.since < clock_timestamp() - $1 * interval '1 second'
     UNION ALL
+    SELECT 'oldest_pending', 'outbox', min(w.name), false,
+           format('published events have awaited fan-out since %s', to_char(min(s.staged_at) AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC')
+      FROM staged AS s, outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
+      JOIN served AS w ON w.endpoint_id = m.endpoint_id
+     WHERE s.staged_at < now() - $1 * interval '1 second' AND w.owner IS NOT NULL HAVING count(*) > 0
+    UNION ALL
     SELECT 'workers_away', 'outbox', '', false, 'deliveries are due, and no worker has been alive for 30 seconds'
      WHERE EXISTS (SELECT 1 FROM busy AS b
-                    WHERE (SELECT state FROM watched WHERE endpoint_id = b.endpoint_id) = 'active'
+                    WHERE (SELECT state FROM served WHERE endpoint_id = b.endpoint_id) = 'active'
                       AND (SELECT min(ready_at) FROM outbox_lanes WHERE endpoint_id = b.endpoint_id AND ready_at IS NOT NULL)
                           < clock_timestamp() - interval '30 seconds'
                    UNION ALL SELECT 1 FROM staged WHERE staged_at < clock_timestamp() - interval '30 seconds')
@@ -227,17 +236,22 @@ const PROBLEMS: &str = concat!(
                            OR (split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1) AND w.started_at >= l.heartbeat_at))"
 );
 
+/// Endpoints with an owner have their own sample, so that their backlogs hide no other.
 const PROGRESS: &str = "
     WITH waiting AS (
-        SELECT l.lane_id, l.done_seq, l.last_seq, l.ready_at FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
-         WHERE l.ready_at IS NOT NULL AND e.state = 'active' LIMIT 10000
+        (SELECT l.lane_id, l.done_seq, l.last_seq, l.ready_at, e.owner FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
+          WHERE l.ready_at IS NOT NULL AND e.state = 'active' AND e.owner IS NULL LIMIT 10000)
+        UNION ALL
+        (SELECT l.lane_id, l.done_seq, l.last_seq, l.ready_at, e.owner FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
+          WHERE l.ready_at IS NOT NULL AND e.state = 'active' AND e.owner IS NOT NULL LIMIT 10000)
     ), staged AS (
         SELECT count(*) AS events, min(staged_at) AS since FROM (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
     )
     SELECT clock_timestamp() AS now,
            (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM waiting) + staged.events AS pending,
            (SELECT coalesce(extract(epoch FROM clock_timestamp() - least(min(h.created_at), staged.since)), 0)::float8 FROM waiting AS w
-             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = w.lane_id AND d.seq = w.done_seq + 1 LIMIT 1) AS h) AS oldest_pending_age_s,
+             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = w.lane_id AND d.seq = w.done_seq + 1 LIMIT 1) AS h
+             WHERE w.owner IS NULL) AS oldest_pending_age_s,
            least((SELECT min(ready_at) FROM waiting), staged.since, 'infinity') < clock_timestamp() - interval '30 seconds'
              AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS is_work_without_workers
       FROM staged";

@@ -23,7 +23,7 @@ use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::target::NATIVE;
 use crate::store::claim::{self, ClaimedLane, Quota, Range, Reading};
-use crate::store::{DatabaseError, Session, contention};
+use crate::store::{DatabaseError, Session, contention, endpoint_failures};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// The state of the claim loop.
@@ -188,10 +188,11 @@ struct Claimer<'a> {
 
 impl Claimer<'_> {
     async fn take(&self, state: &mut State, session: &Session) -> Result<Round, DatabaseError> {
-        let (quotas, some_are_full) = self.quotas(state);
+        let (mut quotas, some_are_full) = self.quotas(state);
         if quotas.is_empty() {
             return Ok(if some_are_full { Round::MoreIsDue } else { Round::Satisfied { lanes: 0 } });
         }
+        self.aim_probes(session, &mut quotas).await?;
         let claimed_at = Instant::now();
         let requested_at = self.shared.clock.now();
         let reading = Reading {
@@ -230,6 +231,21 @@ impl Claimer<'_> {
             (false, true) => Round::MoreIsDue,
             (false, false) => Round::Satisfied { lanes },
         })
+    }
+
+    /// Probes an endpoint with an owner with its newest untried delivery. Rejections open its circuit too, and a burst
+    /// of events that it rejects must not hold back the later ones that it accepts.
+    async fn aim_probes(&self, session: &Session, quotas: &mut [Quota]) -> Result<(), DatabaseError> {
+        for quota in quotas {
+            let known = self.workload.endpoints.get(&quota.endpoint_id);
+            if known.is_some_and(|known| known.due_since.is_some() && known.target.settings().owner.is_some())
+                && self.shared.limiter.is_circuit_open(quota.endpoint_id)
+                && let Some(due_at) = endpoint_failures::newest_untried_lane(session, quota.endpoint_id).await?
+            {
+                quota.after = due_at - SignedDuration::from_micros(1);
+            }
+        }
+        Ok(())
     }
 
     /// How many lanes to claim from each endpoint, and whether some that have work are full.

@@ -7,6 +7,8 @@
 //!
 //! Failures among successes suggest a lossy network rather than overload. They reduce the limit no further than its
 //! initial value, and at most once per duration of the failed request.
+//!
+//! An endpoint with an owner is often dead for days. Rejections open its circuit too, and its probes become rarer.
 
 use std::time::{Duration, Instant};
 
@@ -19,6 +21,10 @@ const DEAD_FOR: Duration = Duration::from_secs(15);
 const FAILURES_MAX: u32 = 50;
 /// The first and the longest delay between probes.
 const PROBE_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// At an endpoint with an owner, the longest delay grows to the time that the circuit has been open, divided by this.
+const OWNED_PROBE_DIVISOR: u32 = 4;
+/// The limit of that growth.
+const OWNED_PROBE_WAIT_MAX: Duration = Duration::from_secs(3600);
 /// The initial rate of a slow start, which is added again every second.
 const SLOW_START_PER_S: u32 = 500;
 /// The duration of a slow start.
@@ -65,6 +71,10 @@ pub(super) struct Concurrency {
     start: usize,
     circuit: Circuit,
     consecutive_failures: u32,
+    /// The longest delay between attempts, if the endpoint has an owner.
+    owned_delay_max: Option<Duration>,
+    /// Failures of any kind since the last success.
+    failures_since_success: u32,
     /// When the circuit last closed.
     closed_at: Option<Instant>,
     last_success: Instant,
@@ -81,6 +91,8 @@ impl Concurrency {
             start: start.max(1),
             circuit: Circuit::Closed,
             consecutive_failures: 0,
+            owned_delay_max: None,
+            failures_since_success: 0,
             closed_at: None,
             last_success: now,
             halved_at: None,
@@ -99,6 +111,11 @@ impl Concurrency {
 
     pub(super) fn consecutive_failures(&self) -> u32 {
         self.consecutive_failures
+    }
+
+    /// Applies the rules for an endpoint with an owner, or with `None` those for any other.
+    pub(super) fn set_owned_delay_max(&mut self, delay_max: Option<Duration>) {
+        self.owned_delay_max = delay_max;
     }
 
     /// Makes the next probe of an open circuit due.
@@ -125,7 +142,12 @@ impl Concurrency {
 
     /// Adapts to the result of one request, which `in_flight` includes.
     pub(super) fn record(&mut self, feedback: Feedback, in_flight: usize, now: Instant) {
+        let is_success = matches!(feedback, Feedback::Success(_));
+        self.failures_since_success = if is_success { 0 } else { self.failures_since_success.saturating_add(1) };
+        let is_owned_and_dead = self.owned_delay_max.is_some() && self.failures_since_success >= FAILURES_MAX;
         match feedback {
+            Feedback::Busy(took) | Feedback::NoResponse(took) if is_owned_and_dead => self.record_failure(took, 1, now),
+            Feedback::Rejection if is_owned_and_dead => self.record_failure(Duration::ZERO, 1, now),
             Feedback::Busy(took) => self.record_failure(took, u32::MAX, now),
             Feedback::NoResponse(took) => self.record_failure(took, FAILURES_MAX, now),
             Feedback::Rejection => {
@@ -161,7 +183,7 @@ impl Concurrency {
         if let Circuit::Open { since, probe_at, wait } = self.circuit {
             // Only a probe extends the delay, not a request that was in flight when the circuit opened.
             if now.checked_sub(took).is_some_and(|began| began >= probe_at) {
-                let wait = (wait * 2).min(PROBE_WAIT.1);
+                let wait = (wait * 2).min(self.probe_wait_max(now.duration_since(since)));
                 self.circuit = Circuit::Open { since, probe_at: now + wait, wait };
             }
             return;
@@ -177,6 +199,11 @@ impl Concurrency {
             self.limit = (self.limit / 2).max(least);
             self.halved_at = Some(now);
         }
+    }
+
+    fn probe_wait_max(&self, open_for: Duration) -> Duration {
+        let Some(delay_max) = self.owned_delay_max else { return PROBE_WAIT.1 };
+        (open_for / OWNED_PROBE_DIVISOR).clamp(PROBE_WAIT.1, OWNED_PROBE_WAIT_MAX).min(delay_max).max(PROBE_WAIT.0)
     }
 
     fn is_latency_stable(&mut self, took: Duration, now: Instant) -> bool {

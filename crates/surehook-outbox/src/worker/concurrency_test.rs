@@ -144,3 +144,29 @@ fn an_operator_can_make_the_next_probe_due() {
     concurrency.probe_now(now);
     assert_eq!(concurrency.free(0, 8, now), 1);
 }
+
+/// The number of requests in a day to an endpoint with an endless backlog, which always fails in this way.
+fn requests_in_a_day(feedback: Feedback, owned_delay_max: Option<Duration>) -> usize {
+    let start = Instant::now();
+    let mut concurrency = Concurrency::new(8, start);
+    concurrency.set_owned_delay_max(owned_delay_max);
+    let mut requests = 0;
+    for now in (0..86_400).map(|second| start + Duration::from_secs(second)) {
+        for _ in 0..concurrency.free(0, MAX, now) {
+            concurrency.record(feedback, 1, now);
+            requests += 1;
+        }
+    }
+    requests
+}
+
+#[test]
+fn a_dead_endpoint_with_an_owner_gets_few_requests() {
+    let ten_hours = Some(Duration::from_secs(36_000));
+    for feedback in [Feedback::Rejection, Feedback::Busy(Duration::ZERO), Feedback::NoResponse(Duration::ZERO)] {
+        let requests = requests_in_a_day(feedback, ten_hours);
+        assert!((40..120).contains(&requests), "{requests} after {feedback:?}");
+        assert!(requests_in_a_day(feedback, None) > 1_440, "without an owner, after {feedback:?}");
+        assert!(requests_in_a_day(feedback, Some(Duration::from_secs(30))) > 2_800, "a shorter delay wins");
+    }
+}

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use super::concurrency::{Circuit, Concurrency, Feedback};
 use super::quotas::Demand;
-use crate::model::retry::QUICK_RETRIES;
+use crate::model::retry::{QUICK_RETRIES, owned_delay_max};
 use crate::model::target::Target;
 use crate::store::concurrency::ConcurrencyState;
 
@@ -149,6 +149,11 @@ impl Limiter {
         self.is_exhausted.load(Ordering::Relaxed) || self.is_crowded(endpoint_id)
     }
 
+    /// Whether an endpoint gets only probes.
+    pub(super) fn is_circuit_open(&self, endpoint_id: Uuid) -> bool {
+        self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| limits.concurrency.circuit() != Circuit::Closed)
+    }
+
     /// Whether an endpoint has no active lane.
     pub(super) fn is_idle(&self, endpoint_id: Uuid) -> bool {
         self.endpoints.lock().get(&endpoint_id).is_none_or(|limits| limits.active == 0)
@@ -230,6 +235,7 @@ impl Limiter {
             }
             let before = limits.concurrency.circuit();
             let limit = limits.concurrency.limit(target.in_flight_max);
+            limits.concurrency.set_owned_delay_max(owned_delay_max(target));
             limits.concurrency.record(feedback, limits.active, now);
             if matches!(feedback, Feedback::Success(_)) {
                 limits.succeeded_at = Some(now);

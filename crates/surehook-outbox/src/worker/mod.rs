@@ -2,13 +2,14 @@
 //! sending.
 //!
 //! Its tasks are the fan-out loop, the poller, the claim loop and its helper for contended lanes, one task per active
-//! lane, the feed, the recorder and the heartbeat. [`Worker::stop`] joins them all.
+//! lane, the feed, the recorder, the tracking of failing endpoints and the heartbeat. [`Worker::stop`] joins them all.
 
 mod assess;
 mod bodies;
 mod claims;
 mod concurrency;
 mod contended;
+mod endpoint_failures;
 mod fan_out;
 mod feed;
 mod fence;
@@ -77,6 +78,7 @@ impl Worker {
         let (feed, requests) = feed::channel();
         let tasks = TaskTracker::new();
         spawn(&tasks, &shared, "recorder", recorder::run(Arc::clone(&shared), inbox));
+        spawn(&tasks, &shared, "recorder", Box::pin(endpoint_failures::run(Arc::clone(&shared))));
         spawn(&tasks, &shared, "heartbeat", heartbeat::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "scout", poller::run(Arc::clone(&shared)));
         spawn(&tasks, &shared, "feed", feed::run(Arc::clone(&shared), requests));

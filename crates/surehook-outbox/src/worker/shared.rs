@@ -8,6 +8,7 @@ use tokio_util::task::TaskTracker;
 use uuid::Uuid;
 
 use super::bodies::Bodies;
+use super::endpoint_failures::UnstoredResults;
 use super::fence::Fence;
 use super::held::Held;
 use super::limiter::Limiter;
@@ -49,6 +50,7 @@ pub(super) struct Shared {
     pub(super) bodies: Bodies,
     pub(super) orphans: Orphans,
     pub(super) limiter: Limiter,
+    pub(super) results: UnstoredResults,
     pub(super) poller: Poller,
     pub(super) lock_wait: LockWait,
     pub(super) progress: WorkerProgress,
@@ -74,6 +76,7 @@ impl Shared {
             bodies: Bodies::default(),
             orphans: Orphans::default(),
             limiter: Limiter::new(settings.window_start),
+            results: UnstoredResults::default(),
             poller: Poller::default(),
             lock_wait: LockWait::default(),
             progress: WorkerProgress::default(),

@@ -17,7 +17,7 @@ pub async fn admit(client: &impl Sql, connection_id: Uuid, event: &NewEvent<'_>)
         INSERT INTO forge_unselected_hooks AS u (connection_id, day, bytes)
         SELECT $1::uuid, (now() AT TIME ZONE 'UTC')::date, $5::bigint
          WHERE NOT EXISTS (SELECT FROM (SELECT $2::text AS type, $3::text AS id, $4::text AS name OFFSET 0) AS given,
-                                       outbox_subscribed_endpoints(given.type, given.id, given.name))
+                                       outbox_matching_endpoints(given.type, given.id, given.name))
             ON CONFLICT (connection_id) DO UPDATE
            SET day = excluded.day, bytes = excluded.bytes + CASE WHEN u.day = excluded.day THEN u.bytes ELSE 0 END
         RETURNING bytes";

@@ -71,6 +71,7 @@ settings! {
     MaxUnanswered: "--max-transient-failures", Some("Transient failure limit");
     CountEverySilence: "--count-all-failures", Some("Count all transient failures");
     MaxAgeS: "--max-age", Some("Retry period in seconds");
+    DisableAfterS: "--disable-after", Some("Seconds until it is disabled");
     InFlightMax: "--in-flight-max", Some("Concurrent requests");
     RateMaxPerS: "--rate-max", Some("Requests per second");
     AcceptStatuses: "--accept-status", Some("Accepted statuses");

@@ -109,13 +109,13 @@ kinds! {
         "Fix the receiver, then replay them: surehook dlq replay --endpoint {name}",
         "Dismiss any that are not needed. The alert resolves when all are delivered, dismissed or outdated.",
     ];
-    /// An endpoint is paused because it responded with 410.
+    /// An endpoint is paused because it responded with 410, or was disabled.
     EndpointGone = "endpoint_gone", Some(Error), explained_by: [], remedy: [
-        "The receiver returned 410 Gone. Check the URL with its owner: surehook endpoint show {name}",
+        "The receiver is gone. Check the URL with its owner: surehook endpoint show {name}",
         "If it is still in use: surehook endpoint resume {name}",
         "Otherwise: surehook endpoint remove {name}",
     ];
-    /// A delivery to an endpoint has failed for a minute, and its circuit is closed.
+    /// A delivery to an endpoint has failed for a minute, and its circuit is closed, or many owners have begun to fail together.
     EndpointFailing = "endpoint_failing", Some(Error),
     explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [

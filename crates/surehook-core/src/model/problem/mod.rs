@@ -19,6 +19,9 @@ pub use self::local::LocalProblems;
 /// The subject of the database's problems. All processes use it, so that a pager opens one incident.
 pub const DATABASE_SUBJECT: &str = "database";
 
+/// Takes the place of the severity for a problem that opens no alert.
+pub const NOTICE: &str = "notice";
+
 /// The most members that are stored for a problem, and listed in a page.
 pub const MEMBERS_MAX: usize = 1_000;
 
@@ -165,6 +168,6 @@ impl Kind {
 
     /// The severity's name, or `notice` for a kind that opens no alert.
     pub fn severity_name(self) -> &'static str {
-        self.severity().map_or("notice", Severity::as_str)
+        self.severity().map_or(NOTICE, Severity::as_str)
     }
 }

@@ -19,6 +19,8 @@ DECLARE
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',
         'outbox_describe_dead_letter', 'outbox_failure_cause', 'outbox_push_ref', 'outbox_set_lane_turn',
         'outbox_other_case_endpoints', 'outbox_scope_matches_any_case', 'surehook_is_forge_name', 'surehook_notify_schedule',
+        'outbox_count_failure', 'outbox_describe_cause', 'outbox_end_backoff', 'outbox_follow_state_change',
+        'outbox_publish_transition', 'outbox_reserved_event_endpoints', 'outbox_settle_failures', 'outbox_track_failures',
         'outbox_group_keys', 'outbox_is_excluded', 'outbox_matches_type_glob', 'outbox_type_keys', 'outbox_unscoped_endpoints',
         'outbox_listed_endpoints', 'outbox_wait_for_lane', 'surehook_check_producer', 'surehook_push_commits', 'surehook_push_field',
         'surehook_skip_further_build_alert'];

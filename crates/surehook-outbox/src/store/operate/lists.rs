@@ -21,7 +21,8 @@ pub async fn list_deliveries(database: &Database, filter: &DeliveryFilter) -> Re
     let DeliveryFilter { status, endpoint_id, aggregate_id, event_ids, since, limit } = filter.clone();
     let is_indexed = event_ids.is_some() || status.is_some_and(|status| status != DeliveryStatus::Published);
     let aggregate_ids = aggregate_id.map(|id| vec![id]);
-    let mut selection = DeliverySelection { status, endpoint_id, aggregate_ids, event_ids, since };
+    let mut selection =
+        DeliverySelection { status, endpoint_id, aggregate_ids, event_ids, since, event_type: None, owner: None };
     let limit = limit.clamp(0, LIMIT_MAX);
     for start in if is_indexed { Vec::new() } else { recent_starts(database, since).await? } {
         selection.since = Some(start);

@@ -333,6 +333,7 @@ impl LaneRun {
         };
         let verdict = assessment.evaluate(*head, &mut sent, &details, jitter).await;
         assessment.update_limiter(&verdict, &sent);
+        self.shared.results.note(&self.shared.clock, &self.target, verdict.outcome, &sent, &details);
         self.previous_was_new = verdict.outcome == AttemptOutcome::Success;
         log(&self.target.name, &delivery, &verdict, &sent);
         if let Some(observer) = &self.shared.settings.observer {

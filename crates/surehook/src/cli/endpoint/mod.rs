@@ -85,7 +85,7 @@ pub enum EndpointCommand {
         #[arg(long, value_name = "TEXT", default_value = DEFAULT_PAUSE_REASON)]
         reason: String,
     },
-    /// Resume delivery to a paused endpoint
+    /// Resume delivery to a paused or disabled endpoint
     #[command(after_help = "Example:\n  surehook endpoint resume ci")]
     Resume {
         /// The endpoint's name or id

@@ -27,10 +27,10 @@ pub(in crate::cli) struct OptionArgs {
     /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     timeout: Option<i32>,
-    /// The longest delay between attempts [default: 5m]
+    /// The longest delay between attempts [default: 5m, or 10h with an owner]
     #[arg(long, value_name = "TIME", value_parser = parse_ms, help_heading = "Retries and order")]
     retry_max_delay: Option<i32>,
-    /// Rejected attempts after which a delivery becomes a dead letter [default: 5]
+    /// Rejected attempts after which a delivery becomes a dead letter [default: 5, or 11 with an owner]
     #[arg(long, value_name = "N", help_heading = "Retries and order")]
     max_attempts: Option<i32>,
     /// Timeouts or connection failures after which a delivery becomes a dead letter. They count only while other
@@ -40,6 +40,9 @@ pub(in crate::cli) struct OptionArgs {
     /// How long a delivery is retried before it becomes a dead letter [default: 3d]
     #[arg(long, value_name = "TIME", value_parser = parse_s, help_heading = "Retries and order")]
     max_age: Option<i32>,
+    /// Disable the endpoint after it has failed for this long without a success; none for never [default: 5d with an owner, otherwise none]
+    #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Retries and order")]
+    disable_after: Option<i32>,
     /// Maximum concurrent requests per worker [default: 256]
     #[arg(long, value_name = "N", help_heading = "Requests and responses")]
     in_flight_max: Option<i32>,
@@ -143,6 +146,7 @@ impl OptionArgs {
             max_attempts: self.max_attempts,
             max_unanswered: self.max_transient_failures,
             max_age_s: self.max_age,
+            disable_after_s: self.disable_after,
             in_flight_max: self.in_flight_max,
             rate_max_per_s: self.rate_max,
             on_dead: self.on_dead,
@@ -204,6 +208,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         max_unanswered,
         count_every_silence,
         max_age_s,
+        disable_after_s,
         in_flight_max,
         rate_max_per_s,
         accept_statuses,
@@ -239,6 +244,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("max transient failures", max_unanswered.to_string()),
         ("count all failures", yes_no(count_every_silence)),
         ("max age", seconds(max_age_s)),
+        ("disable after", disable_after_s.map(seconds).unwrap_or_default()),
         ("in-flight max", in_flight_max.to_string()),
         ("rate max", rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
         ("on dead", on_dead),
@@ -285,7 +291,7 @@ fn parse_statuses(text: &str) -> Result<Statuses, String> {
     }
 }
 
-/// `none` becomes 0, which restores the default.
+/// `none` becomes 0, which removes the value.
 fn parse_deadline(text: &str) -> Result<i32, String> {
     if text == "none" {
         return Ok(0);

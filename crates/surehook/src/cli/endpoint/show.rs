@@ -125,6 +125,7 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
         ("added", when(record.created_at, now)),
         ("health", health::summary(endpoint.health, &endpoint.problems)),
         ("reason", record.state_reason.clone().unwrap_or_default()),
+        ("disabled at", record.disabled_at.map(|at| format!("{at:.0}")).unwrap_or_default()),
         ("last success", when_or(record.last_success_at, now, "never")),
         (
             "last error",

@@ -91,6 +91,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_scope_key",
         "outbox_scope_matches",
         "outbox_scoped_endpoints",
+        "outbox_selecting_endpoints",
         "outbox_subscribed_endpoints",
         "outbox_subscribes_to",
         "outbox_uuid_v7",

@@ -116,6 +116,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         max_unanswered: number("max_unanswered")?,
         count_every_silence: checkbox("count_every_silence"),
         max_age_s: number("max_age_s")?,
+        disable_after_s: number_or_zero("disable_after_s")?,
         retry_max_delay_ms: number("retry_max_delay_ms")?,
         in_flight_max: number("in_flight_max")?,
         rate_max_per_s: number_or_zero("rate_max_per_s")?,
@@ -278,6 +279,7 @@ pub(super) fn retries(values: &Params) -> Markup {
             (number("timeout_ms", "Timeout in milliseconds", "Leave empty to adapt to the receiver."))
             (number("retry_max_delay_ms", "Longest delay in milliseconds", "Between two attempts."))
             (number("max_age_s", "Retry period in seconds", "Until a delivery is dead-lettered."))
+            (number("disable_after_s", "Seconds until it is disabled", "Of failures without a success. 0 means never."))
             (number("in_flight_max", "Concurrent requests", "The most per worker."))
             (number("rate_max_per_s", "Requests per second", "The most per worker. Leave empty for no limit."))
             (statuses.textarea(values.text("accept_statuses")))

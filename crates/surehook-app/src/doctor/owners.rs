@@ -1,0 +1,49 @@
+//! Makes the problems of endpoints with an owner notices, and reports a failure that many owners share.
+
+use std::collections::HashSet;
+
+use surehook_core::model::problem::{Cause, Kind, Problem, subject_id};
+use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints::{self, SharedFailure};
+use uuid::Uuid;
+
+use super::Finding;
+use crate::AppError;
+
+/// The subject of a failure that many owners share.
+const OWNERS_SUBJECT: &str = "owners";
+
+/// Turns the findings whose subject is an endpoint with an owner into notices.
+pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Result<Vec<Finding>, AppError> {
+    let subject = |finding: &Finding| subject_id(&finding.problem.as_ref()?.subject);
+    let subjects = Vec::from_iter(findings.iter().filter_map(subject));
+    if subjects.is_empty() {
+        return Ok(findings);
+    }
+    let owned: HashSet<Uuid> =
+        endpoints::with_owner(&database.session().await?, &subjects).await?.into_iter().collect();
+    let demoted = |finding: Finding| {
+        let is_owned = subject(&finding).is_some_and(|id| owned.contains(&id));
+        if is_owned { finding.into_notice() } else { finding }
+    };
+    Ok(findings.into_iter().map(demoted).collect())
+}
+
+/// The finding about a failure that many owners share, if there is one.
+pub(super) async fn shared_failure(database: &Database) -> Result<Option<Finding>, AppError> {
+    let found = endpoints::shared_failure(&database.session().await?).await?;
+    Ok(found.map(|shared| Finding::problem(problem(shared))))
+}
+
+fn problem(SharedFailure { owners, began_at, endpoint, cause }: SharedFailure) -> Problem {
+    let example = Cause::parse(&cause);
+    let details = format!(
+        "the endpoints of {owners} owners have begun to fail since {}, so the cause is probably on surehook's side, \
+         such as its network or proxy; the first is {endpoint}{}",
+        began_at.strftime("%Y-%m-%d %H:%M UTC"),
+        example.describe().map(|cause| format!(" ({cause})")).unwrap_or_default(),
+    );
+    // A broken network shows as several causes, and each change of the cause would be another page.
+    let cause = if matches!(example, Cause::Http(_)) { example } else { Cause::Unreachable };
+    Problem::new(Kind::EndpointFailing, OWNERS_SUBJECT, endpoint, details).with_cause(cause)
+}
