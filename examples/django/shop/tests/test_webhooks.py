@@ -18,14 +18,16 @@ class WebhookTests(TestCase):
 
     def test_a_failed_backfill_can_be_repeated_after_the_resume(self) -> None:
         self.endpoint.side_effect = [{"disabled_at": DISABLED_AT}, {"disabled_at": None}, {"disabled_at": None}]
-        self.admin.side_effect = [{}, ApiError(503, "other", "The server is busy."), {}]
+        self.admin.side_effect = [{}, ApiError(503, "other", "The server is busy."), {}, {}]
         with self.assertRaises(ApiError), self.assertLogs("django.request"):
             self.client.post("/enable")
         self.client.post("/enable")
         self.client.post("/enable")
 
         backfill = call("POST", "endpoints/customer-42/backfill", {"since": DISABLED_AT})
-        self.assertEqual(self.admin.mock_calls, [call("POST", "endpoints/customer-42/resume", {}), backfill, backfill])
+        resume = call("POST", "endpoints/customer-42/resume", {})
+        replay = call("POST", "dead-letters/replay", {"filter": {"endpoint": "customer-42"}})
+        self.assertEqual(self.admin.mock_calls, [resume, backfill, backfill, replay])
 
     def test_a_customer_cannot_end_the_pause_of_an_operator(self) -> None:
         self.endpoint.return_value = {"state": "paused", "disabled_at": None}
