@@ -1,6 +1,7 @@
 //! Isolation, durability and JIT do not depend on the database's defaults, with or without a pooler.
 
 use futures_util::FutureExt as _;
+use surehook_outbox::store::listen::{ListenEvent, listen};
 use surehook_outbox::{Database, DatabaseError, Pooler, Sql};
 use surehook_testkit::postgres::{self, Pgbouncer, TestDatabase};
 
@@ -79,4 +80,36 @@ async fn connection_errors_keep_their_classification_and_hide_passwords() {
     assert!(!format!("{database:?}").contains("s3cret"));
     let error = database.session().await.unwrap_err();
     assert!(error.is_unavailable() && error.sqlstate() == Some("3D000"), "{error}");
+}
+
+/// A connection keeps the default that it started with, as it keeps the former primary after a failover.
+#[tokio::test]
+async fn a_refused_write_replaces_every_connection_to_the_read_only_server() {
+    let test = postgres::empty_database().await;
+    let operator = test.client().await;
+    let set_read_only = async |value: &str| {
+        let sql = format!("ALTER DATABASE {} SET default_transaction_read_only = {value}", test.name());
+        operator.batch_execute(&sql).await.unwrap();
+    };
+    operator.batch_execute("CREATE TABLE written (n integer)").await.unwrap();
+    let insert = "INSERT INTO written VALUES (1)";
+    for is_batch in [false, true] {
+        set_read_only("on").await;
+        let database = Database::connect(test.url(), "test", 2).unwrap();
+        let (_sender, notifications) = listen(&database).await.unwrap();
+        let (first, idle) = (database.session().await.unwrap(), database.session().await.unwrap());
+        drop(idle);
+        set_read_only("off").await;
+
+        let refused =
+            if is_batch { first.batch_execute(insert).await } else { first.execute(insert, &[]).await.map(drop) };
+        assert_eq!(refused.unwrap_err().sqlstate(), Some("25006"));
+        assert!(settings(&first).await.starts_with("read committed"), "its session can still read");
+        drop(first);
+
+        for session in [database.session().await.unwrap(), database.session().await.unwrap()] {
+            session.execute(insert, &[]).await.unwrap();
+        }
+        assert_eq!(notifications.next().await, ListenEvent::End);
+    }
 }

@@ -39,6 +39,8 @@ pub(super) struct Traffic {
     last_at: Mutex<Instant>,
     /// A message has enlarged the connection's buffers, which never shrink.
     pub(super) was_large: AtomicBool,
+    /// The server has refused a write because it is read-only.
+    pub(super) was_read_only: AtomicBool,
 }
 
 /// A call in flight.
@@ -50,6 +52,7 @@ impl Traffic {
             calls: AtomicUsize::new(0),
             last_at: Mutex::new(Instant::now()),
             was_large: AtomicBool::new(false),
+            was_read_only: AtomicBool::new(false),
         })
     }
 

@@ -37,12 +37,13 @@ pub(super) type Object = managed::Object<Manager>;
 pub(super) struct Connection {
     pub(super) client: ClientWrapper,
     pub(super) traffic: Arc<Traffic>,
-    /// Cancelled when a call is lost on any connection that was open at the same time.
+    /// Cancelled when any connection that was open at the same time loses a call or finds its server read-only.
     suspect: CancellationToken,
     configured_at: Option<Instant>,
 }
 
-/// A connection in use. When dropped it returns to the pool, or closes if that frees large buffers.
+/// A connection in use. When dropped it returns to the pool, or closes if that frees large buffers or its server
+/// is read-only.
 #[derive(Debug)]
 pub(super) struct Checkout(Option<Object>);
 
@@ -68,6 +69,10 @@ impl DerefMut for Checkout {
 
 impl Drop for Checkout {
     fn drop(&mut self) {
+        // After a failover, the other connections lead to the former primary too, including the one that listens.
+        if self.traffic.was_read_only.load(Ordering::Relaxed) {
+            self.suspect.cancel();
+        }
         if let Some(object) = self.0.take_if(|object| object.traffic.was_large.load(Ordering::Relaxed)) {
             drop(Object::take(object));
         }
@@ -87,7 +92,7 @@ impl managed::Manager for Manager {
 
     async fn create(&self) -> Result<Connection, ConnectError> {
         let traffic = Traffic::new();
-        let suspect = self.connections.suspect.lock().clone();
+        let suspect = self.connections.current_suspect();
         let client = self.connections.open("", self.idle_max, Some(Arc::clone(&traffic)), |_| ()).await?;
         // The wrapper aborts its task when dropped. It gets an empty one, so that the connection can close cleanly.
         let task = self.connections.tasks.spawn(std::future::ready(()));
@@ -153,7 +158,7 @@ pub(super) struct Connections {
     tasks: TaskTracker,
     abort: CancellationToken,
     deadlines: Arc<Deadlines>,
-    /// Cancelled and replaced when a call is lost, so that the other connections to that server need not find out too.
+    /// Cancelled when a server fails, so that the other connections to that server need not find out too.
     suspect: Arc<Mutex<CancellationToken>>,
 }
 
@@ -166,6 +171,15 @@ impl Connections {
             deadlines: Arc::default(),
             suspect: Arc::default(),
         }
+    }
+
+    /// The token of the connections that are opened now.
+    fn current_suspect(&self) -> CancellationToken {
+        let mut suspect = self.suspect.lock();
+        if suspect.is_cancelled() {
+            *suspect = CancellationToken::new();
+        }
+        suspect.clone()
     }
 
     /// Waits for all connections to end, and aborts those that take too long.
@@ -226,14 +240,14 @@ impl Connections {
     /// Cancels `closed` when the connection is lost. This is a task of its own, because every wakeup of the connection's
     /// task counts as traffic.
     fn watch(&self, traffic: Option<Arc<Traffic>>, closed: CancellationToken) {
-        let Self { connector, deadlines, suspect, .. } = self.clone();
-        let own = suspect.lock().clone();
+        let Self { connector, deadlines, .. } = self.clone();
+        let own = self.current_suspect();
         let lost = async move {
             let Some(traffic) = traffic else { return own.cancelled().await };
             deadlines.until_lost(&connector, &traffic).await;
             if !own.is_cancelled() {
                 tracing::warn!("PostgreSQL does not respond on an open connection; reconnecting");
-                std::mem::take(&mut *suspect.lock()).cancel();
+                own.cancel();
             }
         };
         self.tasks.spawn(async move {

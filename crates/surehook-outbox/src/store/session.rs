@@ -299,7 +299,7 @@ impl<'a> Preparation<'a> {
 macro_rules! dispatch {
     ($executor:ident, $sql:ident, $params:ident, $named:ident, $unnamed:ident) => {{
         let _call = $executor.traffic.map(Traffic::call);
-        match $executor.preparation {
+        let result = match $executor.preparation {
             Preparation::PreparedOnce(cache) => {
                 let statement = prepared($executor.client, cache, $sql).await?;
                 checked(cache, $sql, $executor.client.$named(&statement, $params).await)
@@ -309,7 +309,8 @@ macro_rules! dispatch {
                 let typed = types.add_to($executor.client, $sql, $params).await?;
                 $executor.run($sql, $executor.client.$unnamed($sql, &typed).boxed()).await
             }
-        }
+        };
+        result.inspect_err(|error| $executor.note_error(error))
     }};
 }
 
@@ -349,8 +350,14 @@ impl<'a> Executor<'a> {
     fn batch_execute(self, sql: &'a str) -> DriverCall<'a, ()> {
         Box::pin(async move {
             let _call = self.traffic.map(Traffic::call);
-            self.run(sql, self.client.batch_execute(sql).boxed()).await
+            self.run(sql, self.client.batch_execute(sql).boxed()).await.inspect_err(|error| self.note_error(error))
         })
+    }
+
+    fn note_error(self, error: &DatabaseError) {
+        if let Some(traffic) = self.traffic.filter(|_| error.code() == Some(&SqlState::READ_ONLY_SQL_TRANSACTION)) {
+            traffic.was_read_only.store(true, Ordering::Relaxed);
+        }
     }
 
     fn note_sizes(self, rows: &[Row]) {
