@@ -28,6 +28,7 @@ mod forge;
 mod help;
 mod ids;
 pub mod import;
+mod init;
 mod installation;
 pub mod job;
 mod key;
@@ -275,6 +276,9 @@ pub fn main() -> ExitCode {
         return code;
     }
     let (cli, abbreviated) = ids::parse();
+    if init::is_needed(&cli.command) {
+        return init::run();
+    }
     run_with(cli, abbreviated)
 }
 
