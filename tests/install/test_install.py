@@ -33,10 +33,11 @@ def test_debian_package(machine):
 def test_upgrade_removal_and_purge_keep_the_data(machine):
     machine.follow_manual("1. Install")
     machine.follow_manual("2. Configure")
-    machine(f"sed -i s/^#master_key_file/master_key_file/ {CONFIG}; cp {CONFIG} ~/edited")
     machine.follow_manual("3. Start")
     machine.until_ready()
     machine.follow_manual("4. Connect a repository")
+    assert "not encrypted" not in machine("surehook key status")
+    machine(f"echo '# An edit.' >>{CONFIG}; cp {CONFIG} ~/edited")
     machine.surehook("endpoint pause ci")
     token = machine.surehook("token create --push team/app")["token"]
     remote = f"http://me:{token}@127.0.0.1:8080/team/app.git"
@@ -52,7 +53,7 @@ def test_upgrade_removal_and_purge_keep_the_data(machine):
         return machine(f"systemctl show --value --property=MainPID {unit}")
 
     # The service must still be able to read a key file that root has extended.
-    machine("surehook key generate --add /etc/surehook/master.key; surehook key rotate")
+    machine("surehook key generate --add /etc/surehook/default-master.key; surehook key rotate")
     before = process_id()
     machine("dpkg --install /mnt/upgrade/*.deb")
     check_data()

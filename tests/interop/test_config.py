@@ -285,3 +285,19 @@ def test_as_process_one_the_server_reaps_orphans_and_stops_on_a_signal(named):
         os.kill(init, signal.SIGTERM)
         assert container.wait(TIMEOUT_S) == 0
     assert "missing.toml" in named.run("serve --config missing.toml", 1)
+
+
+def test_the_default_key_is_used_and_an_unused_key_is_reported(named):
+    named.file.write_text('data_dir = "data"')
+    unused, default = named.file.with_name("master.key"), named.file.with_name("default-master.key")
+    named.run(f"key generate {unused}")
+    named.run("migrate")
+    assert named.show()["master_key_file"] == ""
+    assert f"the master key {unused} is not in use" in named.run("doctor")
+
+    assert "uses it" in named.run(f"key generate {default}")
+    assert named.show()["master_key_file"] == str(default)
+    named.run("key encrypt")
+    report = named.run("doctor")
+    assert "not in use" not in report and "not encrypted" not in report
+    assert named.show(SUREHOOK_MASTER_KEY_FILE=str(unused))["master_key_file"] == str(unused)

@@ -53,6 +53,14 @@ pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliErro
     if !matches!(file, Selection::None) {
         report.findings.insert(0, Finding::new(CONFIGURATION, Level::Ok, file.to_string(), None));
     }
+    if let Some(path) = globals.configuration.unused_key() {
+        let found = format!("the master key {path} is not in use");
+        let advice = format!(
+            "To encrypt secrets, set master_key_file = \"{path}\" for every server and worker. Otherwise move the file."
+        );
+        report.findings.push(Finding::new("secrets", Level::Warn, found, Some(advice)));
+        report.result = report.result.max(Level::Warn);
+    }
     let result = print_once(&report);
     if let Some(connected) = connected {
         connected.close().await;

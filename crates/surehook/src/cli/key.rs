@@ -98,6 +98,8 @@ fn generate(globals: &Globals, file: &Path, add: bool, out: Out) -> Result<(), C
     })?;
     let next = if add {
         "Copy the file to every server and worker, then run: surehook key rotate"
+    } else if file.ends_with(super::config::DEFAULT_KEY) {
+        "A configuration file in the same directory uses it, unless it sets master_key_file."
     } else {
         "Set master_key_file or SUREHOOK_MASTER_KEY_FILE to this file for every server, worker and command."
     };

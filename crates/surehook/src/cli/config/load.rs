@@ -17,6 +17,12 @@ use super::select::{Selection, is_configurable, select, system_data_dir};
 use crate::cli::key::KeyCommand;
 use crate::cli::{Cli, CliError, Command, Globals};
 
+/// The master key that applies without `master_key_file`, if it is beside the configuration file.
+pub(in crate::cli) const DEFAULT_KEY: &str = "default-master.key";
+/// The key that the guide of release 0.4.0 created. It is no default, because an upgrade must not start to encrypt
+/// secrets that other workers could then not read.
+const FORMER_KEY: &str = "master.key";
+
 /// The effective settings of a command and their sources. [`run`](crate::cli::run) loads them.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
@@ -55,6 +61,9 @@ pub(in crate::cli) fn load(Cli { globals, command }: &mut Cli) -> Result<(), Cli
     }
     let file = select(globals, command)?;
     let mut settings = file.document().map(Document::parse).transpose()?.unwrap_or_default();
+    if settings.master_key_file.is_empty() {
+        settings.master_key_file = key_beside(&file, DEFAULT_KEY).unwrap_or_default();
+    }
     if let Selection::System(document) = &file {
         require_same_database(globals, &settings)?;
         settings.data_dir = system_data_dir(document).display().to_string();
@@ -71,7 +80,18 @@ pub(in crate::cli) fn load(Cli { globals, command }: &mut Cli) -> Result<(), Cli
     Ok(())
 }
 
+/// The path of this file in the configuration file's directory, if it exists.
+fn key_beside(file: &Selection, name: &str) -> Option<String> {
+    let path = file.document().filter(|document| document.path.is_file())?.path.with_file_name(name);
+    path.symlink_metadata().is_ok().then(|| path.display().to_string())
+}
+
 impl Configuration {
+    /// A master key that was created beside the configuration file, although none is in use.
+    pub(in crate::cli) fn unused_key(&self) -> Option<String> {
+        key_beside(&self.file, FORMER_KEY).filter(|_| self.settings.master_key_file.is_empty())
+    }
+
     /// Records whether each option was typed, which its value does not show.
     pub(in crate::cli) fn record_options(&mut self, matches: &ArgMatches) {
         for matches in std::iter::once(matches).chain(matches.subcommand_matches("serve")) {

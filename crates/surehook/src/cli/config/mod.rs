@@ -7,8 +7,9 @@ mod show;
 
 use std::process::ExitCode;
 
+pub use self::load::Configuration;
+pub(super) use self::load::DEFAULT_KEY;
 use clap::Subcommand;
-pub use load::Configuration;
 pub(super) use load::load;
 pub(super) use select::Selection;
 
