@@ -120,7 +120,8 @@ impl Reporter {
         found.ok_or_else(|| AppError::not_found(format!("There is no commit, branch or tag named {name:.200}.")))
     }
 
-    /// Reads the commit that an id, a branch, a tag or `HEAD` names.
+    /// Reads the commit that an id, a branch, a tag or `HEAD` names. A token that cannot read the repository gets
+    /// only object ids.
     ///
     /// Clients ask for a commit before they report on it. One that may exist, but that this server cannot read, is
     /// therefore returned with only its id.
@@ -138,7 +139,10 @@ impl Reporter {
             None => None,
         };
         let is_absent = match read {
-            Some(Ok(Some(commit))) => return Ok(commit),
+            Some(Ok(Some(commit))) if repository.can_read => return Ok(commit),
+            Some(Ok(Some(CommitObject { sha, tree, parents, .. }))) => {
+                return Ok(CommitObject { sha, tree, parents, ..CommitObject::default() });
+            }
             Some(Ok(None)) => true,
             Some(Err(_)) | None => false,
         };

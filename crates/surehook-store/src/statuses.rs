@@ -23,6 +23,8 @@ pub struct StatusRepository {
     pub repository_id: Uuid,
     pub identity: RepositoryIdentity,
     pub can_report: bool,
+    /// Whether the token can read its contents.
+    pub can_read: bool,
     /// The base URL of the server that has it.
     pub server_url: String,
 }
@@ -48,12 +50,12 @@ pub async fn repositories_named(
     };
     let sql = format!(
         "WITH named AS MATERIALIZED (
-             SELECT r.repository_id, r.storage_id, t.is_admin OR {} AS can_report, {} AS can_read
+             SELECT r.repository_id, r.storage_id, t.is_admin OR {} AS can_report, t.is_admin OR {} AS can_read
                FROM repositories AS r, tokens AS t
               WHERE t.token_id = $1 AND r.state NOT IN ('deleted', 'detached')
                 AND lower(right('/' || r.name, length($3::text) + 1) COLLATE \"C\") = '/' || $3
          )
-         SELECT c.repository_id, c.can_report, i.name, i.web_url, i.clone_url, i.ssh_url, i.forge_id, i.created_at,
+         SELECT c.repository_id, c.can_report, c.can_read, i.name, i.web_url, i.clone_url, i.ssh_url, i.forge_id, i.created_at,
                 coalesce((SELECT public_url FROM storages WHERE storage_id = c.storage_id), $2) AS server_url
            FROM named AS c, LATERAL ({}) AS i WHERE c.can_report OR c.can_read ORDER BY i.name",
         is_granted("token_status_grants"),
@@ -64,7 +66,7 @@ pub async fn repositories_named(
     let rows = session.query(&sql, &[&token_id, &DEFAULT_PUBLIC_URL, &name.to_ascii_lowercase()]).await?;
     let read = |row: &Row| -> Result<StatusRepository, DatabaseError> {
         let identity = identity::from_row(row)?;
-        Ok(read_row!(row => StatusRepository { repository_id, can_report, server_url; identity }))
+        Ok(read_row!(row => StatusRepository { repository_id, can_report, can_read, server_url; identity }))
     };
     rows.iter().map(read).collect()
 }

@@ -238,7 +238,13 @@ async fn a_commit_is_shown_without_its_files_to_those_who_can_read_statuses() {
     }
     let commit = get(&sha).await.json();
     assert_eq!(commit["url"], format!("http://127.0.0.1/api/v3/repos/team/app/commits/{sha}"));
-    assert_eq!(commit["commit"]["message"], "Second");
+    let reader = StatusClient::new(&test, json!({ "status": ["team/app"], "read": ["team/app"] })).await;
+    let readable = reader.get("team/app/commits/main").await.json();
+    assert_eq!(readable["commit"]["message"], "Second");
+    for field in ["message", "author/name", "author/email", "committer/name", "committer/email"] {
+        let value = |commit: &Value| commit.pointer(&format!("/commit/{field}")).unwrap().clone();
+        assert_eq!((value(&commit), value(&readable) == ""), (json!(""), false), "{field}");
+    }
     assert_eq!(commit["commit"]["tree"]["sha"], tree);
     assert_eq!(commit["parents"][0]["sha"], parent);
     assert!(!commit.to_string().contains("private"), "{commit}");

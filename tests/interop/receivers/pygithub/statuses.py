@@ -19,8 +19,8 @@ try:
 except GithubException as error:
     print(error.status, error.data["message"])
     sys.exit(1)
-assert commit.commit.message and commit.commit.author.date.year > 2000 and commit.commit.tree.sha
-assert list(commit.files) == [] and all(parent.commit.message for parent in commit.parents)
+assert commit.commit.message == "" and commit.commit.author.date and commit.commit.tree.sha
+assert list(commit.files) == [] and all(parent.commit.tree.sha for parent in commit.parents)
 for state in ("pending", "success"):
     print(commit.create_status(state, "https://ci.example.com/1", "<b>café", "ci/test").state)
 for status in commit.get_statuses():
