@@ -1,6 +1,7 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::{Value, json};
+use surehook_core::telemetry::terminal;
 use surehook_core::text::shortened;
 use surehook_outbox::model::routing::Webhook;
 
@@ -68,12 +69,25 @@ fn resolved_names(alert: &Value) -> String {
     names.replace(['\n', '\r'], " ")
 }
 
-/// A message with this text. Escaping keeps a commit message from mentioning `<!channel>` or disguising a link.
+/// A message with this text. Escaping keeps a commit message from mentioning `<!channel>` or disguising a link,
+/// and control characters from reordering or hiding the text around them.
 pub(crate) fn message(text: &str) -> Webhook {
-    Webhook::new(NAME, json!({ "text": escape_markup(text) }).to_string())
+    Webhook::new(NAME, json!({ "text": escape_markup(&terminal::escape(text)).replace('\r', "\\u000d") }).to_string())
 }
 
 fn excerpt(text: &str, bytes_max: usize) -> String {
     let (start, is_cut) = shortened(text, bytes_max);
     format!("{start}{}", if is_cut { "…" } else { "" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_are_written_out() {
+        let webhook = message("a\u{202e}b\x1b[2J\rc\r\n<d>");
+        let body: Value = serde_json::from_slice(&webhook.body).unwrap();
+        assert_eq!(body["text"], "a\\u202eb\\u001b[2J\\u000dc\\u000d\n&lt;d&gt;");
+    }
 }
