@@ -266,7 +266,9 @@ def test_a_new_key_belongs_to_the_owner_of_the_configured_data_directory(system)
 
 
 def children(pid):
-    return [int(word) for task in Path(f"/proc/{pid}/task").iterdir() for word in (task / "children").read_text().split()]
+    return [
+        int(word) for task in Path(f"/proc/{pid}/task").iterdir() for word in (task / "children").read_text().split()
+    ]
 
 
 def test_as_process_one_the_server_reaps_orphans_and_stops_on_a_signal(named):

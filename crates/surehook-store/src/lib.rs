@@ -40,6 +40,7 @@ pub mod links;
 pub mod lookup;
 pub mod manifest;
 pub mod manifest_lock;
+pub mod manifest_references;
 pub mod missing_builds;
 pub mod outages;
 mod poll_periods;
@@ -120,6 +121,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270102_build_queues",
     "20270102_build_filters",
     "20270103_owner_tokens",
+    "20270103_manifest_references",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

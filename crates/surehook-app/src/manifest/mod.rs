@@ -10,6 +10,7 @@ mod forges;
 mod lock;
 mod offline;
 mod plan;
+mod recipients;
 mod references;
 mod remotes;
 mod renames;
@@ -101,6 +102,9 @@ pub struct SettingDifference {
     pub key: String,
     pub old: Option<String>,
     pub new: Option<String>,
+    /// Where the new value comes from, as `env:VARIABLE` or `file:PATH`. Null if it is in the manifest.
+    #[serde(default)]
+    pub reference: Option<String>,
 }
 
 /// The type of a change.
@@ -168,9 +172,17 @@ impl ResourceChange {
             _ if is_secret(entry.kind, key, value) => HIDDEN.to_owned(),
             _ => value_text(value),
         };
+        // A stored URL may have come from a reference, so any part after its host can be secret.
+        let shown_as_old = |key: &str, value: &Value| match value.as_str() {
+            Some(url) if key == "url" && entry.kind == Kind::Endpoint && !entry.references.contains_key(key) => {
+                value_text(&Value::from(format!("{}/{HIDDEN}", references::server(url))))
+            }
+            _ => shown(key, value),
+        };
         let difference = |key: &String| SettingDifference {
             key: key_text(key),
-            old: stored.as_ref().and_then(|stored| stored.get(key)).map(|value| shown(key, value)),
+            old: stored.as_ref().and_then(|stored| stored.get(key)).map(|value| shown_as_old(key, value)),
+            reference: entry.references.get(key).map(|reference| reference.source.id()),
             new: wanted.get(key).map(|value| shown(key, value)),
         };
         let action = if stored.is_some() { Action::Update } else { Action::Create };

@@ -4,7 +4,6 @@ use serde_json::Value;
 
 use super::Kind;
 use super::document::Entry;
-use super::references::{is_redirected, is_sent};
 use super::values::{HEADER_PREFIX, Values};
 use crate::mask::HIDDEN;
 
@@ -45,11 +44,6 @@ pub(super) fn assume_references(entry: &mut Entry, stored: Option<&Values>) -> U
     if unvalidated.is_whole_table() {
         let keys = Vec::from_iter(unvalidated.values.keys().map(String::as_str)).join(", ");
         unvalidated.warnings.push(format!("{subject}: Its values were not validated, because {keys} was not read."));
-    }
-    if let Some(stored) = stored.filter(|stored| is_redirected(entry, stored)) {
-        for key in entry.references.keys().filter(|key| is_sent(key, stored)) {
-            unvalidated.warnings.push(format!("{subject}: {key} will be sent to another server than before."));
-        }
     }
     unvalidated
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use surehook_core::model::alert::PAGERDUTY_URL;
 use surehook_core::model::remote::RemoteUrl;
 use surehook_outbox::model::target::PAGERDUTY;
-use url::Url;
+use url::{Position, Url};
 
 use super::document::{Entry, Reference, Source};
 use super::values::{HEADER_PREFIX, Values};
@@ -73,7 +73,7 @@ pub(super) fn keep_omitted(entry: &mut Entry, stored: Option<&Values>, problems:
 }
 
 /// Whether the table's URL is on another server than the stored one.
-pub(super) fn is_redirected(entry: &Entry, stored: &Values) -> bool {
+fn is_redirected(entry: &Entry, stored: &Values) -> bool {
     let has_default_url = text(stored, "format") == Some(PAGERDUTY) && !entry.references.contains_key("url");
     let wanted = text(&entry.values, "url").or(has_default_url.then_some(PAGERDUTY_URL));
     // A remote's URL has more spellings, in which the host must be found as it will be for the request.
@@ -108,9 +108,10 @@ fn text<'a>(values: &'a Values, key: &str) -> Option<&'a str> {
     values.get(key)?.as_str()
 }
 
-fn server(url: &str) -> String {
+/// The scheme, host and port of a URL.
+pub(super) fn server(url: &str) -> String {
     match Url::parse(url).ok().filter(Url::has_host) {
-        Some(url) => format!("{}://{:?}:{:?}", url.scheme(), url.host_str(), url.port()),
+        Some(url) => format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterPort]),
         // USER@HOST:PATH
         None => url.split(':').next().unwrap_or_default().to_owned(),
     }

@@ -106,7 +106,8 @@ pub(super) async fn remove(
     *change = None;
     if !remotes::show(app, name).await?.paused {
         remotes::update(app, name, UpdateRemote { paused: Some(true), ..UpdateRemote::default() }).await?;
-        let settings = vec![SettingDifference { key: "paused".into(), old: None, new: Some("true".into()) }];
+        let settings =
+            vec![SettingDifference { key: "paused".into(), old: None, new: Some("true".into()), reference: None }];
         *change = Some(ResourceChange { settings, ..ResourceChange::new(Kind::Remote, name.into(), Action::Update) });
     }
     Ok(vec![message!["It is paused instead of removed. ", obstacle.with_hint()].into()])

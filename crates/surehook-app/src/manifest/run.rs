@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::document::{self, Entry};
 use super::lock::ApplyLock;
 use super::plan::{Plan, Step};
+use super::recipients::Recipients;
 use super::{
     Action, Applied, ApplyManifest, Installation, Kind, ResourceChange, endpoints, forges, read_installation, remotes,
     renames, repositories, resource_id, warning_text,
@@ -44,6 +45,11 @@ pub async fn apply_until(app: &App, request: ApplyManifest, stop: &CancellationT
         let mut run = Run { app, lock: &lock, stop, applied: validated.result(false) };
         // A failure must not hide the secrets that earlier steps have generated.
         run.applied.error = run.make_changes(&validated).await.err();
+        if run.applied.error.is_none()
+            && let Err(error) = validated.recipients.record(app).await
+        {
+            run.applied.warnings.push(format!("The names of the references were not stored: {error}"));
+        }
         Ok::<_, AppError>(run.applied)
     };
     lock.hold(Box::pin(work)).await
@@ -52,6 +58,7 @@ pub async fn apply_until(app: &App, request: ApplyManifest, stop: &CancellationT
 /// A manifest without errors, and what applying it involves.
 struct Validated {
     plan: Plan,
+    recipients: Recipients,
     /// The stored forge connections that the manifest declares.
     connections: Vec<String>,
     removals: Vec<(Kind, String)>,
@@ -68,10 +75,14 @@ impl Validated {
         if request.prune {
             forges::match_renamed(app, &entries, &request.references, &mut installation);
         }
+        let recipients = Recipients::of(&entries);
+        if request.offline {
+            plan.warnings.extend(recipients.warnings(app, &installation).await?);
+        }
         let mut undeclared = undeclared(&entries, &installation);
         let removals = if request.prune { std::mem::take(&mut undeclared) } else { Vec::new() };
         let plan = plan.complete(app, entries, &request.references, &installation).await?;
-        Ok(Self { plan, connections, removals, undeclared })
+        Ok(Self { plan, recipients, connections, removals, undeclared })
     }
 
     /// The result before any change.

@@ -61,7 +61,8 @@ async fn offline_needs_no_references_and_contacts_nothing() {
     let moved = manifest.replace(&format!("{}/other", forge.url()), &format!("{}/other", other.url()));
     let preview = site.apply(&moved.replace("\"acme/api\"", "\"acme/new\""), json!({ "offline": true })).await;
     assert_eq!(changes(&preview), ["update remote vendor/lib", "update endpoint ci-eu"]);
-    assert!(warnings(&preview).contains(&"remote vendor/lib: token will be sent to another server than before."));
+    let is_about_token = |warning: &&str| warning.starts_with("remote vendor/lib: token will send ");
+    assert!(warnings(&preview).into_iter().find(is_about_token).unwrap().contains(&other.url()), "{preview}");
     assert_eq!([forge.counts(), other.counts()], [counts, Counts::default()]);
 }
 
@@ -102,4 +103,48 @@ async fn a_lock_that_was_left_behind_is_taken_over_and_a_lost_one_stops_the_appl
     let error = site.failure("[repositories.first]\n[repositories.second]", json!({})).await;
     assert!(error.starts_with("line 2: ") && error.contains("another one has started"), "{error}");
     assert_eq!(site.app.count("SELECT count(*) FROM repositories WHERE name = 'second'").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_names_each_credential_that_goes_somewhere_new() {
+    let mut site = Site::new().await;
+    for name in ["ci", "forge", "signing"] {
+        site.add_file(name, "a-secret-of-enough-length");
+    }
+    let table = |name: &str, url: &str, settings: &str| {
+        format!("[endpoints.{name}]\nurl = '{url}'\nallow_private = true\nrepositories = ['*']\n{settings}\n")
+    };
+    let header = |file: &str| format!("headers.Authorization = {{ file = '{file}' }}");
+    let (ci_url, other_url) = ("http://127.0.0.1:1/hook/short-secret", "http://127.0.0.1:2/");
+    let applied = table("ci", ci_url, &format!("{}\nsecret = {{ file = 'signing' }}", header("ci")));
+    site.apply(&applied, json!({})).await;
+
+    let offline = json!({ "offline": true, "references": {} });
+    let sends = |name: &str, file: &str, port: u16| {
+        format!(
+            "endpoint {name}: headers.Authorization will send file:{file} to http://127.0.0.1:{port}, which is new for it."
+        )
+    };
+    for (manifest, expected) in [
+        (applied.clone(), None),
+        (applied.clone() + &table("same-host", ci_url, &header("ci")), None),
+        (applied.clone() + &table("signed", other_url, "secret = { file = 'signing' }"), None),
+        (applied.clone() + &table("new", other_url, &header("ci")), Some(sends("new", "ci", 2))),
+        (applied.replace("file = 'ci'", "file = 'forge'"), Some(sends("ci", "forge", 1))),
+        (applied.replace(ci_url, other_url), Some(sends("ci", "ci", 2))),
+        (
+            applied.replace("'signing'", "'forge'"),
+            Some("endpoint ci: secret will come from file:forge instead of file:signing.".into()),
+        ),
+    ] {
+        let preview = site.apply(&manifest, offline.clone()).await;
+        let found = Vec::from_iter(warnings(&preview).into_iter().filter(|warning| warning.contains(" file:")));
+        assert_eq!(found, Vec::from_iter(expected), "{manifest}");
+    }
+
+    let moved = site.apply(&applied.replace(ci_url, other_url), offline.clone()).await;
+    assert_eq!(moved["changes"][0]["settings"][0]["old"], "\"http://127.0.0.1:1/***\"");
+    let added = site.apply(&table("new", other_url, &header("forge")), offline).await;
+    let settings = added["changes"][0]["settings"].as_array().unwrap();
+    assert!(settings.iter().any(|setting| setting["reference"] == "file:forge"), "{added}");
 }

@@ -7,10 +7,9 @@ mod show;
 
 use std::process::ExitCode;
 
-pub use self::load::Configuration;
-pub(super) use self::load::DEFAULT_KEY;
 use clap::Subcommand;
-pub(super) use load::load;
+pub use load::Configuration;
+pub(super) use load::{DEFAULT_KEY, load};
 pub(super) use select::Selection;
 
 use super::output::Out;

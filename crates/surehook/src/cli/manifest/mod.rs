@@ -160,8 +160,9 @@ fn difference(change: &ResourceChange) -> String {
     };
     let mut lines = vec![format!("{sign} {} {}", change.kind, change.name)];
     for setting in &change.settings {
-        for (sign, value) in [('-', &setting.old), ('+', &setting.new)] {
-            let text = value.as_ref().map(|value| format!("{} = {value}", setting.key)).unwrap_or_default();
+        let source = setting.reference.as_ref().map(|source| format!("  # {source}")).unwrap_or_default();
+        for (sign, value, comment) in [('-', &setting.old, ""), ('+', &setting.new, source.as_str())] {
+            let text = value.as_ref().map(|value| format!("{} = {value}{comment}", setting.key)).unwrap_or_default();
             lines.extend(text.lines().map(|line| format!("    {sign} {line}")));
         }
     }
