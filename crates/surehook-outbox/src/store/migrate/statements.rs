@@ -5,6 +5,24 @@ use crate::store::schema::{Schema, set_search_path};
 
 pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 
+const RESTORE_HISTORY: &str = include_str!("schema_only.sql");
+
+/// A dump without data keeps comments, and `schema_only.sql` reads this one.
+const COPY_HISTORY: &str = "DO $$
+DECLARE
+    entries text := (SELECT json_agg(json_build_array(component, name, text_hash) ORDER BY component COLLATE \"C\", name COLLATE \"C\")
+                       FROM surehook_migrations);
+    primary_key name;
+BEGIN
+    SELECT k.conname INTO primary_key FROM pg_constraint AS k JOIN pg_class AS c ON c.oid = k.conrelid
+     WHERE c.oid = 'surehook_migrations'::regclass AND k.contype = 'p' AND pg_has_role(c.relowner, 'USAGE')
+       AND obj_description(k.oid, 'pg_constraint') IS DISTINCT FROM entries;
+    IF FOUND THEN
+        EXECUTE format('COMMENT ON CONSTRAINT %I ON surehook_migrations IS %L', primary_key, entries);
+    END IF;
+END $$;
+";
+
 /// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
 pub(super) const PARTITION_IS_MISSING: &str =
     r#"to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
@@ -60,11 +78,11 @@ END $$;
     sql
 }
 
-/// Creates the table of applied migrations if it is missing.
+/// Creates the table of applied migrations if it is missing, or refills it if a dump has left out its rows.
 pub(super) fn create_history(schema: Option<&Schema>) -> String {
     let comment = if schema.is_some() { IN_NAMED_SCHEMA } else { "Applied migrations." };
     format!(
-        "DO $$ BEGIN
+        "{RESTORE_HISTORY}DO $$ BEGIN
     IF EXISTS (SELECT FROM pg_class WHERE oid = to_regclass('surehook_migrations')) THEN RETURN; END IF;
     CREATE TABLE surehook_migrations (
         component  text NOT NULL,
@@ -85,7 +103,7 @@ END $$;
 
 /// The repeatable steps that follow the migrations.
 pub(super) fn finish(components: &[Component<'_>], functions_are_due: bool) -> String {
-    let mut sql = String::new();
+    let mut sql = COPY_HISTORY.to_owned();
     if functions_are_due && secures_functions(components) {
         sql.push_str(FUNCTIONS);
     }
