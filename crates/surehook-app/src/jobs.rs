@@ -1,4 +1,4 @@
-//! Lists, cancels, resumes and runs background jobs: bulk replays and backfills.
+//! Lists, cancels, resumes and runs background jobs: bulk replays, backfills and purges.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
+use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
 pub use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
 use surehook_outbox::store::operate::DeadLetterReason;
@@ -37,6 +38,28 @@ pub struct JobQuery {
     pub since: Option<TimeSpec>,
     /// Created before this time.
     pub until: Option<TimeSpec>,
+    /// List purges instead of replays and backfills.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub purges: bool,
+}
+
+/// The kind of a job. Unlike the outbox's released `JobKind`, it includes purges.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum JobViewKind {
+    Replay,
+    Backfill,
+    Purge,
+}
+
+impl From<JobKind> for JobViewKind {
+    fn from(kind: JobKind) -> Self {
+        match kind {
+            JobKind::Replay => Self::Replay,
+            JobKind::Backfill => Self::Backfill,
+        }
+    }
 }
 
 row_view! {
@@ -44,9 +67,9 @@ row_view! {
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
     pub struct JobView from (job: Job) {
         pub job_id: Uuid,
-        /// `replay` or `backfill`.
+        /// `replay`, `backfill` or `purge`.
         #[schema(value_type = String)]
-        pub kind: JobKind,
+        pub kind: JobViewKind = job.kind.into(),
         /// `running`, `done`, `cancelled` or `failed`.
         #[schema(value_type = String)]
         pub state: JobState,
@@ -64,15 +87,17 @@ row_view! {
         pub anyway: bool,
         /// Whether replays get new delivery ids.
         pub new_ids: bool,
-        /// Maximum items per second.
+        /// Maximum items per second. 0 for a purge, which has no limit.
         pub rate: i32,
         pub items_total: i64,
-        /// Items queued for delivery.
+        /// Items queued for delivery, or payloads erased.
         pub items_done: i64,
         /// New events that a backfill held back and then queued, to preserve order.
         pub items_taken_up: i64,
         /// Skipped items, by reason.
         pub skipped: BTreeMap<String, i64>,
+        /// What a purge waits for.
+        pub waiting_for: Option<String> = None,
         /// When the next step is due.
         pub next_at: Timestamp,
         /// Consecutive failed steps.
@@ -86,7 +111,48 @@ row_view! {
     }
 }
 
+impl From<Purge> for JobView {
+    fn from(purge: Purge) -> Self {
+        let kept = [("sent_to_another_owner", purge.items_shared), ("awaited_by_another_endpoint", purge.items_needed)];
+        let kept = kept.into_iter().filter(|(_, items)| *items > 0);
+        Self {
+            job_id: purge.job_id,
+            kind: JobViewKind::Purge,
+            state: purge.state,
+            endpoint_id: Some(purge.endpoint_id),
+            endpoint_name: purge.endpoint_name,
+            aggregate_id: None,
+            reason: None,
+            since: None,
+            until: None,
+            anyway: false,
+            new_ids: false,
+            rate: 0,
+            items_total: purge.items_total,
+            items_done: purge.items_done,
+            items_taken_up: 0,
+            skipped: kept.map(|(reason, items)| (reason.to_owned(), items)).collect(),
+            waiting_for: purge.waiting_for,
+            next_at: purge.next_at,
+            failures: purge.failures,
+            last_error: purge.last_error,
+            worked_by: purge.worked_by,
+            created_at: purge.created_at,
+            updated_at: purge.updated_at,
+            ended_at: purge.ended_at,
+        }
+    }
+}
+
 impl JobView {
+    /// What happens to an item, as in "3 queued".
+    pub fn done_word(&self) -> &'static str {
+        match self.kind {
+            JobViewKind::Replay | JobViewKind::Backfill => "queued",
+            JobViewKind::Purge => "erased",
+        }
+    }
+
     pub fn items_skipped(&self) -> i64 {
         self.skipped.values().sum()
     }
@@ -105,26 +171,42 @@ pub struct StartedJob {
 pub async fn list(app: &App, query: JobQuery, page: PageRequest) -> Result<Page<JobView>, AppError> {
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(|until| (until, Uuid::max())));
-    let mut rows = jobs::list_after(&app.database, query.state, page.rows_to_read(), after).await?;
+    let (database, limit) = (&app.database, page.rows_to_read());
+    let mut rows: Vec<JobView> = if query.purges {
+        purges::list(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
+    } else {
+        jobs::list_after(database, query.state, limit, after).await?.into_iter().map(JobView::from).collect()
+    };
     rows.retain(|job| Some(job.created_at) >= since);
-    Ok(page.page(rows, |last| (last.created_at, last.job_id)).map(JobView::from))
+    Ok(page.page(rows, |last| (last.created_at, last.job_id)))
 }
 
 pub async fn show(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
-    jobs::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
+    if let Some(job) = jobs::find(&app.database, job_id).await? {
+        return Ok(job.into());
+    }
+    purges::find(&app.database, job_id).await?.map(JobView::from).ok_or_else(|| not_found(job_id))
 }
 
 /// Stops a running job, or dismisses a failed one. Deliveries that it has queued are still sent.
 pub async fn cancel(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let change = async {
-        changed(job_id, jobs::cancel(&app.database, job_id).await?, "Only a running or failed job can be cancelled.")
+        if let Some(purge) = purges::cancel(&app.database, job_id).await? {
+            return Ok(JobView::from(purge));
+        }
+        let outcome = jobs::cancel(&app.database, job_id).await?;
+        changed(app, job_id, outcome, "Only a running or failed job can be cancelled.").await
     };
     app.audited("job.cancel", job_id, json!({}), change).await
 }
 
 pub async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let change = async {
-        changed(job_id, jobs::resume(&app.database, job_id).await?, "Only a cancelled or failed job can be resumed.")
+        if let Some(purge) = purges::resume(&app.database, job_id).await? {
+            return Ok(JobView::from(purge));
+        }
+        let outcome = jobs::resume(&app.database, job_id).await?;
+        changed(app, job_id, outcome, "Only a cancelled or failed job can be resumed.").await
     };
     app.audited("job.resume", job_id, json!({}), change).await
 }
@@ -132,10 +214,15 @@ pub async fn resume(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
 /// Runs a job's next step in this process, or waits briefly if none is due. Workers may be running the job too.
 pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     let process = surehook_core::config::process_name();
-    let wait = match jobs::step_routed(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
-        Stepped::Did { .. } => None,
-        Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
-        Stepped::Failed { .. } => Some(POLL_MIN),
+    let wait = match purges::step(&app.database, Some(job_id), &process).await? {
+        PurgeStep::Advanced => None,
+        PurgeStep::Idle => {
+            match jobs::step_routed(&app.database, Some(job_id), subject_of, &process, Some(&EventRouter)).await? {
+                Stepped::Did { .. } => None,
+                Stepped::Nothing { due_in } => Some(due_in.unwrap_or_default().clamp(POLL_MIN, POLL_MAX)),
+                Stepped::Failed { .. } => Some(POLL_MIN),
+            }
+        }
     };
     let job = show(app, job_id).await?;
     if let (Some(wait), JobState::Running) = (wait, job.state) {
@@ -144,8 +231,9 @@ pub async fn advance(app: &App, job_id: Uuid) -> Result<JobView, AppError> {
     Ok(job)
 }
 
-pub(crate) async fn started(app: &App, job: Job) -> Result<StartedJob, AppError> {
-    Ok(StartedJob { job: job.into(), workers: workers::count_alive(&app.database).await? })
+pub(crate) async fn started(app: &App, job: impl Into<JobView>) -> Result<StartedJob, AppError> {
+    let job = job.into();
+    Ok(StartedJob { job, workers: workers::count_alive(&app.database).await? })
 }
 
 /// Validates a requested rate, or returns the default.
@@ -156,16 +244,18 @@ pub(super) fn rate(requested: Option<i32>) -> Result<i32, AppError> {
     }
 }
 
-fn changed(job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
-    match outcome {
-        JobOutcome::Done(job) => Ok((*job).into()),
-        JobOutcome::AlreadySo(job) => {
-            Err(AppError::conflict(format!("The state of job {job_id} is {}.", job.state)).hint(rule))
+async fn changed(app: &App, job_id: Uuid, outcome: JobOutcome, rule: &str) -> Result<JobView, AppError> {
+    let state = match outcome {
+        JobOutcome::Done(job) => return Ok((*job).into()),
+        JobOutcome::Refused { why } => {
+            return Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
+                .hint("To start a new one, see: surehook endpoint backfill --help"));
         }
-        JobOutcome::Refused { why } => Err(AppError::conflict(format!("Job {job_id} cannot continue: {why}."))
-            .hint("To start a new one, see: surehook endpoint backfill --help")),
-        JobOutcome::Unknown => Err(not_found(job_id)),
-    }
+        JobOutcome::AlreadySo(job) => job.state,
+        // It may be a purge.
+        JobOutcome::Unknown => show(app, job_id).await?.state,
+    };
+    Err(AppError::conflict(format!("The state of job {job_id} is {state}.")).hint(rule))
 }
 
 fn not_found(job_id: Uuid) -> AppError {

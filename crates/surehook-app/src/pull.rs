@@ -40,7 +40,7 @@ pub struct PullQuery {
 pub struct PulledEvents {
     /// Oldest first.
     pub items: Vec<PulledEvent>,
-    /// Events that retention has removed. Fetch the repository to catch up on them.
+    /// Events that retention or a purge has removed. Fetch the repository to catch up on them.
     pub missing: Vec<SequenceRange>,
     /// Pass this as `after` to continue.
     pub next_after: i64,

@@ -21,7 +21,7 @@ pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
 pub use crate::store::operate::outdated::mark_outdated_letters;
-pub use crate::store::worker_records::{forget_lost_workers, has_worker_records, workers_before};
+pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::{certificates_only, pem_section};
 pub use crate::worker::schedule::ScheduleChanges;
@@ -136,4 +136,14 @@ pub mod endpoints {
         EndpointError, SaveError, add, find, find_by_id, in_scope, list, list_of_owner, remove, resubscribe,
         set_paused, update,
     };
+}
+
+/// Jobs that erase the history of a removed endpoint.
+pub mod purges {
+    pub use crate::store::purges::{Purge, PurgeStep, cancel, find, list, resume, start, step};
+}
+
+/// Whether the role of any process can maintain partitions.
+pub mod partition_roles {
+    pub use crate::store::partition_roles::{MissingRole, of_workers};
 }

@@ -25,6 +25,7 @@ mod operate;
 mod plans;
 mod pooled;
 mod publish;
+mod purges;
 mod removal;
 mod renderings;
 mod replay;

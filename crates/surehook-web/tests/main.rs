@@ -4,6 +4,7 @@
 mod browser;
 mod build_queues;
 mod builds;
+mod erasure;
 mod failing_owners;
 mod forges;
 mod git_http;

@@ -1,4 +1,4 @@
-//! Checks for replays and backfills that have failed or stalled.
+//! Checks for replays, backfills and purges that have failed or stalled.
 
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;

@@ -11,6 +11,7 @@ mod preview;
 pub mod probe;
 mod read;
 mod record;
+mod removal;
 mod save;
 mod scopes;
 mod status;
@@ -30,6 +31,7 @@ pub use self::read::{EndpointDetail, EndpointQuery, EndpointView, list, list_mat
 pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;
 pub use self::record::{EndpointRecord, OptionsView};
+pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::status::BacklogView;
 pub use self::status::ConcurrencyView;
@@ -38,15 +40,6 @@ use super::wording::count;
 use super::{App, AppError};
 
 pub const DEFAULT_PAUSE_REASON: &str = "paused by an operator";
-
-/// The result of removing an endpoint.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct RemovedEndpoint {
-    #[serde(flatten)]
-    pub record: EndpointRecord,
-    /// Pending deliveries that were cancelled.
-    pub cancelled: i64,
-}
 
 /// The result of retrying an endpoint's deliveries.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -104,14 +97,6 @@ pub async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
         app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
     app.wake_workers().await;
     Ok(endpoint.into())
-}
-
-/// Removes an endpoint and cancels its pending deliveries. Its history and dead letters are kept.
-pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
-    let target = find(app, name).await?.name;
-    let (endpoint, cancelled) =
-        app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
-    Ok(RemovedEndpoint { record: endpoint.into(), cancelled })
 }
 
 /// Finds an endpoint, or suggests a similar name to an administrator.

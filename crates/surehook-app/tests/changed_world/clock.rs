@@ -20,14 +20,15 @@ const HARMLESS: &[(&str, &str)] = &[
          outbox_windows.next_probe_at audit_log.occurred_at repositories.created_at repositories.last_pushed_at
          repository_refs.updated_at storages.created_at storages.forgotten_at tokens.created_at tokens.last_used_at
          tokens.revoked_at watches.created_at inbox_builds.received_at inbox_builds.started_at inbox_builds.pruned_at
-         status_origins.started_at pull_request_changes.created_at poll_periods.polled_at poll_periods.unchanged_at",
+         status_origins.started_at pull_request_changes.created_at poll_periods.polled_at poll_periods.unchanged_at
+         outbox_purges.ended_at",
     ),
     (
         "it is a key or a bound of history",
         "outbox_attempts.created_at outbox_bodies.created_at outbox_deliveries.created_at outbox_deliveries.event_created_at
          outbox_dlq.event_created_at outbox_events.created_at outbox_jobs.since outbox_jobs.until outbox_jobs.after_event_at
          outbox_partition_notes.ends_at outbox_retention_pins.starts_at outbox_retention_pins.ends_at
-         outbox_statistics.starts_at commit_statuses.created_at",
+         outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at",
     ),
     (
         "something is only removed later",

@@ -8,6 +8,9 @@ pub const HIDDEN: &str = "***";
 /// A path segment of at least this length may be a token.
 const TOKEN_CHARS_MIN: usize = 20;
 
+/// The limit of `endpoints.url`, which hiding many short values can exceed.
+const URL_BYTES_MAX: usize = 2048;
+
 /// Headers that never carry a credential.
 const PUBLIC_HEADERS: &[&str] =
     &["accept", "content-length", "content-type", "host", "user-agent", "webhook-id", "webhook-timestamp"];
@@ -38,6 +41,15 @@ pub fn hidden_parts(text: &str) -> Vec<&str> {
 /// Whether a request header never carries a credential.
 pub fn is_public_header(name: &str) -> bool {
     PUBLIC_HEADERS.iter().any(|public| name.eq_ignore_ascii_case(public))
+}
+
+/// Like [`url()`], but the result is a valid value of `endpoints.url`.
+pub(crate) fn stored_url(text: &str) -> String {
+    if !text.starts_with("http") {
+        return text.to_owned();
+    }
+    let hidden = url(&credentials::split(text).0);
+    if hidden.len() <= URL_BYTES_MAX { hidden } else { origin_only(text) }
 }
 
 /// Hides the whole path and query, since any part of them can be a credential.

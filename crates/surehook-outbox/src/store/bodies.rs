@@ -28,7 +28,7 @@ macro_rules! stored_body {
                       CASE WHEN ",
             $format,
             " = 'native'
-                           THEN (SELECT v.payload FROM outbox_events AS v WHERE v.event_id = ",
+                           THEN (SELECT v.payload FROM outbox_events AS v WHERE NOT v.is_erased AND v.event_id = ",
             $event,
             " AND v.created_at = ",
             $at,

@@ -87,7 +87,7 @@ pub(crate) const POLL_DUE_ENDPOINTS: &str = poll!("ready_at <= statement_timesta
 /// `anywhere`.
 macro_rules! deliveries {
     (native, $lookup:ident, $recent:literal) => {
-        deliveries!("'{}'", "e.payload", $lookup, $recent)
+        deliveries!("'{}'", "CASE WHEN NOT e.is_erased THEN e.payload END", $lookup, $recent)
     };
     (any_format, $lookup:ident, $recent:literal) => {
         deliveries!(
@@ -99,7 +99,7 @@ macro_rules! deliveries {
                 ") END"
             ),
             concat!(
-                "CASE WHEN c.format = 'native' THEN e.payload ELSE
+                "CASE WHEN c.format = 'native' AND NOT e.is_erased THEN e.payload ELSE
                   (SELECT b.body FROM outbox_bodies AS b WHERE b.event_id = d.event_id AND b.created_at = d.event_created_at
                       AND b.format = c.format AND b.webhook_name = d.webhook_name AND ",
                 recent!($lookup, "b", $recent),

@@ -82,6 +82,15 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
             ("updated_at", TimeRule::Past),
         ],
     },
+    TimeColumns {
+        table: "outbox_purges",
+        rows: "t.state = 'running'",
+        columns: &[
+            ("next_at", TimeRule::Due { longest: "interval '1 hour'", since: Some("updated_at") }),
+            ("created_at", TimeRule::Past),
+            ("updated_at", TimeRule::Past),
+        ],
+    },
     TimeColumns { table: "outbox_workers", rows: "true", columns: &[("heartbeat_at", BEFORE_EVERY_WORKER)] },
     TimeColumns {
         table: "outbox_workers_lost",
@@ -119,6 +128,7 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
         columns: &[
             ("held_until", TimeRule::Due { longest: "interval '5 minutes'", since: None }),
             ("succeeded_at", TimeRule::Past),
+            ("partitions_checked_at", TimeRule::Past),
         ],
     },
     TimeColumns { table: "outbox_statistics_progress", rows: "true", columns: &[("counted_until", TimeRule::Past)] },

@@ -17,9 +17,10 @@ use crate::error::error_chain;
 pub(crate) const HAS_PENDING_LANES: &str = "EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)";
 /// A job is running, or a lane waits for its release.
 pub(crate) const HAS_JOB_WORK: &str = "EXISTS (SELECT FROM outbox_jobs WHERE state = 'running')
+    OR EXISTS (SELECT FROM outbox_purges WHERE state = 'running')
     OR EXISTS (SELECT FROM outbox_lanes WHERE held_since IS NOT NULL)";
 /// There is a job in any state.
-pub const HAS_JOBS: &str = "EXISTS (SELECT FROM outbox_jobs)";
+pub const HAS_JOBS: &str = "EXISTS (SELECT FROM outbox_jobs) OR EXISTS (SELECT FROM outbox_purges)";
 /// An endpoint has a build deadline.
 pub const HAS_BUILD_DEADLINES: &str =
     "EXISTS (SELECT FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')";

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::claim_statements::SETTINGS_COLUMNS;
 use super::encryption::{Cipher, EndpointSecrets};
 use super::maintenance::{self, Cancelled};
-use super::{Database, DatabaseError, Sql};
+use super::{Database, DatabaseError, Sql, column};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
 use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
@@ -19,7 +19,7 @@ use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
 use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
-use crate::model::{credentials, scope};
+use crate::model::{credentials, mask, scope};
 
 /// The columns of a [`StoredEndpoint`] that workers do not read.
 const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
@@ -184,10 +184,11 @@ pub async fn set_paused(
     set_state(&database.session().await?, name_or_id, state, reason).await
 }
 
-/// Removes an endpoint, and returns it with the number of pending deliveries that were cancelled.
+/// Removes an endpoint, and returns it with the number of pending deliveries that were cancelled. A trigger blanks its
+/// credentials.
 pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndpoint, i64), EndpointError> {
     let session = database.session().await?;
-    let endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
+    let mut endpoint = set_state(&session, name_or_id, EndpointState::Removed, None).await?;
     // If this fails, the sweep cancels them later.
     let mut cancelled = 0;
     for _ in 0..CANCEL_RETRIES.0 {
@@ -202,7 +203,25 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndp
         }
         tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
+    hide_url_tokens(&session, endpoint.endpoint_id).await?;
+    endpoint.settings.url = mask::stored_url(&endpoint.settings.url);
     Ok((endpoint, cancelled))
+}
+
+/// Hides the tokens in the URL of a removed endpoint, and in the copies that its dead letters have.
+async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid) -> Result<(), DatabaseError> {
+    let read =
+        "SELECT url FROM endpoints WHERE endpoint_id = $1 UNION SELECT url FROM outbox_dlq WHERE endpoint_id = $1";
+    let urls = column(&client.query(read, &[&endpoint_id]).await?, |row| row.get::<_, String>(0));
+    let hidden = column(&urls, |url| mask::stored_url(url));
+    let write = "
+        WITH changed AS (
+            SELECT url, hidden FROM unnest($2::text[], $3::text[]) AS u (url, hidden) WHERE url <> hidden
+        ), letters AS (
+            UPDATE outbox_dlq AS q SET url = c.hidden FROM changed AS c WHERE q.endpoint_id = $1 AND q.url = c.url
+        )
+        UPDATE endpoints AS e SET url = c.hidden FROM changed AS c WHERE e.endpoint_id = $1 AND e.url = c.url";
+    client.execute(write, &[&endpoint_id, &urls, &hidden]).await.map(drop)
 }
 
 /// A removed endpoint can only be removed again.

@@ -130,8 +130,8 @@ pub async fn resume(database: &Database, name_or_id: &str) -> Result<Endpoint, E
     Ok(rows::set_paused(database, name_or_id, None).await?.into())
 }
 
-/// Removes an endpoint and cancels its pending deliveries. Responses to requests in flight are discarded. The endpoint,
-/// its deliveries and its dead letters remain readable.
+/// Removes an endpoint, erases its credentials and cancels its pending deliveries. Responses to requests in flight are
+/// discarded. The endpoint, its deliveries and its dead letters remain readable.
 ///
 /// If a producer's long transaction has a lane locked, a worker may still send the deliveries that it has already read,
 /// and the sweep cancels the rest. After a `Database` error the removal may have committed; repeat it by id.

@@ -1,10 +1,10 @@
-//! Finds workers of earlier releases, and deletes the records of lost ones.
+//! Finds out which workers are running and whether any may, and deletes the records of lost ones.
 
 use std::time::Duration;
 
 use uuid::Uuid;
 
-use super::{DatabaseError, Session};
+use super::{DatabaseError, Session, Sql};
 
 /// Whether the table of workers exists. It does not before the outbox is installed.
 pub async fn has_worker_records(session: &Session) -> Result<bool, DatabaseError> {
@@ -16,7 +16,7 @@ pub async fn has_worker_records(session: &Session) -> Result<bool, DatabaseError
 ///
 /// Works on the schema of every release, although the column `version` exists only since 0.3.0.
 pub async fn workers_before(
-    session: &Session,
+    session: &impl Sql,
     release: &str,
     blocked_for: Duration,
 ) -> Result<Vec<(String, Option<String>)>, DatabaseError> {
@@ -27,6 +27,23 @@ pub async fn workers_before(
                 ORDER BY w.node";
     let rows = session.query(sql, &[&release, &blocked_for.as_secs_f64()]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Whether a worker is running on this very database. A fresh copy has the recent heartbeats of the original, but
+/// another identity, which its first worker would have recorded.
+pub async fn has_own_workers(session: &Session) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s')
+                  AND EXISTS (SELECT FROM outbox_identity WHERE identity = outbox_database_identity())";
+    Ok(session.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Whether `surehook restore --paused` has paused the database. Only one that the binary has opened has that table.
+pub(crate) async fn is_paused_copy(session: &Session) -> Result<bool, DatabaseError> {
+    let is_readable = "SELECT has_table_privilege(to_regclass('surehook_installation'), 'SELECT') IS TRUE";
+    if !session.query_one(is_readable, &[]).await?.try_get::<_, bool>(0)? {
+        return Ok(false);
+    }
+    Ok(session.query_one("SELECT EXISTS (SELECT FROM surehook_installation WHERE is_paused)", &[]).await?.try_get(0)?)
 }
 
 /// Deletes the records of lost workers with this id, node or host, and returns the id and node of each.

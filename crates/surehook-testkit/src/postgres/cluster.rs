@@ -339,7 +339,7 @@ pub(super) fn unprivileged() -> Option<Account> {
 const OTHER_BINARIES: &str = "TEST_POSTGRES_BIN";
 
 /// Finds the selected PostgreSQL, or else the newest installed one of version 15 or later.
-fn find_binaries() -> PathBuf {
+pub(super) fn find_binaries() -> PathBuf {
     if let Some(directory) = std::env::var_os(OTHER_BINARIES) {
         return directory.into();
     }

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "tests speak SQL, and the removal of databases has a thread of its own")]
 
 mod cluster;
+mod dump;
 mod pooler;
 mod template;
 
@@ -21,6 +22,7 @@ use tokio::{sync::OnceCell, task::JoinHandle};
 use tokio_postgres::NoTls;
 
 pub use cluster::{Cluster, Settings};
+pub use dump::{dump, load};
 pub use pooler::Pgbouncer;
 pub use template::shorten_partitions;
 

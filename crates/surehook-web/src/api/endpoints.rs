@@ -7,7 +7,7 @@ use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, 
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
-    EndpointView, RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
+    EndpointView, RemoveEndpoint, RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
 use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;
@@ -89,9 +89,18 @@ async fn update(
 }
 
 /// Remove an endpoint and cancel its pending deliveries
-#[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path)),
+///
+/// Its credentials are erased. With `purge`, a job also erases its URL, responses and payloads.
+#[utoipa::path(delete, path = "/endpoints/{name}", params(("name" = String, Path), Query<RemoveEndpoint>),
     responses((status = 200, body = RemovedEndpoint)))]
-async fn remove(Admin(app): Admin, Path(name): Path<String>, _: Query<NoFilter>) -> Reply<RemovedEndpoint> {
+async fn remove(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Query(request): Query<RemoveEndpoint>,
+) -> Reply<RemovedEndpoint> {
+    if request.purge {
+        return ok(endpoints::purge(&app, &name).await?);
+    }
     ok(endpoints::remove(&app, &name).await?)
 }
 

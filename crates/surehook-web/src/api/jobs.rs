@@ -1,4 +1,4 @@
-//! `/jobs`: bulk replays and backfills.
+//! `/jobs`: bulk replays, backfills and purges.
 
 use surehook_app::Page;
 use surehook_app::jobs::{self, JobQuery, JobView};

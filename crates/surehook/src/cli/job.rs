@@ -4,15 +4,17 @@ use std::io::IsTerminal;
 
 use clap::Subcommand;
 use indicatif::{ProgressBar, ProgressStyle};
-use jiff::Timestamp;
-use surehook_app::jobs::{JobQuery, JobView, StartedJob};
-use surehook_outbox::store::jobs::{JobKind, JobState};
+use jiff::{SignedDuration, Timestamp};
+use surehook_app::jobs::{JobQuery, JobState, JobView, JobViewKind, StartedJob};
 use uuid::Uuid;
 
 use super::client::{Client, with_client};
 use super::output::{Out, Row, cell, count, page_request, properties, warn, when, when_or};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
+
+/// A job that is younger waits only for ordinary transactions.
+const REPORT_WAIT_AFTER: SignedDuration = SignedDuration::from_secs(3);
 
 /// Jobs.
 #[derive(Debug, Subcommand)]
@@ -29,6 +31,9 @@ pub enum JobCommand {
         /// Only before this time
         #[arg(long, value_name = "TIME", value_parser = parse_since)]
         until: Option<Since>,
+        /// List purges instead of replays and backfills
+        #[arg(long)]
+        purges: bool,
         /// Maximum number of rows
         #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(i64).range(1..=10_000))]
         limit: i64,
@@ -62,10 +67,10 @@ pub enum JobCommand {
 pub(super) async fn run(globals: &Globals, command: JobCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| {
         let job = match command {
-            JobCommand::List { state, since, until, limit, cursor } => {
+            JobCommand::List { state, since, until, purges, limit, cursor } => {
                 let since = since.map(Into::into);
                 let until = until.map(Into::into);
-                let query = JobQuery { state: state.as_deref().and_then(JobState::from_word), since, until };
+                let query = JobQuery { state: state.as_deref().and_then(JobState::from_word), since, until, purges };
                 let page = client.list_jobs(query, page_request(limit, cursor)).await?;
                 let now = client.now().await?;
                 return out.page(&page, "No jobs found.", |job| list_row(job, now));
@@ -100,11 +105,19 @@ pub(super) async fn follow(client: Client<'_>, job: &JobView, out: Out) -> Resul
     let id = job.job_id;
     let mut job = job.clone();
     let last_error = |job: &JobView| cell(job.last_error.as_deref().unwrap_or_default(), 300);
+    let mut reported_wait = None;
     while job.state == JobState::Running {
         let failures = job.failures;
         job = client.advance_job(id).await?;
         if job.failures > failures && job.state == JobState::Running {
             bar.suspend(|| warn(&format!("a step failed and will be retried: {}", last_error(&job))));
+        }
+        if let Some(obstacle) = &job.waiting_for
+            && job.waiting_for != reported_wait
+            && job.updated_at.duration_since(job.created_at) >= REPORT_WAIT_AFTER
+        {
+            bar.suspend(|| warn(&format!("the job waits for {obstacle}")));
+            reported_wait = Some(obstacle.clone());
         }
         // The total can grow while the job runs.
         bar.set_length(u64::try_from(job.items_total).unwrap_or(0));
@@ -124,8 +137,9 @@ fn progress_bar(job: &JobView, out: Out) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let unit = match job.kind {
-        JobKind::Replay => "dead letters",
-        JobKind::Backfill => "deliveries",
+        JobViewKind::Replay => "dead letters",
+        JobViewKind::Backfill => "deliveries",
+        JobViewKind::Purge => "payloads",
     };
     let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {msg}, {per_sec}, {eta} left");
     let bar = ProgressBar::new(u64::try_from(job.items_total).unwrap_or(0))
@@ -161,15 +175,20 @@ fn detail_text(job: &JobView, now: Timestamp) -> String {
     rows.extend(job.reason.map(|reason| ("reason", reason.to_string())));
     rows.extend(job.since.map(|since| ("since", since.to_string())));
     rows.extend(job.until.map(|until| ("until", until.to_string())));
-    rows.extend([("items", job.items_total.to_string()), ("queued", job.items_done.to_string())]);
+    rows.extend([("items", job.items_total.to_string()), (job.done_word(), job.items_done.to_string())]);
     rows.extend(
         job.skipped.iter().map(|(reason, items)| ("skipped", format!("{items} ({})", reason.replace('_', " ")))),
     );
-    if job.kind == JobKind::Backfill {
+    if job.kind == JobViewKind::Backfill {
         rows.push(("new events", format!("{} queued behind the backfill", job.items_taken_up)));
     }
+    if job.kind != JobViewKind::Purge {
+        rows.push(("rate limit", format!("{} per second", job.rate)));
+    }
+    if let Some(obstacle) = &job.waiting_for {
+        rows.push(("waits for", cell(obstacle, 300)));
+    }
     rows.extend([
-        ("rate limit", format!("{} per second", job.rate)),
         ("created", when(job.created_at, now)),
         ("updated", when(job.updated_at, now)),
         ("worker", job.worked_by.clone().unwrap_or_else(|| "-".into())),

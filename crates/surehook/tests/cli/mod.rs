@@ -5,6 +5,7 @@ mod endpoints;
 mod help;
 mod input;
 mod lists;
+mod purges;
 mod receive_filters;
 mod receive_reports;
 mod records;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::JobSettings;
 use crate::store::conditions::{Condition, HAS_JOB_WORK};
 use crate::store::jobs::{Stepped, release_lane_routed, step_routed};
+use crate::store::purges::{self, PurgeStep};
 use crate::store::routing::Router;
 use crate::store::{Database, DatabaseError};
 use crate::supervision::loops::LoopProgress;
@@ -18,7 +19,7 @@ const WAIT_MIN: Duration = Duration::from_millis(10);
 /// How long a step may continue during shutdown. Counting a job's items can take minutes.
 const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Runs one step of a due job in each iteration.
+/// Runs one step of a due job, and one of a due purge, in each iteration.
 pub struct JobService<'a> {
     /// The database that has the jobs.
     pub database: Database,
@@ -44,6 +45,25 @@ impl PeriodicTask for JobService<'_> {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let next_run = self.step_job().await?;
+        Ok(match purges::step(&self.database, None, &self.settings.node).await? {
+            PurgeStep::Advanced => NextRun::Now,
+            PurgeStep::Idle => next_run,
+        })
+    }
+
+    async fn wake_up(&mut self) {
+        self.wake.signals().jobs().notified().await;
+    }
+
+    fn precondition(&self) -> Option<Condition> {
+        Some(Condition::new(&self.database, HAS_JOB_WORK))
+    }
+}
+
+impl JobService<'_> {
+    /// Runs one step of a replay or backfill.
+    async fn step_job(&self) -> Result<NextRun, DatabaseError> {
         let settings = &self.settings;
         match step_routed(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
             Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,
@@ -68,16 +88,6 @@ impl PeriodicTask for JobService<'_> {
         Ok(NextRun::Now)
     }
 
-    async fn wake_up(&mut self) {
-        self.wake.signals().jobs().notified().await;
-    }
-
-    fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, HAS_JOB_WORK))
-    }
-}
-
-impl JobService<'_> {
     /// Releases one lane that no job holds any longer. `due_in` is the time until the next job is due.
     async fn release_held_lane(&self, due_in: Option<Duration>) -> Result<NextRun, DatabaseError> {
         let Some(deliveries) = release_lane_routed(&self.database, self.router).await? else {

@@ -46,11 +46,12 @@ macro_rules! event_order {
     };
 }
 
-/// True if the event matches the endpoint, by the same rule as in enqueuing, and `outdated::hide` does not hide it.
+/// True if the event matches the endpoint, by the same rule as in enqueuing, and is neither erased nor hidden by
+/// `outdated::hide`.
 macro_rules! wanted {
     () => {
         concat!(
-            "(SELECT true FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name) AS m
+            "NOT e.is_erased AND (SELECT true FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name) AS m
                WHERE m.endpoint_id = $1::uuid LIMIT 1)
              AND CASE WHEN e.event_type = 'RepositoryPushed' AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
                       THEN ((SELECT current_setting('surehook.newest_pushes')::jsonb) -> ",

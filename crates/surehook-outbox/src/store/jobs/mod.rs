@@ -32,6 +32,7 @@ pub use backfill::{
 pub use backfill_step::release_lane;
 pub(crate) use backfill_step::release_lane_routed;
 pub use record::{NewReplay, cancel, create_replay, create_replay_of_cause, find, list, list_after, resume};
+pub(super) use step::FAILURES_MAX;
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;

@@ -9,6 +9,13 @@ const PROBLEMS: &str = "
        FROM outbox_jobs AS j LEFT JOIN endpoints AS p USING (endpoint_id)
       WHERE j.state = 'failed' AND p.state IS DISTINCT FROM 'removed' ORDER BY j.created_at LIMIT 100)
     UNION ALL
+    (SELECT j.job_id::text, j.job_id::text,
+            format('purge job %s of endpoint %s %s', j.job_id, p.name,
+                   CASE j.state WHEN 'failed' THEN 'failed' ELSE 'began over an hour ago, and waits for ' || j.waiting_for END)
+       FROM outbox_purges AS j JOIN endpoints AS p USING (endpoint_id)
+      WHERE j.state = 'failed' OR j.waiting_for IS NOT NULL AND j.created_at < now() - interval '1 hour'
+      ORDER BY j.created_at LIMIT 100)
+    UNION ALL
     SELECT p.endpoint_id::text, j.job_id::text,
            format('new events for endpoint %s wait for backfill job %s, which has not advanced for 10 minutes', p.name, j.job_id)
       FROM endpoints AS p
@@ -17,7 +24,8 @@ const PROBLEMS: &str = "
      WHERE p.endpoint_id IN (SELECT endpoint_id FROM outbox_lanes WHERE held_since IS NOT NULL)
        AND p.state <> 'removed' AND j.state <> 'failed' AND j.updated_at < now() - interval '10 minutes'";
 
-/// Lists the failed jobs, and the backfills whose lanes are neither filled nor released. `name` is the job's id.
+/// Lists the failed jobs, the purges that wait for long, and the backfills whose lanes are neither filled nor released.
+/// `name` is the job's id.
 pub async fn job_problems(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => Problem { subject, name, details; kind: "job_failed".to_owned(), is_recovering: false }))

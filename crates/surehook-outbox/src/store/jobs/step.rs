@@ -66,7 +66,7 @@ pub(super) struct Progress {
 const POLL_INTERVAL: [SignedDuration; 2] = [SignedDuration::from_millis(50), SignedDuration::from_secs(1)];
 
 /// Consecutive failures before a job fails. The delays between them total about four minutes.
-const FAILURES_MAX: i32 = 9;
+pub(in crate::store) const FAILURES_MAX: i32 = 9;
 
 /// The jobs that this process can run: a backfill of a routed endpoint needs a router (`$2`).
 const RUNNABLE: &str = "outbox_jobs AS j WHERE j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)

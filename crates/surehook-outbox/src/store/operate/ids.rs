@@ -30,7 +30,7 @@ pub async fn ids_between(
         IdKind::DeadLetter => ("outbox_dlq", "delivery_id"),
         IdKind::Delivery => ("outbox_deliveries", "delivery_id"),
         IdKind::Event => ("outbox_events", "event_id"),
-        IdKind::Job => ("outbox_jobs", "job_id"),
+        IdKind::Job => ("(SELECT job_id FROM outbox_jobs UNION ALL SELECT job_id FROM outbox_purges) AS j", "job_id"),
     };
     let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {id} BETWEEN $1 AND $2 ORDER BY {id} LIMIT $3");
     let rows = database.session().await?.query(&sql, &[&first, &last, &limit]).await?;

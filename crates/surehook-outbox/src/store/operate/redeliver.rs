@@ -10,7 +10,7 @@ use crate::store::{Database, DatabaseError, Transaction, read_row};
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
 /// Returns [`Replayed::AlreadyReplaying`] while the delivery is pending, and [`Replayed::BodyMissing`] once retention has
-/// removed its event. Each successful call causes one more delivery.
+/// removed its event, or a purge has erased it. Each successful call causes one more delivery.
 pub async fn redeliver(
     database: &Database,
     delivery_id: Uuid,
@@ -110,7 +110,7 @@ async fn append(
 /// removal, and then sees the new delivery.
 async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Result<bool, DatabaseError> {
     transaction.execute("SELECT FROM outbox_retention FOR SHARE", &[]).await?;
-    let sql = "SELECT FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2
+    let sql = "SELECT FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2 AND NOT e.is_erased
                   AND NOT EXISTS (SELECT FROM outbox_partitions AS p JOIN outbox_partition_notes AS n ON n.ends_at = p.ends_at
                                    WHERE p.starts_at <= $2 AND p.ends_at > $2 AND n.leaving_since IS NOT NULL)";
     Ok(transaction.query_opt(sql, &[&original.event_id, &original.event_created_at]).await?.is_some())

@@ -1,11 +1,11 @@
-//! The progress of replays and backfills.
+//! The progress of replays, backfills and purges.
 
 use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use surehook_app::PageRequest;
 use surehook_app::deliveries::DeliveryQuery;
-use surehook_app::jobs::{self, JobQuery, JobState, JobView};
+use surehook_app::jobs::{self, JobQuery, JobState, JobView, JobViewKind};
 use surehook_app::time::TimeSpec;
 
 use super::ui::{self, Tone};
@@ -38,7 +38,7 @@ async fn list(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let params = visit.params();
     let found = async {
-        let query = JobQuery { state: None, since: params.time("since")?, until: params.time("until")? };
+        let query = JobQuery { since: params.time("since")?, until: params.time("until")?, ..JobQuery::default() };
         jobs::list(app, query, visit.page()).await
     };
     let screen = Screen::new("Jobs").subtitle("Replays and backfills run in the background.");
@@ -89,7 +89,11 @@ async fn show(visit: Visit) -> PageResult {
     Ok(screen.show_live(html! {
         (ui::card("Progress", html! {
             progress aria-label="Items processed" max=(job.items_total) value=(job.items_done + job.items_skipped()) {}
-            p { strong { (progress(&job)) ". " } "A webhook that runs out of attempts becomes a dead letter." }
+            p {
+                strong { (progress(&job)) ". " }
+                @if job.kind != JobViewKind::Purge { "A webhook that runs out of attempts becomes a dead letter." }
+                @if let Some(obstacle) = &job.waiting_for { "It waits for " (obstacle) "." }
+            }
             (skipped(&job.skipped))
             @if let Some(error) = &job.last_error { (ui::notice(Tone::Bad, ui::prose(error))) }
         }))
@@ -108,11 +112,16 @@ async fn resume(visit: Visit) -> PageResult {
 }
 
 fn title(job: &JobView) -> String {
-    format!("{} to {}", ui::label(job.kind.as_str()), job.endpoint_name.as_deref().unwrap_or("all endpoints"))
+    let endpoint = job.endpoint_name.as_deref().unwrap_or("all endpoints");
+    match job.kind {
+        JobViewKind::Replay => format!("Replay to {endpoint}"),
+        JobViewKind::Backfill => format!("Backfill to {endpoint}"),
+        JobViewKind::Purge => format!("Purge of {endpoint}"),
+    }
 }
 
 fn progress(job: &JobView) -> String {
-    format!("{} of {} queued", ui::number(job.items_done), ui::number(job.items_total))
+    format!("{} of {} {}", ui::number(job.items_done), ui::number(job.items_total), job.done_word())
 }
 
 fn state_badge(state: JobState) -> Markup {

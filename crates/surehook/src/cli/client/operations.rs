@@ -133,6 +133,8 @@ operations! {
         = endpoints::update, PATCH["endpoints", name].body(settings);
     fn remove_endpoint(name: &str) -> RemovedEndpoint
         = endpoints::remove, DELETE["endpoints", name];
+    fn purge_endpoint(name: &str) -> RemovedEndpoint
+        = endpoints::purge, DELETE["endpoints", name].query(endpoints::RemoveEndpoint { purge: true });
     fn pause_endpoint(name: &str, reason: &str) -> EndpointRecord
         = endpoints::pause, POST["endpoints", name, "pause"].body(json!({ "reason": reason }));
     fn resume_endpoint(name: &str) -> EndpointRecord

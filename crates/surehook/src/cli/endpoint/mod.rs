@@ -2,6 +2,7 @@
 
 mod options;
 mod probe;
+mod purge;
 mod secret;
 mod set;
 mod show;
@@ -98,13 +99,18 @@ pub enum EndpointCommand {
         /// The endpoint's name or id
         name: String,
     },
-    /// Remove an endpoint and cancel its pending deliveries
-    #[command(
-        after_help = "Example:\n  surehook endpoint remove ci\n\nIts history and its dead letters stay readable."
-    )]
+    /// Remove an endpoint, erase its credentials and cancel its pending deliveries
+    #[command(after_help = "Examples:\n  \
+        surehook endpoint remove ci\n  \
+        surehook endpoint remove ci --purge\n\n\
+        Without --purge, its history and its dead letters stay readable. A purge cannot be undone. It keeps ids, counts, \
+        and the payloads that were also sent to another owner. See docs/reference/retention.md.")]
     Remove {
         /// The endpoint's name or id
         name: String,
+        /// Also erase its URL, responses and payloads. The endpoint may be removed already
+        #[arg(long)]
+        purge: bool,
     },
     /// Send a ping or the latest push now, and print the request and the response
     #[command(after_help = "Examples:\n  \
@@ -160,7 +166,8 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             let retried = client.retry_endpoint(&name).await?;
             out.one(&retried, || retried.message())
         }
-        EndpointCommand::Remove { name } => {
+        EndpointCommand::Remove { name, purge: true } => purge::run(client, &name, out).await,
+        EndpointCommand::Remove { name, purge: false } => {
             let removed = client.remove_endpoint(&name).await?;
             let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
             out.one(&removed, || format!("Removed endpoint {name} and cancelled {cancelled}."))

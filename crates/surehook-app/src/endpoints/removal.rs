@@ -1,0 +1,104 @@
+//! Removes an endpoint, and starts the purge that erases its data.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
+use surehook_outbox::internal::purges;
+use surehook_store::audit;
+use utoipa::ToSchema;
+
+use super::{EndpointRecord, find};
+use crate::jobs::{self, StartedJob};
+use crate::{App, AppError};
+
+const ERASES: [&str; 4] = [
+    "the endpoint's URL, secrets, headers and certificates",
+    "its responses and errors",
+    "the bodies of its dead letters",
+    "the payloads of its events",
+];
+const ERASES_FOR_OWNER: &str = "the payloads of unsent events in its scope, unless that is *";
+const KEEPS: [&str; 4] = [
+    "payloads that were also sent to an endpoint of another owner or without one, or that another endpoint waits for",
+    "names, ids, idempotency keys, event types, times, status codes and counts",
+    "other endpoints, including removed ones of the same owner",
+    "alerts, logs and backups",
+];
+
+/// Options for removing an endpoint.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RemoveEndpoint {
+    /// Also start a job that erases its URL, responses and payloads. The endpoint may be removed already.
+    pub purge: bool,
+}
+
+/// The result of removing an endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RemovedEndpoint {
+    #[serde(flatten)]
+    pub record: EndpointRecord,
+    /// Pending deliveries that were cancelled.
+    pub cancelled: i64,
+    /// The job that erases its data, if one was requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purge: Option<StartedPurge>,
+}
+
+/// A purge, with a description for people.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StartedPurge {
+    #[serde(flatten)]
+    pub started: StartedJob,
+    /// The data that it erases.
+    pub erases: Vec<String>,
+    /// The data that stays.
+    pub keeps: Vec<String>,
+}
+
+/// Removes an endpoint, blanks its credentials and cancels its pending deliveries. Its history and dead letters are kept.
+pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
+    let target = find(app, name).await?.name;
+    let (endpoint, cancelled) =
+        app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: None })
+}
+
+/// Removes an endpoint unless it is removed already, and starts or continues its purge. May be repeated.
+pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, name, .. } = find_including_removed(app, name).await?;
+    let database = &app.database;
+    let change = async {
+        let (_, cancelled) = endpoints::remove(database, &endpoint_id.to_string()).await?;
+        audit::erase_endpoint_host(database, endpoint_id).await?;
+        Ok::<_, AppError>((cancelled, purges::start(database, endpoint_id).await?))
+    };
+    let (cancelled, job) = app.audited("endpoint.remove", name, json!({ "purge": true }), change).await?;
+
+    let endpoint = endpoints::find_by_id(&database.session().await?, endpoint_id).await?;
+    let mut erases = Vec::from(ERASES.map(String::from));
+    if endpoint.settings.owner.is_some() {
+        erases.push(ERASES_FOR_OWNER.into());
+    }
+    let purge = StartedPurge { started: jobs::started(app, job).await?, erases, keeps: KEEPS.map(String::from).into() };
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: Some(purge) })
+}
+
+/// A name selects a removed endpoint only if no other endpoint has it.
+async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+    let found = endpoints::find(&app.database.session().await?, name).await;
+    if !matches!(found, Err(EndpointError::NotFound(_))) {
+        return Ok(found?);
+    }
+    let mut removed = endpoints::list(&app.database, true).await?;
+    removed.retain(|endpoint| endpoint.name == name);
+    if removed.len() > 1 {
+        let ids = Vec::from_iter(removed.iter().map(|endpoint| endpoint.endpoint_id.to_string()));
+        return Err(AppError::conflict(format!("Several removed endpoints were named {name}."))
+            .hint(format!("Purge each by its id. Oldest first: {}", ids.join(", "))));
+    }
+    match removed.pop() {
+        Some(endpoint) => Ok(endpoint),
+        None => find(app, name).await,
+    }
+}

@@ -1,0 +1,23 @@
+//! `surehook endpoint remove --purge`.
+
+use super::world::*;
+
+#[tokio::test]
+async fn a_purge_says_what_it_erases_and_runs_without_a_worker() {
+    let world = world().await;
+    let app = world.repository("team/app").await;
+    world.text(&["endpoint", "add", "ci", "--repo", "team/app", "--url", "http://127.0.0.1:9/", "--allow-private"]);
+    world.push(app, "team/app", r#"{"ref":"refs/heads/main"}"#).await;
+
+    let printed = world.text(&["endpoint", "remove", "ci", "--purge"]);
+    for part in ["cancelled 1 pending delivery", "erases:", "It keeps:", "has erased 1 payload."] {
+        assert!(printed.contains(part), "{printed}");
+    }
+    let repeated = world.json(&["endpoint", "remove", "ci", "--purge"]);
+    assert_eq!((&repeated["purge"]["state"], &repeated["purge"]["items_done"]), (&"done".into(), &0.into()));
+
+    let jobs = world.json(&["job", "list", "--purges"]);
+    let first = text_of(&jobs[1]["job_id"]);
+    let shown = world.text(&["job", "show", &first[..8]]);
+    assert!(shown.contains("purge") && shown.contains("erased") && !shown.contains("rate limit"), "{shown}");
+}
