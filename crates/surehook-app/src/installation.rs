@@ -1,4 +1,4 @@
-//! Keeps a data directory with its own database, and resumes an installation that was restored as paused.
+//! Keeps a data directory with its own database, and pauses and resumes a copy of an installation.
 
 use std::path::Path;
 
@@ -8,6 +8,7 @@ use surehook_capture::repository::hosted::{
     HostingError, STORAGE_DIRECTORY, Storage, forget_database, is_of_another_database,
 };
 use surehook_outbox::Database;
+use surehook_outbox::internal::has_own_workers;
 use surehook_store::{installation, rewinds};
 
 use super::{App, AppError, WithWarnings};
@@ -21,9 +22,9 @@ pub struct AcceptedDatabase {
     pub missing_repositories: Vec<String>,
 }
 
-/// The result of resuming an installation.
+/// The result of pausing or resuming an installation.
 #[derive(Clone, Copy, Debug, Serialize)]
-pub struct ResumedInstallation {
+pub struct PauseChange {
     pub was_paused: bool,
 }
 
@@ -84,10 +85,24 @@ pub async fn is_paused(database: &Database) -> Result<bool, AppError> {
     Ok(installation::is_paused(database).await?)
 }
 
+/// Pauses a copy of a database that another tool has restored. Idempotent.
+///
+/// A running worker would not notice the pause, and suggests that this database is the original.
+pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
+    if has_own_workers(&app.database.session().await?).await? {
+        let settings = app.database.settings();
+        return Err(AppError::conflict(format!("A worker is running on {settings}, so it was not paused."))
+            .hint("Check that this database is the copy. If it is, stop its servers and workers, and try again."));
+    }
+    let change = installation::set_paused(&app.database, true);
+    let has_changed = app.audited("installation.pause", "installation", json!({}), change).await?;
+    Ok(PauseChange { was_paused: !has_changed })
+}
+
 /// Ends the pause. Running servers and workers notice it by themselves. Idempotent.
-pub async fn resume(app: &App) -> Result<ResumedInstallation, AppError> {
+pub async fn resume(app: &App) -> Result<PauseChange, AppError> {
     let change = installation::set_paused(&app.database, false);
-    Ok(ResumedInstallation { was_paused: app.audited("installation.resume", "installation", json!({}), change).await? })
+    Ok(PauseChange { was_paused: app.audited("installation.resume", "installation", json!({}), change).await? })
 }
 
 /// A paused copy shares its imported and watched repositories, and its remotes, with the original installation.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::internal::workers_before;
+use surehook_outbox::internal::{partition_roles, workers_before};
 use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
 
@@ -22,6 +22,9 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         for (node, name) in diagnostics::stalled_workers(database).await? {
             let found = format!("{node} makes no progress: its {name} loop hangs or keeps failing");
             findings.push(Finding::fail("workers", found, "See its /readyz or its log for the cause."));
+        }
+        if let Some(missing) = partition_roles::of_workers(&database.session().await?).await? {
+            findings.push(Finding::warn("partitions", missing.problem(), missing.remedy()));
         }
     }
     let release = env!("CARGO_PKG_VERSION");

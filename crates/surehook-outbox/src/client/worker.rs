@@ -10,7 +10,7 @@ use super::Error;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
-use crate::store::{Database, encryption, endpoints};
+use crate::store::{Database, encryption, endpoints, worker_records};
 use crate::supervision::liveness;
 use crate::supervision::loops::{LoopProgress, Loops};
 use crate::worker::notifications::ListenerObserver;
@@ -98,13 +98,19 @@ impl WorkerBuilder {
         Self { retention: None, ..self }
     }
 
-    /// Starts the worker in the background, where it retries through database outages.
+    /// Starts the worker in the background, where it retries through database outages. In a copy of a database that
+    /// `surehook restore --paused` has paused, it delivers nothing.
     ///
     /// Fails if an option is invalid, the outbox's tables cannot be read or decrypted, or a handler has no subscriber.
     pub async fn start(self) -> Result<WorkerHandle, Error> {
         self.validate().await?;
+        let is_paused = worker_records::is_paused_copy(&self.database.session().await?).await?;
+        if is_paused {
+            tracing::warn!("this database is a paused copy; to send, run `surehook restore --resume` and restart");
+        }
+        let count = if is_paused { 0 } else { 1 };
         let listener = Some(Listener { name: "notifications", observer: None });
-        Ok(self.start_with(WorkerParts { count: 1, wake: Wake::default(), loops: Loops::default(), listener }))
+        Ok(self.start_with(WorkerParts { count, wake: Wake::default(), loops: Loops::default(), listener }))
     }
 
     fn start_with(self, WorkerParts { count, wake, loops, listener }: WorkerParts) -> WorkerHandle {
@@ -117,7 +123,9 @@ impl WorkerBuilder {
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         };
-        handle.supervise("sweep", &database, sweep::run);
+        handle.supervise("sweep", &database, move |database, progress, stop| {
+            sweep::run_in_process(database, count > 0, progress, stop)
+        });
         if let Some(Listener { name, observer }) = listener {
             handle.supervise(name, &database, move |database, _, stop| {
                 notifications::run(database, wake.clone(), observer.clone(), stop)

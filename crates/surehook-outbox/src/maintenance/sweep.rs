@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, repeats};
+use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
@@ -14,11 +14,43 @@ const EVERY: Duration = Duration::from_secs(60);
 
 /// Sweeps every minute until stopped. A failure is logged and retried.
 pub async fn run(database: Database, progress: LoopProgress, stop: CancellationToken) {
-    run_unsupervised(Sweep { database }, progress, stop).await;
+    run_in_process(database, true, progress, stop).await;
+}
+
+/// Like [`run`]. Without a worker, the process has no record that shows its role to `doctor`.
+pub(crate) async fn run_in_process(
+    database: Database,
+    has_worker: bool,
+    progress: LoopProgress,
+    stop: CancellationToken,
+) {
+    run_unsupervised(Sweep { database, has_worker, is_role_checked: false }, progress, stop).await;
 }
 
 struct Sweep {
     database: Database,
+    has_worker: bool,
+    is_role_checked: bool,
+}
+
+impl Sweep {
+    /// Warns once if nobody can create partitions, long before the existing ones run out.
+    async fn check_role(&mut self) -> Result<(), DatabaseError> {
+        if self.has_worker && self.is_role_checked {
+            return Ok(());
+        }
+        let session = self.database.session().await?;
+        if !self.has_worker {
+            partition_roles::note_check(&session).await?;
+        }
+        if !self.is_role_checked
+            && let Some(missing) = partition_roles::of_workers_and_caller(&session).await?
+        {
+            tracing::warn!("{}. {}", missing.problem(), missing.remedy());
+        }
+        self.is_role_checked = true;
+        Ok(())
+    }
 }
 
 impl PeriodicTask for Sweep {
@@ -33,7 +65,9 @@ impl PeriodicTask for Sweep {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
+        let checked = self.check_role().await;
         sweep(&self.database).await?;
+        checked?;
         Ok(NextRun::AfterInterval)
     }
 }

@@ -28,12 +28,13 @@ pub struct BackupArgs {
 #[derive(Clone, Debug, Args)]
 pub struct RestoreArgs {
     /// Backup directory
-    #[arg(value_name = "DIR", required_unless_present = "resume")]
+    #[arg(value_name = "DIR", required_unless_present_any = ["resume", "paused"])]
     directory: Option<PathBuf>,
     /// Accept a backup that lacks some hosted repositories, such as those of other servers
-    #[arg(long)]
+    #[arg(long, requires = "directory")]
     partial: bool,
-    /// Contact no receiver, pager or forge, and leave imported and watched repositories alone, until --resume
+    /// Contact no receiver, pager or forge, and leave imported and watched repositories alone, until --resume. Without
+    /// DIR, pauses the copy of a database at --database-url
     #[arg(long)]
     paused: bool,
     /// End the pause of an installation that was restored with --paused
@@ -63,7 +64,9 @@ pub(super) async fn backup(globals: &Globals, args: BackupArgs, out: Out) -> Res
 }
 
 pub(super) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> Result<(), CliError> {
-    let Some(directory) = args.directory.filter(|_| !args.resume) else { return resume(globals, out).await };
+    let Some(directory) = args.directory else {
+        return if args.resume { resume(globals, out).await } else { pause(globals, out).await };
+    };
     let request = request(globals, &BackupArgs { directory, partial: args.partial })?;
     let restore = Restore::prepare(request, &data_dir(globals), globals.schema.as_ref())?;
     let connected = connect_unmigrated(globals, Role::Surehook).await?;
@@ -78,6 +81,20 @@ pub(super) async fn restore(globals: &Globals, args: RestoreArgs, out: Out) -> R
             manifest.database_time
         )
     })
+}
+
+async fn pause(globals: &Globals, out: Out) -> Result<(), CliError> {
+    if globals.database_url.is_none() {
+        return Err(CliError::new(
+            "There is neither a backup to restore nor a copy to pause.",
+            "Name the backup's directory, or the copy of the database with --database-url.",
+        ));
+    }
+    let connected = connect_existing(globals).await?;
+    let database = connected.database.settings().to_string();
+    let paused = installation::pause(&App::new(connected.database.clone())).await;
+    connected.close().await;
+    out.one(&paused?, || format!("Paused {database}. It sends nothing until you run: surehook restore --resume"))
 }
 
 async fn resume(globals: &Globals, out: Out) -> Result<(), CliError> {

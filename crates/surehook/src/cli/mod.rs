@@ -204,7 +204,8 @@ pub enum Command {
     /// Restore a backup into an empty data directory and database
     #[command(after_help = "Examples:\n  \
         surehook restore /srv/backups/monday --data /var/lib/surehook\n  \
-        surehook restore /srv/backups/monday --data /srv/restore-test --paused     to test the backup\n\n\
+        surehook restore /srv/backups/monday --data /srv/restore-test --paused     to test the backup\n  \
+        surehook restore --paused --database-url postgres://db/staging             to pause a copy that pg_restore has made\n\n\
         Requires pg_restore. Start `surehook serve` only after the restore has finished.")]
     Restore(backup::RestoreArgs),
     /// Create and update endpoints, forges, remotes and repositories from a TOML file

@@ -1,5 +1,6 @@
-//! surehook inside an application's database: schemas, privileges and migrations.
+//! surehook inside an application's database: schemas, privileges, migrations and copies.
 
+mod copies;
 mod migrations;
 mod privileges;
 mod schemas;

@@ -1,6 +1,8 @@
 //! The privileges that an application's role needs, and those that it lacks.
 
-use super::{assert_denied, connect_as, create_role, empty_world, execute, install_release, run, subscribe};
+use surehook_testkit::{DEADLINE, eventually};
+
+use super::{assert_denied, connect_as, create_role, empty_world, execute, install_release, run, subscribe, url_as};
 use crate::databases::assert_mentions;
 use crate::world::{World, payloads};
 
@@ -151,4 +153,36 @@ async fn doctor_warns_about_grants_to_public() {
         .await;
     let advice = ["REVOKE CREATE ON SCHEMA public", "REVOKE EXECUTE ON FUNCTION public.outbox_publish"];
     assert_mentions(&run(&world, 0, &["doctor"]), &advice);
+}
+
+#[tokio::test]
+async fn a_worker_that_cannot_create_partitions_says_so_and_so_does_doctor() {
+    const PROBLEM: &str = "cannot create or drop partitions";
+    let world = World::new().await;
+    let role = create_role(&world, "worker", "GRANT pg_read_all_data, pg_write_all_data TO ROLE").await;
+    let advice = || {
+        let report = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap().stdout;
+        let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
+        let mut findings = report["findings"].as_array().unwrap().iter();
+        let finding = findings.find(|finding| finding["found"].as_str().unwrap().contains(PROBLEM))?;
+        Some(finding["advice"].as_str().unwrap().to_owned())
+    };
+    let _limited = world.start_with(&url_as(&world, &role), &["worker", "--listen", "127.0.0.1:0"]);
+    eventually(DEADLINE, async || world.log().contains(&format!("{role} {PROBLEM}")).then_some(())).await;
+    world.until("the worker", "SELECT count(DISTINCT role) FROM outbox_workers").await;
+    let remedy = advice().unwrap();
+
+    // One process that can is enough.
+    let of_owner = world.worker();
+    world.until("the second worker", "SELECT count(DISTINCT role) FROM outbox_workers WHERE role = current_user").await;
+    assert_eq!(advice(), None);
+    drop(of_owner);
+    execute(&world, "UPDATE outbox_workers SET heartbeat_at = now() - interval '1 minute' WHERE role = current_user")
+        .await;
+    assert_eq!(advice().as_ref(), Some(&remedy));
+
+    execute(&world, &remedy[remedy.find("GRANT").unwrap()..]).await;
+    assert_eq!(advice(), None);
+    connect_as(&world, &role).await.batch_execute("SELECT outbox_ensure_partitions(9)").await.unwrap();
+    assert_eq!(world.log().matches(PROBLEM).count(), 1);
 }

@@ -1,0 +1,81 @@
+//! Copies of a database that `pg_dump` has made, with and without data.
+
+use surehook_outbox::Outbox;
+use surehook_testkit::postgres;
+
+use super::{empty_world, execute, run, subscribe};
+use crate::databases::assert_mentions;
+use crate::world::{World, payloads};
+
+async fn copy_of(original: &World, schema: Option<&str>, options: &[&str]) -> World {
+    let copy = empty_world(schema).await;
+    postgres::load(&copy.database_url, &postgres::dump(&original.database_url, options));
+    copy
+}
+
+/// The number of rows in each table that has any.
+async fn row_counts(world: &World) -> Vec<String> {
+    let sql = "SELECT relname || ' ' || total
+                 FROM pg_class, query_to_xml(format('SELECT count(*) FROM %s', oid::regclass), false, true, '') AS result,
+                      substring(result::text FROM '<count>(\\d+)') AS total
+                WHERE relkind = 'r' AND relnamespace = to_regnamespace('hooks') AND total <> '0' ORDER BY 1";
+    world.sql.query(sql, &[]).await.unwrap().iter().map(|row| row.get(0)).collect()
+}
+
+#[tokio::test]
+async fn migrate_completes_a_copy_without_data() {
+    let original = empty_world(Some("hooks")).await;
+    original.run(&["migrate"]);
+    let copy = copy_of(&original, Some("hooks"), &["--schema-only", "--no-privileges"]).await;
+    assert_eq!(copy.json(&["migrate"])["applied"], 0);
+    let expected = row_counts(&original).await;
+    assert!(expected.contains(&"surehook_installation 1".to_owned()), "{expected:?}");
+    assert_eq!(row_counts(&copy).await, expected, "add a migration's initial rows to store/migrate/schema_only.sql");
+
+    let receiver = subscribe(&copy).await;
+    let _worker = copy.worker();
+    execute(&copy, "SELECT hooks.outbox_publish('T', 'a', '1')").await;
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+}
+
+#[tokio::test]
+async fn migrate_recognizes_a_copy_without_data_and_comments() {
+    let copy = copy_of(&World::new().await, None, &["--schema-only", "--no-comments"]).await;
+    let error = run(&copy, 1, &["migrate"]);
+    assert_mentions(&error, &["has surehook's tables", "dump it again with its comments"]);
+    assert!(!error.contains("nother application"), "{error}");
+}
+
+#[tokio::test]
+async fn a_paused_copy_sends_nothing_until_it_is_resumed() {
+    let original = World::new().await;
+    let receiver = subscribe(&original).await;
+    let original_worker = original.worker();
+    let has_started = "SELECT count(*) FROM outbox_identity
+                        WHERE identity = outbox_database_identity() AND EXISTS (SELECT FROM outbox_workers)";
+    original.until("the worker", has_started).await;
+    assert_mentions(&run(&original, 1, &["restore", "--paused"]), &["A worker is running", "not paused"]);
+
+    // The copy has the heartbeat of the original's worker.
+    let copy = copy_of(&original, None, &[]).await;
+    drop(original_worker);
+    execute(&copy, "UPDATE outbox_workers SET heartbeat_at = now(); SELECT outbox_publish('T', 'a', '1')").await;
+    assert_eq!(copy.json(&["restore", "--paused"])["was_paused"], false);
+    assert_eq!(copy.json(&["restore", "--paused"])["was_paused"], true);
+
+    execute(&copy, "DELETE FROM outbox_workers").await;
+    // Only a process without a worker sets this time.
+    let is_checked = "SELECT count(partitions_checked_at) FROM outbox_retention";
+    let outbox = Outbox::builder(&copy.database_url).connect().await.unwrap();
+    let embedded = outbox.worker().start().await.unwrap();
+    copy.until("the library's sweep", is_checked).await;
+    embedded.stop().await;
+    execute(&copy, "UPDATE outbox_retention SET partitions_checked_at = NULL").await;
+    let _worker = copy.worker();
+    copy.until("the worker's sweep", is_checked).await;
+    assert_eq!(copy.count("SELECT count(*) FROM outbox_staged_events").await, 1);
+    assert!(receiver.requests().is_empty());
+
+    copy.run(&["restore", "--resume"]);
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+}
