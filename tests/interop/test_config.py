@@ -303,3 +303,14 @@ def test_the_default_key_is_used_and_an_unused_key_is_reported(named):
     report = named.run("doctor")
     assert "not in use" not in report and "not encrypted" not in report
     assert named.show(SUREHOOK_MASTER_KEY_FILE=str(unused))["master_key_file"] == str(unused)
+
+
+def test_an_old_git_gets_a_warning_from_doctor_and_serve(named):
+    program, port = named.root / "old-git", free_port()
+    program.write_text('#!/bin/sh\ncase "$*" in *--version) echo git version 2.30.2 ;; *) exec git "$@" ;; esac\n')
+    program.chmod(0o755)
+    named.file.write_text(f'data_dir = "data"\nhttp.listen = "{port}"\ngit.program = "{program}"')
+    warning = "git version 2.30.2 is older than 2.37"
+    with named.start("serve", port):
+        assert warning in named.run("doctor")
+    assert warning in (named.root / f"{port}.log").read_text()

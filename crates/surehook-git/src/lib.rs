@@ -33,6 +33,7 @@ pub mod scope;
 mod spawn;
 pub mod stale;
 mod stderr;
+pub mod version;
 pub mod working_copy;
 
 /// The largest commit, tag or tree that is read. Objects are compressed, so a small push can contain a huge one.

@@ -255,7 +255,10 @@ pub async fn without_database(error: AppError) -> DoctorReport {
 
 async fn check_git() -> Finding {
     match Git::new(GitSettings::default()).version().await {
-        Ok(version) => Finding::ok("git", version),
+        Ok(version) => match surehook_git::version::warning(&version) {
+            Some(found) => Finding::warn("git", found, "Install a newer git, or name one in git.program."),
+            None => Finding::ok("git", version),
+        },
         Err(error) => {
             Finding::fail("git", error_chain(&error), "Install git (on Debian and Ubuntu: apt-get install git).")
         }

@@ -327,6 +327,9 @@ impl Server {
         let program = surehook_core::config::git_program(&config.git.program);
         let git = Git::new(GitSettings { program, ..GitSettings::default() });
         let version = git.version().await?;
+        if let Some(warning) = surehook_git::version::warning(&version) {
+            tracing::warn!("{warning}");
+        }
         store::prepare(&database).await?;
         let is_paused = store::installation::is_paused(&database).await?;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
