@@ -36,10 +36,13 @@ class Site:
     def database_url(self) -> str:
         return f"host={self.socket} user=surehook dbname=surehook application_name=benchmark"
 
+    @property
+    def psql(self) -> Path:
+        return Path(f"/proc/{self.postmaster}/exe").readlink().with_name("psql")
+
     def sql(self, script: str, **variables: int) -> str:
-        psql = Path(f"/proc/{self.postmaster}/exe").readlink().with_name("psql")
         options = [f"--set={name}={value}" for name, value in variables.items()]
-        return run(psql, "-XAtq", "--set=ON_ERROR_STOP=1", *options, self.database_url, stdin=script)
+        return run(self.psql, "-XAtq", "--set=ON_ERROR_STOP=1", *options, self.database_url, stdin=script)
 
     def figures(self, query: str) -> dict[str, float]:
         """Returns the columns of a query's only row."""
