@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-pub use crate::admin::jobs::service::JobService;
+pub use crate::admin::jobs::service::{JobService, LaneReleases};
 pub use crate::client::worker::{Listener, WorkerParts};
 pub use crate::http::api::{ApiBody, ApiClient, ApiError};
 pub use crate::http::connect::resolve_public;

@@ -21,7 +21,7 @@ fn subject_of(payload: &[u8]) -> Option<String> {
     String::from_utf8(payload.to_vec()).ok()?.split_once(' ').map(|(subject, _)| subject.to_owned())
 }
 
-const ALL: DeadLetterFilter = DeadLetterFilter {
+pub(crate) const ALL: DeadLetterFilter = DeadLetterFilter {
     state: None,
     endpoint_id: None,
     aggregate_id: None,
@@ -31,7 +31,7 @@ const ALL: DeadLetterFilter = DeadLetterFilter {
     limit: 0,
 };
 
-fn of(filter: DeadLetterFilter) -> NewReplay {
+pub(crate) fn of(filter: DeadLetterFilter) -> NewReplay {
     NewReplay { filter, anyway: false, new_ids: false, rate: 100_000 }
 }
 
@@ -55,7 +55,7 @@ async fn dead_letter_all(outbox: &Outbox) {
 }
 
 /// `lanes` × `each` dead letters of one endpoint, each about something else.
-async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each: usize) -> Uuid {
+pub(crate) async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each: usize) -> Uuid {
     let endpoint = outbox.endpoint("ci", url, "").await;
     for n in 0..each {
         for lane in 0..lanes {
@@ -66,7 +66,7 @@ async fn dead_letters(outbox: &Outbox, url: &str, lanes: usize, each: usize) -> 
     endpoint
 }
 
-async fn step_once(outbox: &Outbox, job: &Job) -> Stepped {
+pub(crate) async fn step_once(outbox: &Outbox, job: &Job) -> Stepped {
     step(&outbox.database, Some(job.job_id), subject_of, "test").await.unwrap()
 }
 
@@ -88,7 +88,7 @@ async fn now(outbox: &Outbox, job: &Job) -> Job {
     find(&outbox.database, job.job_id).await.unwrap().unwrap()
 }
 
-fn service(outbox: &Outbox, node: &str) -> (CancellationToken, tokio::task::JoinHandle<()>) {
+pub(crate) fn service(outbox: &Outbox, node: &str) -> (CancellationToken, tokio::task::JoinHandle<()>) {
     let stop = CancellationToken::new();
     let settings = JobSettings { subject_of, node: node.into(), observer: None };
     let running = jobs::run(outbox.database.clone(), outbox.wake.clone(), settings, stop.clone());

@@ -17,6 +17,7 @@ mod fairness;
 mod faults;
 mod handover;
 mod idle;
+mod job_turns;
 mod jobs;
 mod large_bodies;
 mod lost_responses;

@@ -7,8 +7,8 @@ use surehook_app::replay;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 use surehook_outbox::admin::jobs::JobSettings;
-use surehook_outbox::internal::JobService;
 use surehook_outbox::internal::periodic::{NextRun, PeriodicTask as _};
+use surehook_outbox::internal::{JobService, LaneReleases};
 use surehook_outbox::store::jobs::{Stepped, step_routed};
 use surehook_outbox::supervision::loops::LoopProgress;
 use surehook_testkit::DEADLINE;
@@ -33,6 +33,7 @@ impl TestApp {
             settings: JobSettings { subject_of, node: "test".into(), observer: None },
             router: Some(&EventRouter),
             overdue_after: DEADLINE,
+            releases: LaneReleases::default(),
         };
         while service.run_once(&LoopProgress::default()).await.expect("the lane is released") == NextRun::Now {}
     }

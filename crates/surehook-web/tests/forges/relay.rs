@@ -352,3 +352,31 @@ async fn recovery_reports_what_it_cannot_recover() {
     test.execute("UPDATE forge_hooks SET changed_at = now() - interval '25 hours'").await;
     assert_cleared(test, "hooks_lost").await;
 }
+
+#[tokio::test]
+async fn a_backlog_of_relayed_events_delays_neither_pushes_nor_other_repositories() {
+    let site = RelaySite::new(Dialect::Github).await;
+    let RelaySite { test, forge, receiver, .. } = &site;
+    site.set_hook(&site.secret);
+    site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
+    receiver.set_script(
+        |request| {
+            if request.text().contains("flood") { MockResponse::Hang } else { MockResponse::status(200) }
+        },
+    );
+    // More than the endpoint's initial concurrency.
+    for number in 0..20 {
+        let body = site.body("acme/app", number).replace("title", "flood");
+        assert_eq!(forge.send_hook("pull_request", body).await.status, 202);
+    }
+    assert_eq!(forge.send_hook("pull_request", site.body("acme/lib", 100)).await.status, 202);
+    let commit = forge.commit("acme/app", "main");
+    assert_eq!(forge.send_hook("push", site.body("acme/app", 101)).await.status, 202);
+    test.run_triggered_polls().await;
+    assert_eq!(test.count("SELECT count(*) FROM outbox_staged_events").await, 0, "they do not share the fan-out");
+
+    let _worker = test.start_worker();
+    let requests = receiver.wait_for(3).await;
+    assert_eq!(BTreeSet::from_iter(site.numbers("ci")), BTreeSet::from([0, 100]));
+    assert!(requests.iter().any(|request| request.text().contains(&commit)));
+}

@@ -20,9 +20,9 @@ use surehook_core::model::self_check::SelfCheckStatus;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::Git;
 use surehook_outbox::admin::jobs::JobSettings;
-use surehook_outbox::internal::JobService;
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{PeriodicTask, Runner};
+use surehook_outbox::internal::{JobService, LaneReleases};
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, Wake};
 use surehook_store::conditions::HAS_FORGES;
@@ -127,6 +127,7 @@ impl ProcessContext {
             settings,
             router: Some(&EventRouter),
             overdue_after: stall_timeouts(&self.config, JOBS_OVERDUE_AFTER_TIMEOUTS),
+            releases: LaneReleases::default(),
         }
     }
 }

@@ -53,6 +53,7 @@ pub async fn run_routed(
     router: Option<&dyn Router>,
     stop: CancellationToken,
 ) {
-    let service = service::JobService { database, wake, settings, router, overdue_after: Duration::MAX };
+    let releases = service::LaneReleases::default();
+    let service = service::JobService { database, wake, settings, router, overdue_after: Duration::MAX, releases };
     run_unsupervised(service, LoopProgress::default(), stop).await;
 }

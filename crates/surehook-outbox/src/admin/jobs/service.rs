@@ -1,6 +1,8 @@
 //! The task that runs job steps and releases held lanes.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
+
+use uuid::Uuid;
 
 use super::JobSettings;
 use crate::store::conditions::{Condition, HAS_JOB_WORK};
@@ -18,6 +20,8 @@ const POLL: Duration = Duration::from_secs(1);
 const WAIT_MIN: Duration = Duration::from_millis(10);
 /// How long a step may continue during shutdown. Counting a job's items can take minutes.
 const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
+/// While a job is always due, a search that finds no held lane is repeated after this time. It reads the lanes of all backfills.
+const SEARCH_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs one step of a due job, and one of a due purge, in each iteration.
 pub struct JobService<'a> {
@@ -31,6 +35,17 @@ pub struct JobService<'a> {
     pub router: Option<&'a dyn Router>,
     /// A step that takes longer is reported.
     pub overdue_after: Duration,
+    /// Starts with the default.
+    pub releases: LaneReleases,
+}
+
+/// What the service remembers between releases of held lanes.
+#[derive(Debug, Default)]
+pub struct LaneReleases {
+    /// The endpoint whose lane was released last.
+    last_endpoint: Uuid,
+    /// When the last search ran, if it found no lane.
+    found_none_at: Option<Instant>,
 }
 
 impl PeriodicTask for JobService<'_> {
@@ -85,12 +100,18 @@ impl JobService<'_> {
                 tracing::warn!(job_id = %job_id, error, "job step failed; retrying");
             }
         }
+        // Otherwise a large job would hold up the events of every endpoint with a template.
+        if self.releases.found_none_at.is_none_or(|at| at.elapsed() >= SEARCH_EVERY) {
+            self.release_held_lane(None).await?;
+        }
         Ok(NextRun::Now)
     }
 
     /// Releases one lane that no job holds any longer. `due_in` is the time until the next job is due.
-    async fn release_held_lane(&self, due_in: Option<Duration>) -> Result<NextRun, DatabaseError> {
-        let Some(deliveries) = release_lane_routed(&self.database, self.router).await? else {
+    async fn release_held_lane(&mut self, due_in: Option<Duration>) -> Result<NextRun, DatabaseError> {
+        let released = release_lane_routed(&self.database, self.router, &mut self.releases.last_endpoint).await?;
+        self.releases.found_none_at = released.is_none().then(Instant::now);
+        let Some(deliveries) = released else {
             return Ok(due_in.map_or(NextRun::AfterInterval, |due_in| NextRun::After(due_in.clamp(WAIT_MIN, POLL))));
         };
         if deliveries > 0 {

@@ -231,17 +231,25 @@ async fn fill_lane(
 /// Enqueues the delayed events of one held lane whose endpoint has no running backfill, and releases it after the last.
 /// Returns the number of deliveries created, or `None` if no such lane is unlocked. May be repeated, also concurrently.
 pub async fn release_lane(database: &Database) -> Result<Option<i64>, DatabaseError> {
-    release_lane_routed(database, None).await
+    release_lane_routed(database, None, &mut Uuid::nil()).await
 }
 
 /// Like [`release_lane`]. Without a router, the lanes of routed endpoints are left to a process that has one.
+/// Endpoints take turns: it prefers the one that follows `last_endpoint`, and then updates that.
 pub(crate) async fn release_lane_routed(
     database: &Database,
     router: Option<&dyn Router>,
+    last_endpoint: &mut Uuid,
 ) -> Result<Option<i64>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let Some(row) = lock_held_lane(&transaction, router.is_some()).await? else { return Ok(None) };
+    let after = std::mem::take(last_endpoint);
+    let mut next = lock_held_lane(&transaction, router.is_some(), after).await?;
+    if next.is_none() && !after.is_nil() {
+        next = lock_held_lane(&transaction, router.is_some(), Uuid::nil()).await?;
+    }
+    let Some(row) = next else { return Ok(None) };
+    *last_endpoint = row.try_get("endpoint_id")?;
     let lane = read_lane(&row)?;
     let format: Option<&str> = row.try_get("format")?;
     if format.is_some()
@@ -259,18 +267,22 @@ pub(crate) async fn release_lane_routed(
     Ok(Some(filled.deliveries))
 }
 
-/// Locks the next held lane that this process can release.
-async fn lock_held_lane(transaction: &Transaction<'_>, has_router: bool) -> Result<Option<Row>, DatabaseError> {
+/// Locks the next held lane that this process can release, among the endpoints with a higher id than `after`.
+async fn lock_held_lane(
+    transaction: &Transaction<'_>,
+    has_router: bool,
+    after: Uuid,
+) -> Result<Option<Row>, DatabaseError> {
     const NEXT: &str = "
         SELECT l.lane_id, l.ordering_key, l.last_seq, l.held_since, l.endpoint_id,
                (SELECT p.format FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id) AS format
           FROM outbox_lanes AS l
-         WHERE l.held_since IS NOT NULL AND l.endpoint_id <> ALL ($2)
+         WHERE l.held_since IS NOT NULL AND l.endpoint_id > $3 AND l.endpoint_id <> ALL ($2)
            AND NOT EXISTS (SELECT FROM outbox_jobs AS j WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = l.endpoint_id)
            AND ($1 OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = l.endpoint_id AND p.routing IS NOT NULL))
          ORDER BY l.endpoint_id, l.lane_id LIMIT 1 FOR UPDATE OF l SKIP LOCKED";
     let mut unreadable: Vec<Uuid> = Vec::new();
-    while let Some(row) = transaction.query_opt(NEXT, &[&has_router, &unreadable]).await? {
+    while let Some(row) = transaction.query_opt(NEXT, &[&has_router, &unreadable, &after]).await? {
         let endpoint_id = row.try_get("endpoint_id")?;
         if !is_unreadable(transaction, Some(endpoint_id)).await? {
             return Ok(Some(row));
