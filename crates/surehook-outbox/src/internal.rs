@@ -21,6 +21,7 @@ pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
 pub use crate::store::operate::outdated::mark_outdated_letters;
+pub use crate::store::unmatched::unmatched_events;
 pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::{certificates_only, pem_section};

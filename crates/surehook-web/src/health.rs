@@ -16,7 +16,8 @@ use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
 use surehook_core::model::problem::{Kind, LocalProblems};
 use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
-use surehook_core::telemetry::{builds, endpoints, problems, storage};
+use surehook_core::telemetry::{builds, endpoints, problems, storage, unmatched};
+use surehook_outbox::internal::unmatched_events;
 use surehook_outbox::store::{endpoint_gauges, maintenance, retention};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::leases::Lease;
@@ -160,12 +161,14 @@ async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
     let per_endpoint = with_timeout(endpoint_gauges::read(&session, health.endpoints_max)).await?;
     let alerts = with_timeout(alerts::count_open(&session)).await?;
+    let unmatched_counts = with_timeout(unmatched_events(&session)).await?;
     drop(session);
 
     let page = health.metrics.render(&gauges, &bloat, &alerts, &Retention { lag_s, held });
     let page = page.and_then(|page| endpoints::append_to(page, per_endpoint));
     let page = page.and_then(|page| builds::append_to(page, starts.p50_ms, starts.p95_ms));
     let page = page.and_then(|page| problems::append_to(page, &alerts, &health.problems.all()));
+    let page = page.and_then(|page| unmatched::append_to(page, &unmatched_counts));
     let is_active = health.lease.as_ref().is_some_and(Lease::is_active);
     let page = page.and_then(|page| storage::append_to(page, is_active));
     page.and_then(|page| remotes.append_to(watches.append_to(page)?)).map_err(|error| error.to_string())

@@ -17,3 +17,4 @@ mod problems;
 mod scrapes;
 mod statuses;
 mod support;
+mod unmatched_events;

@@ -9,4 +9,5 @@ pub mod problems;
 pub mod remotes;
 pub mod storage;
 pub mod terminal;
+pub mod unmatched;
 pub mod watches;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats};
+use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats, unmatched};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
@@ -83,6 +83,7 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     repeats::detect_restore(&session).await?;
     concurrency::sweep(&session).await?;
     maintenance::forget_lost_workers(&session).await?;
+    unmatched::merge(&session).await?;
     let cancelled = maintenance::cancel_removed(&session, None).await?.deliveries;
     if cancelled > 0 {
         tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");

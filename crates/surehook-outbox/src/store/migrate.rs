@@ -77,6 +77,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20270103_owners",
     "20270103_failing_endpoints",
     "20270103_fair_fan_out",
+    "20270103_dropped_events",
     "20270103_erasure",
     "20270103_application_tests",
 ];

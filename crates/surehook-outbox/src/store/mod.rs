@@ -57,6 +57,7 @@ pub mod session;
 pub(crate) mod staged;
 pub(crate) mod stuck;
 pub mod undelivered;
+pub(crate) mod unmatched;
 pub(crate) mod worker_records;
 pub mod workers;
 

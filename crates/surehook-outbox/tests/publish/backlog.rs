@@ -23,7 +23,7 @@ const REJECT_AND_COUNT: &str = "
 const ROWS_READ: &str =
     "SELECT convert_from(payload, 'UTF8')::bigint FROM outbox_events ORDER BY created_at DESC LIMIT 1";
 /// Events whose number, which is their payload, does not follow that of the previous event of their key.
-const OUT_OF_ORDER: &str = "
+pub(super) const OUT_OF_ORDER: &str = "
     SELECT count(*) FROM (SELECT convert_from(payload, 'UTF8')::integer AS n,
                                  row_number() OVER (PARTITION BY ordering_key ORDER BY created_at, position_in_call) AS nth
                             FROM outbox_events WHERE event_type = 'Numbered') AS e WHERE n <> nth";
@@ -45,10 +45,14 @@ async fn a_batch_takes_many_events_of_the_keys_that_waited_longest() {
     let interleaved =
         "SELECT outbox_publish('Numbered', 'key-' || n % 50, to_jsonb(n / 50 + 1)) FROM generate_series(0, 499) AS n";
     outbox.sql.batch_execute(interleaved).await.unwrap();
-    for batch in 1..=5 {
+    assert_eq!(fan_out(&outbox, 100).await, 100);
+    assert_eq!(
+        outbox.count("SELECT count(*) FROM outbox_lanes WHERE last_seq = 10 AND ordering_key ~ '-[0-2]$'").await,
+        3
+    );
+    assert!(outbox.count("SELECT count(*) FROM outbox_lanes").await <= 20);
+    for _ in 2..=5 {
         assert_eq!(fan_out(&outbox, 100).await, 100);
-        assert_eq!(outbox.count("SELECT count(*) FROM outbox_lanes WHERE last_seq = 10").await, 10 * batch);
-        assert_eq!(outbox.count("SELECT max(substr(ordering_key, 5)::bigint) FROM outbox_lanes").await, 10 * batch - 1);
     }
     assert_eq!(outbox.count(OUT_OF_ORDER).await, 0);
     let misnumbered =
@@ -62,10 +66,11 @@ async fn a_batch_is_limited_by_its_deliveries_and_bytes() {
     // Routed endpoints hold their lanes, so no deliveries have to be written.
     let setup = "INSERT INTO endpoints (name, url, secret, event_types, routing)
                  SELECT 'e' || n, 'http://receiver.invalid/', 's', '{Wide}', '{}' FROM generate_series(1, 100) AS n;
-                 SELECT outbox_publish('Unheard', 'key-' || n, '1') FROM generate_series(1, 600) AS n;
-                 SELECT outbox_publish('Wide', 'a', '1') FROM generate_series(1, 501)";
+                 SELECT outbox_publish('Unheard', 'key-' || n, '1') FROM generate_series(1, 600) AS n";
     outbox.sql.batch_execute(setup).await.unwrap();
-    for events in [600, 500, 1] {
+    assert_eq!(fan_out(&outbox, 2000).await, 600);
+    outbox.sql.batch_execute("SELECT outbox_publish('Wide', 'a', '1') FROM generate_series(1, 501)").await.unwrap();
+    for events in [500, 1] {
         assert_eq!(fan_out(&outbox, 2000).await, events);
     }
     let large = "SELECT outbox_publish('Unheard', 'a', to_jsonb(repeat('x', 1000000))) FROM generate_series(1, 9)";
@@ -153,7 +158,7 @@ async fn assert_stuck_backlog_is_skipped(wake: Wake) {
 }
 
 /// Runs one batch, and returns its number of events.
-async fn fan_out(outbox: &Outbox, events_max: i32) -> i64 {
+pub(super) async fn fan_out(outbox: &Outbox, events_max: i32) -> i64 {
     let call = format!("outbox_fan_out_staged(0, 1000000, NULL, NULL, {events_max}, 30000, NULL, 0, NULL, NULL, NULL)");
     outbox.count(&format!("SELECT events::bigint FROM {call}")).await
 }

@@ -2,8 +2,10 @@
 
 mod backlog;
 mod cost;
+mod dropped;
 mod fan_out;
 mod producers;
+mod sharing;
 mod wake_up;
 
 use surehook_testkit::postgres::Client;

@@ -156,8 +156,9 @@ async fn documented_metrics_match_a_scrape() {
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .map(|(name, kind)| (name.to_owned(), kind.to_owned()))
         .collect();
-    // This metric has a series only while an expired partition is kept.
-    let always = documented.iter().filter(|row| row.name != "surehook_retention_held_weeks");
+    // These have a series only while an expired partition is kept, or after an event has matched no endpoint.
+    let occasional = ["surehook_retention_held_weeks", "surehook_unmatched_events_total"];
+    let always = documented.iter().filter(|row| !occasional.contains(&row.name.as_str()));
     let written: BTreeSet<_> = always.map(|row| (row.name.clone(), row.kind.clone())).collect();
     assert_eq!(written, shown, "docs/reference/metrics.md against /metrics");
     let kinds: BTreeSet<String> = kind_names().map(str::to_owned).collect();

@@ -78,7 +78,7 @@ impl PeriodicTask for JobService<'_> {
 
 impl JobService<'_> {
     /// Runs one step of a replay or backfill.
-    async fn step_job(&self) -> Result<NextRun, DatabaseError> {
+    async fn step_job(&mut self) -> Result<NextRun, DatabaseError> {
         let settings = &self.settings;
         match step_routed(&self.database, None, settings.subject_of, &settings.node, self.router).await? {
             Stepped::Nothing { due_in } => return self.release_held_lane(due_in).await,

@@ -31,6 +31,8 @@ const FAN_OUT: &str = "
 
 /// Events per batch. The SQL function also limits bytes and deliveries.
 pub(crate) const BATCH_EVENTS_MAX: i32 = 2_000;
+/// Ordering keys per batch of a backlog, as in `outbox_share_batch`.
+pub(crate) const BATCH_KEYS_MAX: i32 = 500;
 
 /// Where a batch runs.
 #[derive(Clone, Copy)]
@@ -53,7 +55,7 @@ impl Via<'_> {
 pub(crate) enum Selection<'a> {
     /// The keys are sorted.
     Except { keys: &'a [String], floor: &'a Floor },
-    /// `until_id` bounds the scan, which has no index by key.
+    /// The keys share the batch equally. Events after `until_id` are left.
     Only { keys: &'a [String], until_id: i64, events_max: i32 },
 }
 
@@ -159,12 +161,12 @@ pub(crate) async fn fan_out(
     })
 }
 
-/// The ordering keys of the next batch, and its highest `staged_id`.
+/// The ordering keys of the next batch, and its highest `staged_id`. In a backlog, this uses up their turn.
 pub(crate) async fn next_keys(session: &Session, skipped: &[String]) -> Result<(Vec<String>, i64), DatabaseError> {
     let sql = "SELECT coalesce(array_agg(DISTINCT ordering_key), '{}'), coalesce(max(staged_id), 0)
-                 FROM (SELECT ordering_key, staged_id FROM outbox_staged_events
-                        WHERE ordering_key NOT IN (SELECT unnest($1::text[])) ORDER BY staged_id LIMIT $2::integer) AS oldest";
-    let row = session.query_one(sql, &[&skipped, &BATCH_EVENTS_MAX]).await?;
+                 FROM outbox_staged_events
+                WHERE staged_id = ANY (ARRAY(SELECT unnest(chosen) FROM outbox_choose_staged(0, $1, NULL, $2, $3)))";
+    let row = session.query_one(sql, &[&i64::MAX, &skipped, &BATCH_EVENTS_MAX]).await?;
     Ok((row.get(0), row.get(1)))
 }
 

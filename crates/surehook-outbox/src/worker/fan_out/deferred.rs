@@ -34,7 +34,7 @@ const ROUND_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub(super) struct Deferred {
     keys: Mutex<BTreeSet<String>>,
-    /// The highest `staged_id` that batches have reached. Retries scan no further.
+    /// The highest `staged_id` that batches have reached. Retries go no further.
     until_id: AtomicI64,
     added: Notify,
     released: Notify,

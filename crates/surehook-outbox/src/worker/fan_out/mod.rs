@@ -12,7 +12,7 @@ use super::Shared;
 use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
-use crate::store::staged::{self, BATCH_EVENTS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
+use crate::store::staged::{self, BATCH_KEYS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
 use crate::store::{DatabaseError, Pooler, conditions, maintenance};
 use crate::supervision::log_throttle::LogThrottle;
 
@@ -244,7 +244,7 @@ impl FanOut<'_> {
 fn pause_after(batch: &Batch, took: Duration) -> Duration {
     let pause = match batch.outcome {
         // The next batch has other keys, or else spends a good part of its time on reading events before it locks their lanes.
-        BatchOutcome::More if batch.events == BATCH_EVENTS_MAX => POLL_MIN,
+        BatchOutcome::More if batch.events >= BATCH_KEYS_MAX => POLL_MIN,
         BatchOutcome::More => took / 4,
         // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
         _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
@@ -281,7 +281,7 @@ mod tests {
         assert_eq!(pause_ms(BatchOutcome::Done, 2, true), 8);
         assert_eq!(pause_ms(BatchOutcome::Done, 8, false), 8);
         assert_eq!(pause_ms(BatchOutcome::More, 2, false), 2);
-        assert_eq!(pause_ms(BatchOutcome::More, BATCH_EVENTS_MAX, true), 1);
+        assert_eq!(pause_ms(BatchOutcome::More, BATCH_KEYS_MAX, true), 1);
     }
 
     #[test]

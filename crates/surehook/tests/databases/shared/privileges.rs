@@ -87,6 +87,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_delivery_hash",
         "outbox_enqueue", // The application's overload.
         "outbox_find_by_scope",
+        "outbox_fingerprint",
         "outbox_ignores_case",
         "outbox_is_gone",
         "outbox_matching_endpoints",
@@ -94,6 +95,8 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_scope_matches",
         "outbox_scoped_endpoints",
         "outbox_selecting_endpoints",
+        "outbox_staged_by_name",
+        "outbox_staged_of_key",
         "outbox_subscribed_endpoints",
         "outbox_subscribes_to",
         "outbox_uuid_v7",
