@@ -102,7 +102,7 @@ impl Api {
         Self {
             token: token.clone(),
             token_expiry: Arc::default(),
-            base: settings.url.api(settings.kind),
+            base: super::api_url(settings),
             http: Arc::new(http),
             state: Arc::default(),
             meter: None,

@@ -1,17 +1,21 @@
-//! Reads the APIs of GitHub, Gitea and GitLab.
+//! Reads the APIs and webhooks of GitHub, Gitea and GitLab.
 //!
-//! [`Client`] has the operations, `api` makes the requests, and each forge's routes and fields are one `Dialect`.
+//! [`Client`] has the operations, `api` makes the requests, and [`hooks`] reads webhooks. Each forge is one `Dialect` in
+//! its own directory. The code above this crate asks its [`Profile`], and never names a kind of forge.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 mod api;
 mod cache;
+mod dialect;
 mod gitea;
 mod github;
 mod gitlab;
+pub mod hooks;
 mod meter;
 mod outline;
+mod profile;
 mod pull_requests;
 mod rate_limit;
 mod shorten;
@@ -26,34 +30,33 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl};
+use surehook_core::model::forge::{
+    ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl, parse_owner,
+};
 use uuid::Uuid;
 
-use self::api::{Api, Paging};
+use self::api::Api;
+use self::dialect::Dialect;
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
-pub use self::pull_requests::{ListedPull, PullDetails, PullHook};
+pub use self::profile::{HookProfile, Profile};
+pub use self::pull_requests::{ListedPull, PullDetails};
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
 
-/// The routes and fields of one kind of forge. Routes are relative to the base of the API.
-trait Dialect: Sync {
-    fn paging(&self) -> Paging;
-    fn organization_route(&self, org: &str) -> String;
-    /// Together they list a user's repositories, and possibly those of other owners.
-    fn user_routes(&self, user: &str) -> Vec<String>;
-    fn repository_route(&self, id: i64) -> String;
-    fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
-    /// `None` if a required field is missing or invalid.
-    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
-    /// `None` if it is not a report of a build.
-    fn status(&self, fields: &Value) -> Option<ForgeStatus>;
+/// The base of the routes of a connection's API, without a trailing slash.
+pub fn api_url(settings: &ForgeSettings) -> String {
+    dialect::of(settings.kind).api_url(&settings.url)
+}
 
-    /// Whether the forge only lists it until it is erased.
-    fn is_deleted(&self, _fields: &Value) -> bool {
-        false
+/// Validates the name of an organization or user, or the path of a GitLab group.
+pub fn parse_org(kind: ForgeKind, text: &str) -> Result<String, &'static str> {
+    let org = parse_owner(text)?;
+    if org.contains('/') && !Profile::of(kind).has_subgroups {
+        return Err("only a GitLab group can contain a slash");
     }
+    Ok(org.to_owned())
 }
 
 /// The API of one connection. Clones share their connections, cached responses and rate limit.
@@ -71,7 +74,7 @@ impl Client {
 
     /// The client of a stored connection. It is replaced when the address or the token changes.
     pub fn shared(connection_id: Uuid, settings: &ForgeSettings, token: &SecretString) -> Self {
-        let access = |of: &ForgeSettings| (of.url.api(of.kind), of.allow_private, of.ca_certificates.clone());
+        let access = |of: &ForgeSettings| (api_url(of), of.allow_private, of.ca_certificates.clone());
         let mut clients = SHARED.lock();
         let current = clients.get(&connection_id).filter(|client| {
             access(&client.settings) == access(settings) && client.api.token.expose_secret() == token.expose_secret()
@@ -118,7 +121,7 @@ impl Client {
         let mut listed = listed.map_err(|error| match error {
             ForgeError::NotFound(cause) => ForgeError::NotFound(format!(
                 "the token can see no organization, group or user named {org} at {} ({cause})",
-                self.settings.url.api(self.settings.kind)
+                api_url(&self.settings)
             )),
             error => error,
         })?;
@@ -151,7 +154,7 @@ impl Client {
     /// Whether the forge redirects a repository's former name to another owner. Gitea sends no webhook for a transfer,
     /// and does this even if the token can no longer see the repository. GitHub and GitLab do not reveal that.
     pub async fn redirects_to_other_owner(&self, full_name: &str) -> Result<bool, ForgeError> {
-        if self.settings.kind != ForgeKind::Gitea {
+        if !self.dialect().profile().redirects_former_names {
             return Ok(false);
         }
         let location = self.api.redirect_of(&format!("/repos/{full_name}")).await?.unwrap_or_default();
@@ -182,11 +185,7 @@ impl Client {
     }
 
     fn dialect(&self) -> &'static dyn Dialect {
-        match self.settings.kind {
-            ForgeKind::Github => &github::Github,
-            ForgeKind::Gitea => &gitea::Gitea,
-            ForgeKind::Gitlab => &gitlab::Gitlab,
-        }
+        dialect::of(self.settings.kind)
     }
 }
 

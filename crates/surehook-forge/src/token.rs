@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use secrecy::ExposeSecret as _;
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeError, ForgeKind};
+use surehook_core::model::forge::ForgeError;
 
 use super::Client;
 
@@ -47,7 +47,7 @@ impl Client {
     pub async fn token_expiry(&self) -> Result<Option<Timestamp>, ForgeError> {
         let known = *self.api.token_expiry.0.lock();
         let is_current = known.is_some_and(|known| known.received_at.elapsed() < GITLAB_READ_EVERY);
-        if self.settings.kind == ForgeKind::Gitlab && !is_current {
+        if self.dialect().profile().has_token_route && !is_current {
             let expires_at = match self.api.get("/personal_access_tokens/self", |body| Some(parse_gitlab(body))).await {
                 Ok(page) => page.body,
                 // It is another kind of token, or an old GitLab.

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::forge::HookDelivery;
+use surehook_forge::Profile;
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
@@ -83,13 +84,13 @@ pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
     let is_outage = format!("r.listed_until < now() - interval '{OUTAGE_MIN_S} seconds'");
     let sql = format!(
         "INSERT INTO forge_recovery AS r (connection_id, listed_until)
-         SELECT connection_id, now() FROM forges WHERE kind <> 'github' ORDER BY connection_id
+         SELECT connection_id, now() FROM forges WHERE kind <> ALL($1) ORDER BY connection_id
              ON CONFLICT (connection_id) DO UPDATE
             SET listed_until = now(), gap_found_at = CASE WHEN {is_outage} THEN now() ELSE r.gap_found_at END,
                 gap_since = CASE WHEN {is_outage} AND coalesce(r.gap_found_at < now() - interval '1 day', true)
                                  THEN r.listed_until ELSE r.gap_since END"
     );
-    client.execute(&sql, &[]).await.map(drop)
+    client.execute(&sql, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
 }
 
 /// Starts a run for each GitHub connection that is due: after five of its intervals, but at least every five minutes.
@@ -98,7 +99,7 @@ pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, 
         WITH started AS (
             INSERT INTO forge_recovery AS r (connection_id, listed_until)
             SELECT f.connection_id, f.created_at FROM forges AS f LEFT JOIN forge_recovery AS o USING (connection_id)
-             WHERE f.kind = 'github' AND NOT f.paused
+             WHERE f.kind = ANY($2) AND NOT f.paused
                AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - make_interval(secs => 5 * least(f.interval_s, 60)))
              ORDER BY f.connection_id
             ON CONFLICT (connection_id) DO UPDATE SET started_at = now()
@@ -110,7 +111,8 @@ pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, 
         let position = read_row!(row => Position { hook_id, repointed_at, listed_until, page_cursor, page_until });
         Ok(read_row!(row => Run { connection_id, connected_at, last_hook_at, now; position }))
     };
-    client.query(sql, &[&is_forced]).await?.iter().map(read).collect()
+    let kinds = Profile::kinds_with(|profile| profile.redelivers_hooks);
+    client.query(sql, &[&is_forced, &kinds]).await?.iter().map(read).collect()
 }
 
 /// Records those of `deliveries` that are not stored as missing, together with the position after them.

@@ -1,9 +1,9 @@
 //! Checks that the webhooks which endpoints take from forges arrive, or can be recovered.
 
 use surehook_capture::routing::configure::relayed_events;
-use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::message::Message;
 use surehook_core::model::problem::{Kind, Member, Problem};
+use surehook_forge::Profile;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons;
@@ -32,7 +32,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let failure = failures.get(&connection.connection_id);
         let mut found = Vec::from_iter(failure.map(|error| comparison_failure(connection, error)));
         found.extend(unsent_pull_requests(connection, &unsent));
-        if connection.kind == ForgeKind::Github.as_str() {
+        if connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks) {
             found.extend(problems(connection));
         } else if connection.has_received_hooks {
             found.extend(outage(connection));

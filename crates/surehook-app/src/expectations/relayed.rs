@@ -1,8 +1,8 @@
 //! Records what a relayed event means for builds.
 
 use serde_json::Value;
-use surehook_core::model::build::pull_request::{self, PullRequestEvent};
 use surehook_core::model::forge::ForgeKind;
+use surehook_forge::hooks::{build_change, built_commit};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::{pull_request_changes, status_reads};
@@ -19,13 +19,9 @@ pub(crate) async fn note_relayed(
     let ["surehook", "relay", kind, name, ..] = Vec::from_iter(event.event_type.split('.'))[..] else { return Ok(()) };
     let Ok(kind) = kind.parse::<ForgeKind>() else { return Ok(()) };
     let Some((event_id, repository_id)) = event.event_id.zip(event.aggregate_id.parse().ok()) else { return Ok(()) };
-    if pull_request::is_pull_request_event(name) {
-        if let Some(change) = PullRequestEvent::read(kind, outline) {
-            pull_request_changes::insert(client, event_id, repository_id, &change).await?;
-        }
-    } else if let Some(pointer) = pull_request::built_commit_pointer(name)
-        && let Some(sha) = outline.pointer(&pointer).and_then(pull_request::commit)
-    {
+    if let Some(change) = build_change(kind, name, outline) {
+        pull_request_changes::insert(client, event_id, repository_id, &change).await?;
+    } else if let Some(sha) = built_commit(name, outline) {
         status_reads::request(client, repository_id, &sha).await?;
     }
     Ok(())

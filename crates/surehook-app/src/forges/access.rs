@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeSettings};
+use surehook_core::model::forge::{ForgeError, ForgeRepository, ForgeSettings};
 use surehook_core::model::message::Warning;
-use surehook_forge::Client;
+use surehook_forge::{Client, Profile};
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::{Forge, access};
 
@@ -28,14 +28,7 @@ pub(super) fn visibility_warning(settings: &ForgeSettings, listed: &[ForgeReposi
     if listed.iter().any(|found| found.is_private) {
         return None;
     }
-    let advice = match settings.kind {
-        ForgeKind::Github => {
-            "a fine-grained token needs this resource owner, all repositories and an owner's approval, and a classic \
-             one the scope repo"
-        }
-        ForgeKind::Gitea => "the token must not be limited to public ones, and its account must be able to read them",
-        ForgeKind::Gitlab => "the token's account needs the role Reporter",
-    };
+    let advice = Profile::of(settings.kind).visibility_advice;
     Some(format!("the token sees no private repository of {}; if there are any, {advice}", settings.org).into())
 }
 

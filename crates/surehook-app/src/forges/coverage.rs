@@ -1,7 +1,8 @@
 //! Decides which repositories of its organization a connection follows. Pure.
 
 use surehook_core::model::filter::Pattern;
-use surehook_core::model::forge::{ForgeKind, ForgeSettings, is_advisory_fork, name_in};
+use surehook_core::model::forge::{ForgeSettings, is_advisory_fork, name_in};
+use surehook_forge::Profile;
 
 use crate::AppError;
 
@@ -31,7 +32,7 @@ impl Coverage {
         Self {
             org: settings.org.to_ascii_lowercase(),
             excludes: excludes.collect(),
-            skips_advisory_forks: settings.kind == ForgeKind::Github,
+            skips_advisory_forks: Profile::of(settings.kind).has_advisory_forks,
         }
     }
 

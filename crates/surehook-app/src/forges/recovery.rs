@@ -154,7 +154,8 @@ impl Recovery<'_> {
                 && repointed_at.is_some_and(|repointed_at| delivery.delivered_at < repointed_at);
             let is_storable = (1..=ID_BYTES_MAX).contains(&delivery.guid.len()) && !delivery.guid.contains('\0');
             // Polls find ref updates.
-            let is_needed = !has_arrived_elsewhere && !super::relay::REF_EVENTS.contains(&delivery.event.as_str());
+            let is_needed =
+                !has_arrived_elsewhere && !surehook_forge::hooks::REF_EVENTS.contains(&delivery.event.as_str());
             delivery.delivered_at >= oldest && is_storable && is_needed
         };
         for _ in 0..PAGES_PER_RUN_MAX {

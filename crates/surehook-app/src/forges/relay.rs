@@ -1,35 +1,28 @@
 //! Accepts the webhooks of a forge connection. Ref updates trigger a poll, and other events go into the outbox.
 
 use http::HeaderMap;
-use serde::Deserialize as _;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use surehook_capture::payload::formats::Forge as ForgeFormat;
-use surehook_capture::payload::relayed::{self, Change, Relayed, Subject};
+use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
-use surehook_core::model::build::pull_request::built_commit_pointer;
 use surehook_core::model::comparison::{HookVerdict, PullSource, judge_hook};
 use surehook_core::model::forge::{ForgeKind, name_in};
-use surehook_forge::{PullHook, parse_outline};
+use surehook_forge::Profile;
+use surehook_forge::hooks::{Change, HookError, PullHook, ReceivedHook, Subject};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence::{self, HookTopic};
-use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, pushers};
+use surehook_store::forges::{self, Forge, SecretKind, access, identities, members};
 use surehook_store::relay::{self, ID_BYTES_MAX};
 use surehook_store::remotes;
 use uuid::Uuid;
 
-use super::Coverage;
-use super::push_hooks::PushHook;
+use super::{Coverage, push_hooks};
 use crate::remotes::hook::{Proof, SECRET_DISCARDED, Verifier, unknown};
 use crate::{App, AppError};
 
-/// Capture sends these, from the mirror. GitLab's system hooks include pushes.
-pub(super) const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
-/// These can change the list of repositories.
-const LISTING_EVENTS: [&str; 4] = ["repository", "fork", "project", "subgroup"];
 const NAME_BYTES_MAX: usize = 512;
 const HASHED_BYTES_PER_TURN: usize = 256 * 1024;
 
@@ -117,8 +110,8 @@ impl ConnectionHook {
             verifier.update(chunk);
             tokio::task::yield_now().await;
         }
-        let id = forge.connection_id;
-        let request = verifier.verify(proof).and_then(|()| Request::read(forge.settings.kind, headers, body));
+        let (id, kind) = (forge.connection_id, forge.settings.kind);
+        let request = verifier.verify(proof).and_then(|()| read(kind, headers, body));
         let mut session = app.database.session().await?;
         let request = match request {
             Ok(request) => request,
@@ -133,22 +126,27 @@ impl ConnectionHook {
         let mirror = mirror_of(&session, id, request.subject.as_ref()).await?;
         if let Some(upstream_id) = upstream_id {
             // Before the poll is triggered, so that it finds the update and its account.
-            note_contents(&session, &forge, upstream_id, mirror.as_ref(), &request).await?;
+            if let Some(push) = &request.push {
+                let is_identified = mirror.as_ref().is_some_and(|mirror| mirror.is_certain);
+                push_hooks::record(&session, id, upstream_id, push, is_identified).await?;
+            } else if request.pull.is_some() {
+                silence::expect(&session, id, &[HookTopic::PullRequest]).await?;
+            }
         }
-        if forge.settings.kind == ForgeKind::Github {
-            let source = headers.get("x-github-hook-installation-target-type");
-            access::record_hook_source(&session, id, source.is_none_or(|source| source == "organization")).await?;
+        if let Some(is_from_organization) = request.is_from_organization {
+            access::record_hook_source(&session, id, is_from_organization).await?;
         }
         let target = locate(&session, &forge, mirror, &request).await?;
         silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;
 
+        let delivery_id = delivery_id(&request, body);
+        let relayed = Relayed::new(kind, &request.name, request.subtype);
         let transaction = session.transaction().await?;
-        let outcome = match (relay::store_id(&transaction, id, &request.delivery_id).await?, request.relayed(), target)
-        {
+        let outcome = match (relay::store_id(&transaction, id, &delivery_id).await?, relayed, target) {
             (false, ..) => HookOutcome::Duplicate,
             (true, Some(relayed), Some(target)) => {
-                let event = RelayedEvent { name: &request.delivery_id, relayed, body, outline: &request.outline };
-                if is_superseded(&transaction, id, &target, &request, body).await? {
+                let event = RelayedEvent { name: &delivery_id, relayed, body, outline: &request.outline };
+                if is_superseded(&transaction, &forge, &target, &request, body).await? {
                     HookOutcome::Superseded
                 } else if target.enqueue(&transaction, &EventRouter, id, event).await? {
                     HookOutcome::Stored
@@ -161,7 +159,7 @@ impl ConnectionHook {
             (true, None, _) => HookOutcome::OtherEvent,
         };
         if matches!(outcome, HookOutcome::OtherRepository | HookOutcome::Unselected) {
-            relay::mark_dropped(&transaction, id, &request.delivery_id).await?;
+            relay::mark_dropped(&transaction, id, &delivery_id).await?;
         }
         transaction.commit().await?;
         drop(session);
@@ -206,51 +204,20 @@ impl Target {
     }
 }
 
-/// The format of the endpoints that can receive the events of such a forge.
-pub(super) fn format_of(kind: ForgeKind) -> ForgeFormat {
-    match kind {
-        ForgeKind::Github => ForgeFormat::GitHub,
-        ForgeKind::Gitea => ForgeFormat::Gitea,
-        ForgeKind::Gitlab => ForgeFormat::GitLab,
-    }
-}
-
-/// Stores a ref update with its account, and what the webhook is shown to subscribe to.
-async fn note_contents(
-    client: &impl Sql,
-    forge: &Forge,
-    upstream_id: i64,
-    mirror: Option<&Mirror>,
-    request: &Request<'_>,
-) -> Result<(), DatabaseError> {
-    let id = forge.connection_id;
-    if let Some(push) = &request.push
-        && let Some((pushed, pusher)) = push.pusher(forge.settings.kind, &request.name)
-    {
-        let before = push.before(&request.name).filter(|_| mirror.is_some_and(|mirror| mirror.is_certain));
-        pushers::record(client, id, upstream_id, &pushed, &pusher, before.as_ref()).await?;
-    }
-    let topics: &[HookTopic] = match (&request.push, &request.pull) {
-        (Some(push), _) => push.topics(),
-        (None, Some(_)) => &[HookTopic::PullRequest],
-        (None, None) => &[],
-    };
-    if topics.is_empty() { Ok(()) } else { silence::expect(client, id, topics).await }
-}
-
 /// Whether a webhook reports a change of a pull request that must not be sent. Otherwise it stores the new state.
 async fn is_superseded(
     transaction: &Transaction<'_>,
-    connection_id: Uuid,
+    forge: &Forge,
     target: &Target,
-    request: &Request<'_>,
+    request: &ReceivedHook<'_>,
     body: &[u8],
 ) -> Result<bool, DatabaseError> {
     let Some(PullHook { number, action, state }) = &request.pull else { return Ok(false) };
+    let connection_id = forge.connection_id;
     let key = PullKey { connection_id, upstream_id: target.upstream_id, number: *number };
     let recorded = pull_requests::lock(transaction, key).await?;
-    // Gitea gives a replay a new delivery id. Somebody has asked for it, so it is sent.
-    let is_replay = request.format == ForgeFormat::Gitea
+    // A replay with a new delivery id is recognized by its body. Somebody has asked for it, so it is sent.
+    let is_replay = Profile::of(forge.settings.kind).hooks.replays_with_new_id
         && !relay::store_id(transaction, connection_id, &format!("body {}", hex::encode(Sha256::digest(body)))).await?;
     match judge_hook(recorded.as_ref(), *action, state) {
         _ if is_replay => Ok(false),
@@ -268,15 +235,14 @@ async fn locate(
     client: &impl Sql,
     forge: &Forge,
     mirror: Option<Mirror>,
-    request: &Request<'_>,
+    request: &ReceivedHook<'_>,
 ) -> Result<Option<Target>, DatabaseError> {
     let id = forge.connection_id;
     let subject = request.subject.as_ref();
     let name = subject.and_then(|subject| subject.full_name.as_deref());
     let is_storable = |name: &&str| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     let name = name.filter(is_storable);
-    let mut needs_listing =
-        LISTING_EVENTS.contains(&request.name.as_str()) || (request.is_ref_update() && name.is_none());
+    let mut needs_listing = request.can_change_listing() || (request.is_ref_update() && name.is_none());
     let mut target = None;
     if let Some((upstream_id, subject)) = subject.and_then(|subject| subject.id).zip(subject) {
         let (repository_id, mirror_name) = mirror.map(|mirror| (mirror.repository_id, mirror.name)).unzip();
@@ -347,73 +313,31 @@ async fn mirror_of(
     Ok((!is_other).then_some(Mirror { repository_id, name, is_certain }))
 }
 
-/// GitLab's system hooks name their event only in the body.
-fn is_merge_request(body: &[u8]) -> bool {
-    #[derive(serde::Deserialize)]
-    struct Fields {
-        object_kind: String,
-    }
-    serde_json::from_slice(body).is_ok_and(|fields: Fields| fields.object_kind == "merge_request")
-}
-
-/// What a verified request says about its event.
-struct Request<'a> {
-    format: ForgeFormat,
-    name: String,
-    subtype: Option<&'a str>,
-    delivery_id: String,
-    subject: Option<Subject>,
-    push: Option<PushHook>,
-    pull: Option<PullHook>,
-    /// Null for an event whose fields are not read.
-    outline: Value,
-}
-
-impl<'a> Request<'a> {
-    /// The error is the reason to record, and the response.
-    fn read(kind: ForgeKind, headers: &'a HeaderMap, body: &[u8]) -> Result<Self, (&'static str, AppError)> {
-        let first =
-            |names: &[&str]| -> Option<&'a str> { names.iter().find_map(|name| headers.get(*name)?.to_str().ok()) };
-        let format = format_of(kind);
-        let (event, id) = match kind {
-            ForgeKind::Github => (first(&["x-github-event"]), first(&["x-github-delivery"])),
-            ForgeKind::Gitea => {
-                (first(&["x-gitea-event", "x-forgejo-event"]), first(&["x-gitea-delivery", "x-forgejo-delivery"]))
-            }
-            ForgeKind::Gitlab => (first(&["x-gitlab-event"]), first(&["idempotency-key"])),
-        };
-        let name = event.map(|event| relayed::normalize(format, event)).ok_or_else(|| {
+/// The error is the reason to record, and the response.
+fn read<'a>(
+    kind: ForgeKind,
+    headers: &'a HeaderMap,
+    body: &[u8],
+) -> Result<ReceivedHook<'a>, (&'static str, AppError)> {
+    ReceivedHook::read(kind, headers, body).map_err(|error| match error {
+        HookError::NoEventHeader => {
             let error = AppError::invalid(format!("The webhook has no event header of {kind}."));
             ("it has no event header of this kind of forge", error.hint("Check the type of the webhook in the forge."))
-        })?;
-        let name = if name == "system" && is_merge_request(body) { "merge_request".to_owned() } else { name };
-        let subject = Subject::read(format, &name, body).map_err(|error| {
+        }
+        HookError::InvalidBody(error) => {
             let error = AppError::invalid(format!("The body is not a JSON object of {kind}: {error}."));
             ("the body is not the forge's JSON", error.hint("Set the webhook's method to POST, and use no template."))
-        })?;
-        let delivery_id = match id {
-            Some(id) if (1..=ID_BYTES_MAX).contains(&id.len()) => id.to_owned(),
-            // Different webhooks can share GitLab's event UUID, so it only separates equal bodies.
-            _ => {
-                let id = id.or(first(&["x-gitlab-event-uuid"])).unwrap_or_default();
-                hex::encode(Sha256::new().chain_update(format!("{name}\n{id}\n")).chain_update(body).finalize())
-            }
-        };
-        let is_ref_update = REF_EVENTS.contains(&name.as_str());
-        let is_pull_request = name == Relayed::pull_request(format).name();
-        let is_read = is_ref_update || is_pull_request || built_commit_pointer(&name).is_some();
-        let outline = if is_read { parse_outline(&relayed::json_of(body)) } else { Value::Null };
-        let push = if is_ref_update { PushHook::deserialize(&outline).ok() } else { None };
-        let pull = if is_pull_request { PullHook::read(kind, &outline) } else { None };
-        let subtype = first(&["x-gitea-event-type", "x-forgejo-event-type"]);
-        Ok(Self { format, name, subtype, delivery_id, subject, push, pull, outline })
-    }
+        }
+    })
+}
 
-    fn is_ref_update(&self) -> bool {
-        REF_EVENTS.contains(&self.name.as_str())
-    }
-
-    fn relayed(&self) -> Option<Relayed<'_>> {
-        Relayed::new(self.format, &self.name, self.subtype)
+/// The id by which a duplicate is recognized: the forge's, or else a hash of the webhook.
+fn delivery_id(request: &ReceivedHook<'_>, body: &[u8]) -> String {
+    match request.delivery_id {
+        Some(id) if (1..=ID_BYTES_MAX).contains(&id.len()) => id.to_owned(),
+        id => {
+            let head = format!("{}\n{}\n", request.name, id.or(request.event_id).unwrap_or_default());
+            hex::encode(Sha256::new().chain_update(head).chain_update(body).finalize())
+        }
     }
 }

@@ -4,9 +4,10 @@ use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::filter::Pattern;
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl, parse_org};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl};
 use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::remote::Transport;
+use surehook_forge::{Profile, parse_org};
 use utoipa::ToSchema;
 
 use super::budget::AUTOMATIC_INTERVAL;
@@ -101,7 +102,7 @@ impl AddForge {
                 "Use up to {NAME_BYTES_MAX} letters, digits, dots, underscores and hyphens, starting with a letter or digit."
             )));
         }
-        let url = self.url.as_deref().or(self.kind.default_url()).ok_or_else(|| {
+        let url = self.url.as_deref().or(Profile::of(self.kind).default_url).ok_or_else(|| {
             AppError::missing(Setting::Url, format!("A {} connection needs a URL.", self.kind))
                 .hint(message!["For example: ", Part::Value(Setting::Url, "https://git.example.com".into())])
         })?;

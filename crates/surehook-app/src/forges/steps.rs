@@ -1,6 +1,7 @@
 //! The steps that complete a new connection, in the words of its forge. Pure.
 
 use surehook_core::model::forge::ForgeKind;
+use surehook_forge::{HookProfile, Profile};
 use url::{Host, Url};
 
 /// A connection's webhook.
@@ -8,6 +9,13 @@ pub struct HookSetup<'a> {
     pub kind: ForgeKind,
     pub url: &'a str,
     pub secret: &'a str,
+}
+
+/// The name and the label of each kind of forge, those with a hosted service first.
+pub fn kinds() -> Vec<(&'static str, &'static str)> {
+    let mut kinds = ForgeKind::ALL;
+    kinds.sort_by_key(|kind| Profile::of(*kind).default_url.is_none());
+    Vec::from(kinds.map(|kind| (kind.as_str(), Profile::of(kind).label)))
 }
 
 /// Numbered steps for the organization `org`.
@@ -28,12 +36,9 @@ pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
                 .to_owned(),
         );
     }
-    if let (ForgeKind::Gitea, Some(host)) = (hook.kind, &host) {
-        let entry = if is_local(host) { "loopback".to_owned() } else { host.to_string() };
-        steps.push(format!(
-            "Gitea sends webhooks only to public addresses. If surehook has none, add it in app.ini and restart Gitea:\n  \
-             [webhook]\n  ALLOWED_HOST_LIST = external, {entry}"
-        ));
+    if let (Some(step), Some(host)) = (Profile::of(hook.kind).hooks.private_host_step, &host) {
+        let name = host.to_string();
+        steps.push(step(if is_local(host) { None } else { Some(name.as_str()) }));
     }
     steps.push(webhook(org, hook));
     steps.push(format!(
@@ -53,20 +58,8 @@ pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
 
 fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
     let HookSetup { kind, url, secret } = hook;
-    let place = match kind {
-        ForgeKind::Github => format!("the organization {org}. A user's account needs one in each repository"),
-        ForgeKind::Gitea => format!("{org}, with the type Gitea"),
-        ForgeKind::Gitlab => format!("the group {org}. On GitLab Free, and for a user, add it to each project"),
-    };
-    let fields = match kind {
-        ForgeKind::Github => {
-            "Content type: application/json\n  Events: Pushes, Pull requests, Repositories, Statuses and Check runs"
-        }
-        ForgeKind::Gitea => "Content type: application/json\n  Events: All Events",
-        ForgeKind::Gitlab => {
-            "Events: Push (all branches), Tag push, Merge request and Pipeline; in a group, also Project"
-        }
-    };
+    let HookProfile { place, form_fields, .. } = &Profile::of(*kind).hooks;
+    let (place, fields) = (place(org), form_fields.join("\n  "));
     format!(
         "Add a webhook in the settings of {place}.\nThe secret is not shown again.\n  \
          URL:    {url}\n  Secret: {secret}\n  {fields}"

@@ -4,7 +4,7 @@ use hmac::{Hmac, KeyInit as _, Mac as _};
 use secrecy::{ExposeSecret as _, SecretString};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
-use surehook_capture::payload::relayed::{FORM_PREFIX, decode_form};
+use surehook_forge::hooks::{FORM_PREFIX, decode_form};
 use surehook_store::remotes::secrets::{self, SecretKind};
 use surehook_store::remotes::{self, polls};
 use uuid::Uuid;

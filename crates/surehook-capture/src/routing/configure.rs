@@ -3,7 +3,9 @@
 use jiff::Timestamp;
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::PushFilter;
+use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
+use surehook_forge::hooks::event_name;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::operate::show_event;
@@ -17,7 +19,7 @@ use super::rule::Rule;
 use super::source::{Identities, Source};
 use super::warnings::relay_warnings;
 use crate::payload::formats::template::{Context, SafeText, Template};
-use crate::payload::formats::{Forge, ForgeEvent, Format, sample};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, sample};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::{alert, relayed};
 
@@ -52,7 +54,7 @@ pub fn event_types(format: &str, requested: Option<Vec<String>>) -> Result<Optio
     known.extend(relayed::names(forge).map(str::to_owned));
     let mut names = Vec::new();
     for name in requested.iter().flat_map(|list| list.split(',')).map(str::trim) {
-        let normalized = relayed::normalize(forge, name);
+        let normalized = event_name(forge, name);
         if name == EVENT_TYPE {
             names.extend(event_names(forge, ForgeEvent::is_default));
         } else if name == ALL_TYPES {
@@ -72,7 +74,7 @@ pub fn default_event_types(format: Format) -> Option<Vec<String>> {
     Some(event_names(forge, ForgeEvent::is_default))
 }
 
-fn event_names(forge: Forge, is_wanted: fn(ForgeEvent) -> bool) -> Vec<String> {
+fn event_names(forge: ForgeKind, is_wanted: fn(ForgeEvent) -> bool) -> Vec<String> {
     forge.events().iter().filter(|kind| is_wanted(**kind)).map(|kind| kind.as_str().to_owned()).collect()
 }
 
@@ -153,7 +155,7 @@ pub fn is_for_alerts(endpoint: &StoredEndpoint) -> bool {
 }
 
 /// The endpoint's forge and the events that it takes from there. `None` if there are none.
-pub fn relayed_events(endpoint: &StoredEndpoint) -> Option<(Forge, Vec<&'static str>)> {
+pub fn relayed_events(endpoint: &StoredEndpoint) -> Option<(ForgeKind, Vec<&'static str>)> {
     let Format::Forge(forge) = Format::parse(&endpoint.format)? else { return None };
     let types = endpoint.settings.event_types.as_ref()?;
     let names = Vec::from_iter(relayed::names(forge).filter(|name| types.iter().any(|selected| selected == name)));

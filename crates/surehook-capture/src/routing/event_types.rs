@@ -1,10 +1,10 @@
 //! Recognizes event types that probably do not select what was meant. The SQL function `outbox_subscribes_to` matches them.
 
 use surehook_core::message;
+use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::Selector;
 
-use crate::payload::formats::Forge;
 use crate::payload::relayed::{self, Relayed};
 
 /// Words for a ref update, in lowercase, that select none in the `native` format.
@@ -46,7 +46,7 @@ pub(super) fn resembles_git_type(text: &str) -> bool {
 
 /// Whether a forge connection relays events of this type.
 pub(super) fn is_relayed(text: &str) -> bool {
-    let mut names = [Forge::GitHub, Forge::Gitea, Forge::GitLab].into_iter().flat_map(relayed::names);
+    let mut names = ForgeKind::ALL.into_iter().flat_map(relayed::names);
     Relayed::is_event_type(text) || names.any(|name| name == text.trim_end_matches('*'))
 }
 

@@ -18,7 +18,7 @@ use super::rule::Rule;
 use super::source::{Identities, Source};
 use crate::payload::alert;
 use crate::payload::formats::template::Context;
-use crate::payload::formats::{Forge, ForgeEvent, Format, github, sample, slack};
+use crate::payload::formats::{ForgeFormat as _, Format, sample, slack};
 
 /// A test request in the endpoint's format. Formats without a ping event get a sample push or alert.
 pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webhook, DatabaseError> {
@@ -29,7 +29,7 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
         Some(id) => identity::resolve(&session, id).await?,
         None => None,
     };
-    let mut push = sample::push(repository, now);
+    let push = sample::push(repository, now);
     let subscription = subscription(&session, endpoint.endpoint_id).await?;
     let rule = Rule::new(&subscription);
     Ok(match Format::parse(&endpoint.format) {
@@ -37,13 +37,7 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
             let body = json!({ "event_type": PING_EVENT, "event_id": Uuid::new_v4(), "endpoint": endpoint.name });
             Webhook::new(PING_EVENT, body.to_string())
         }
-        Some(Format::Forge(Forge::GitHub)) => github::ping(endpoint, &push),
-        Some(Format::Forge(forge)) => {
-            // Some receivers start a build for every listed commit.
-            push.event.commits = Vec::new();
-            push.event.total_commits = 0;
-            forge.render(ForgeEvent::Push, &push)
-        }
+        Some(Format::Forge(forge)) => forge.test_request(endpoint, push),
         Some(Format::Slack) => slack::message(&format!("This is a test of the surehook endpoint {}.", endpoint.name)),
         Some(Format::Template) if is_for_alerts(endpoint) => {
             rule.render_template(Ok(Context::of_event(ALERT_EVENT, alert::sample(now, Some(now)))))

@@ -1,13 +1,14 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
 use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::forge::ForgeKind;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;
 use super::configure::ALL_TYPES;
 use super::source::Source;
 use crate::payload::formats::template::{Context, SafeText};
-use crate::payload::formats::{Forge, ForgeEvent, Format, slack};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, slack};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed::Relayed;
 
@@ -81,7 +82,7 @@ impl<'a> Rule<'a> {
         source.push.as_ref().map_or(Ok(()), |push| filter.check_changes(&push.event))
     }
 
-    fn decide_forge(&self, forge: Forge, source: &mut Source<'_>) -> Decision {
+    fn decide_forge(&self, forge: ForgeKind, source: &mut Source<'_>) -> Decision {
         let kinds = match &source.push {
             Ok(push) => forge.events_for(&push.event),
             Err(reason) if source.event.event_type != EVENT_TYPE => return Decision::Skip(reason.clone()),

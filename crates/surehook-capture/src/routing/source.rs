@@ -6,13 +6,14 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use serde_json::Value;
 use surehook_core::model::event::PushEvent;
+use surehook_core::model::forge::ForgeKind;
 use surehook_outbox::model::routing::{Event, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::identity::{self, RepositoryIdentity};
 use uuid::Uuid;
 
 use crate::payload::formats::template::Context;
-use crate::payload::formats::{Forge, ForgeEvent, Push};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Push};
 use crate::payload::native::EVENT_TYPE;
 
 /// The repositories that have been looked up so far.
@@ -24,7 +25,7 @@ pub(super) struct Source<'a> {
     pub(super) payload: Bytes,
     /// The push, or why the event is not one. Other producers can record any payload under any type.
     pub(super) push: Result<Push, String>,
-    rendered: HashMap<(Forge, ForgeEvent), Webhook>,
+    rendered: HashMap<(ForgeKind, ForgeEvent), Webhook>,
 }
 
 impl<'a> Source<'a> {
@@ -70,7 +71,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub(super) fn forge_webhook(&mut self, forge: Forge, kind: ForgeEvent) -> Webhook {
+    pub(super) fn forge_webhook(&mut self, forge: ForgeKind, kind: ForgeEvent) -> Webhook {
         match &self.push {
             Ok(push) => self.rendered.entry((forge, kind)).or_insert_with(|| forge.render(kind, push)).clone(),
             Err(error) => Webhook::failed(kind.as_str(), error),

@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::Routing;
 use super::configure::{is_push_type, relayed_events};
 use super::event_types::{is_relayed, resembles_git_type, syntax_warning};
-use crate::payload::formats::{Forge, ForgeEvent, Format};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format};
 use crate::payload::relayed::Relayed;
 
 /// Warns if a repository of the endpoint has pull request refs that it receives without asking for them.
@@ -58,9 +58,10 @@ pub async fn event_type_warning(
             ]));
         }
         let selects = |kind: ForgeEvent| types.iter().any(|name| name == kind.as_str());
-        let omits_tags = forge == Forge::GitLab && selects(ForgeEvent::Push) && !selects(ForgeEvent::TagPush);
+        let omits_tags =
+            forge.events().contains(&ForgeEvent::TagPush) && selects(ForgeEvent::Push) && !selects(ForgeEvent::TagPush);
         return Ok(omits_tags.then(|| {
-            format!("Endpoint {name} receives no tags: their event type in the gitlab format is tag_push.").into()
+            format!("Endpoint {name} receives no tags: their event type in the {forge} format is tag_push.").into()
         }));
     }
     if let Some(warning) = types.iter().find_map(|text| syntax_warning(text)) {

@@ -17,7 +17,9 @@ const URL_BYTES_MAX: usize = 1024;
 const PATH_BYTES_MAX: usize = 512;
 
 /// The API that a forge speaks. Forgejo speaks Gitea's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema,
+)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case", ascii_case_insensitive)]
 pub enum ForgeKind {
@@ -29,17 +31,11 @@ pub enum ForgeKind {
 }
 
 impl ForgeKind {
+    pub const ALL: [Self; 3] = [Self::Github, Self::Gitea, Self::Gitlab];
+
+    /// Its stored name, which is also that of its payload format.
     pub fn as_str(self) -> &'static str {
         self.into()
-    }
-
-    /// The address of the hosted service, if there is an obvious one.
-    pub fn default_url(self) -> Option<&'static str> {
-        match self {
-            Self::Github => Some("https://github.com"),
-            Self::Gitea => None,
-            Self::Gitlab => Some("https://gitlab.com"),
-        }
     }
 }
 
@@ -81,14 +77,9 @@ impl ForgeUrl {
         self.0.as_str().trim_end_matches('/')
     }
 
-    /// The base of the API's routes, without a trailing slash.
-    pub fn api(&self, kind: ForgeKind) -> String {
-        match (kind, self.0.host_str()) {
-            (ForgeKind::Github, Some(host)) if is_github_cloud(host) => format!("https://api.{host}"),
-            (ForgeKind::Github, _) => format!("{}/api/v3", self.as_str()),
-            (ForgeKind::Gitea, _) => format!("{}/api/v1", self.as_str()),
-            (ForgeKind::Gitlab, _) => format!("{}/api/v4", self.as_str()),
-        }
+    /// The host, if GitHub itself runs it.
+    pub fn github_cloud_host(&self) -> Option<&str> {
+        self.0.host_str().filter(|host| is_github_cloud(host))
     }
 
     /// Where Git fetches a repository with the token. The URL that the forge `listed` is used only if it has this
@@ -113,14 +104,10 @@ fn is_path(text: &str) -> bool {
     text.len() <= PATH_BYTES_MAX && text.split('/').all(|name| !matches!(name, "" | "." | "..") && is_name(name))
 }
 
-/// Validates the name of an organization or user, or the path of a GitLab group.
-pub fn parse_org(kind: ForgeKind, text: &str) -> Result<String, &'static str> {
-    let org = text.trim().trim_start_matches('@').trim_matches('/');
-    match kind {
-        _ if !is_path(org) => Err("expected the name as it appears in the forge's URLs, such as acme"),
-        ForgeKind::Github | ForgeKind::Gitea if org.contains('/') => Err("only a GitLab group can contain a slash"),
-        _ => Ok(org.to_owned()),
-    }
+/// Validates the path of an organization, group or user.
+pub fn parse_owner(text: &str) -> Result<&str, &'static str> {
+    let owner = text.trim().trim_start_matches('@').trim_matches('/');
+    if is_path(owner) { Ok(owner) } else { Err("expected the name as it appears in the forge's URLs, such as acme") }
 }
 
 /// The source of `clone_url` in the payloads of a connection's repositories.
@@ -146,7 +133,7 @@ impl CloneUrlFrom {
 pub struct ForgeSettings {
     pub kind: ForgeKind,
     pub url: ForgeUrl,
-    /// An organization, group or user, as [`parse_org`] returns it.
+    /// An organization, group or user, as [`parse_owner`] returns it.
     pub org: String,
     pub interval_s: i32,
     pub excludes: Vec<String>,
@@ -300,17 +287,16 @@ mod tests {
 
     #[test]
     fn urls_are_accepted_as_users_type_them() {
-        use ForgeKind::{Gitea, Github, Gitlab};
-        for (kind, text, web, api) in [
-            (Github, "https://github.com/", "https://github.com", "https://api.github.com"),
-            (Github, "http://API.github.com", "https://github.com", "https://api.github.com"),
-            (Github, "api.acme.ghe.com", "https://acme.ghe.com", "https://api.acme.ghe.com"),
-            (Github, "https://api.example.com/api/v3/", "https://api.example.com", "https://api.example.com/api/v3"),
-            (Gitea, " http://[::1]:3000/git/api/v1 ", "http://[::1]:3000/git", "http://[::1]:3000/git/api/v1"),
-            (Gitlab, "example.com:8443/lab//", "https://example.com:8443/lab", "https://example.com:8443/lab/api/v4"),
+        for (text, web) in [
+            ("https://github.com/", "https://github.com"),
+            ("http://API.github.com", "https://github.com"),
+            ("api.acme.ghe.com", "https://acme.ghe.com"),
+            ("https://api.example.com/api/v3/", "https://api.example.com"),
+            (" http://[::1]:3000/git/api/v1 ", "http://[::1]:3000/git"),
+            ("example.com:8443/lab//", "https://example.com:8443/lab"),
         ] {
             let url = ForgeUrl::parse(text).unwrap();
-            assert_eq!((url.as_str(), url.api(kind).as_str()), (web, api));
+            assert_eq!(url.as_str(), web);
             assert_eq!(ForgeUrl::parse(url.as_str()), Ok(url));
         }
         for text in ["", "https://github.com/acme", "https://t@example.com", "ssh://example.com", "example.com?a=1"] {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::message::Message;
 use surehook_core::model::problem::Cause;
+use surehook_forge::Profile;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -37,9 +38,9 @@ pub struct ComparedRepository {
 /// Makes all comparisons due. On GitHub, the recovery gets a moment to find the missing webhooks first.
 pub async fn request_all(client: &impl Sql) -> Result<(), DatabaseError> {
     let sql =
-        "UPDATE forge_comparisons AS c SET next_run_at = now() + interval '3 seconds' * (f.kind = 'github')::integer
+        "UPDATE forge_comparisons AS c SET next_run_at = now() + interval '3 seconds' * (f.kind = ANY($1))::integer
                  FROM forges AS f WHERE f.connection_id = c.connection_id";
-    client.execute(sql, &[]).await.map(drop)
+    client.execute(sql, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
 }
 
 /// Starts the comparisons that are due, except for the connections in `running`.

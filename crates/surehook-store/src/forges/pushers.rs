@@ -36,10 +36,6 @@ impl PushedRef {
     pub fn parse(name: &str, after: &str) -> Option<Self> {
         Some(Self::new(name.as_bytes(), ObjectId::from_hex(after.as_bytes()).ok()?))
     }
-
-    pub fn deletion(name: &str) -> Self {
-        Self { name: name.into(), value: Vec::new() }
-    }
 }
 
 /// Stores the account, unless the update is already captured. It could otherwise be taken for a later, equal update.

@@ -3,6 +3,7 @@
 //! A change counts only if the webhook has reported that topic before, and a server was listening at the time.
 
 use jiff::Timestamp;
+use surehook_forge::Profile;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -73,8 +74,9 @@ pub async fn refute(
                 OR NOT EXISTS (SELECT FROM remotes AS m
                                 WHERE m.connection_id = $1 AND m.upstream_id = u.upstream_id AND m.last_hook_at IS NOT NULL)
                 OR (SELECT count(*) >= $4 FROM forge_unreported_changes AS s JOIN forges AS f USING (connection_id)
-                     WHERE f.connection_id = $1 AND f.kind <> 'gitlab' AND s.found_at > $3))";
-    client.execute(sql, &[&connection_id, &upstream_id, &previous_at, &UNREPORTED_MIN]).await.map(drop)
+                     WHERE f.connection_id = $1 AND f.kind <> ALL($5) AND s.found_at > $3))";
+    let per_repository = Profile::kinds_with(|profile| profile.hooks.is_often_per_repository);
+    client.execute(sql, &[&connection_id, &upstream_id, &previous_at, &UNREPORTED_MIN, &per_repository]).await.map(drop)
 }
 
 /// Records the branch updates that a poll of a mirror has found, unless a webhook has triggered that poll. Call it

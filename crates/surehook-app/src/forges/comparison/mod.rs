@@ -11,9 +11,9 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::relayed_events;
-use surehook_core::model::forge::{ForgeError, ForgeKind};
+use surehook_core::model::forge::ForgeError;
 use surehook_core::model::message::Message;
-use surehook_forge::{Client, ListedPull};
+use surehook_forge::{Client, ListedPull, Profile};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons::{self, ComparedRepository, ComparisonRun};
@@ -23,7 +23,6 @@ use uuid::Uuid;
 
 use self::pull::{Candidate, Compared};
 use super::listing::CLOCK_ERROR;
-use super::relay::format_of;
 use crate::App;
 
 /// A change is left to the forge's own webhook for this long.
@@ -38,10 +37,6 @@ const INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// The wait for an endpoint that selects pull requests. Its baseline should follow soon.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-/// If each repository needs its own request, each this many add one interval between runs.
-const REPOSITORIES_PER_INTERVAL: usize = 50;
-/// The same on GitLab, where it must leave most of the connection's request budget to the polls.
-const GITLAB_REPOSITORIES_PER_INTERVAL: usize = 15;
 /// With [`GRACE`] between runs, this stays below GitHub's 900 requests a minute.
 const READS_PER_RUN_MAX: usize = 100;
 const FAILED_READS_PER_RUN_MAX: usize = 5;
@@ -118,7 +113,7 @@ async fn update_selections(
     forge: &Forge,
     run: &mut ComparisonRun,
 ) -> Result<Vec<ComparedRepository>, DatabaseError> {
-    let format = format_of(forge.settings.kind);
+    let format = forge.settings.kind;
     let event = Relayed::pull_request(format);
     let mut selecting = endpoints::list(&app.database, false).await?;
     selecting.retain(|endpoint| {
@@ -233,10 +228,7 @@ impl Comparer<'_> {
                 return Err(errors.remove(0));
             }
         }
-        let per_interval = match self.forge.settings.kind {
-            ForgeKind::Gitlab => GITLAB_REPOSITORIES_PER_INTERVAL,
-            ForgeKind::Github | ForgeKind::Gitea => REPOSITORIES_PER_INTERVAL,
-        };
+        let per_interval = Profile::of(self.forge.settings.kind).compared_repositories_per_interval;
         let intervals = self.repositories.len().div_ceil(per_interval).max(1);
         Ok((listed, intervals.try_into().unwrap_or(1)))
     }

@@ -16,7 +16,7 @@ use surehook_store::forges::silence;
 use uuid::Uuid;
 
 use super::{Comparer, ComparisonError};
-use crate::forges::relay::{RelayedEvent, Target, format_of};
+use crate::forges::relay::{RelayedEvent, Target};
 
 /// A pull request that may differ from what was relayed.
 pub(super) struct Candidate<'a> {
@@ -143,7 +143,7 @@ impl Comparer<'_> {
                     repository_id: Some(repository.repository_id),
                     name: repository.name.clone(),
                 };
-                let relayed = Relayed::reconstructed(format_of(self.forge.settings.kind), *action);
+                let relayed = Relayed::reconstructed(self.forge.settings.kind, *action);
                 let id = format!("pull request {upstream_id} {number} {action} {} {}", state.head, state.updated_at);
                 let router = OnlyEndpoints(endpoint_ids);
                 let body = body.as_bytes();

@@ -3,18 +3,26 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_core::model::event::{Commit, PushEvent};
+use surehook_core::model::forge::ForgeKind;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
 use surehook_store::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
 
 use super::{gitea, github, gitlab, url_encode};
 use crate::payload::facts::Limits;
 
-/// A forge whose webhooks surehook can imitate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Forge {
-    GitHub,
-    Gitea,
-    GitLab,
+/// The payload format of a kind of forge.
+pub(crate) trait ForgeFormat {
+    /// The events that this format sends for ref updates.
+    fn events(self) -> &'static [ForgeEvent];
+    /// The events that the forge sends for this update, in order.
+    fn events_for(self, push: &PushEvent) -> &'static [ForgeEvent];
+    /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
+    fn render(self, kind: ForgeEvent, push: &Push) -> Webhook;
+    /// The request of `endpoint test`. `push` supplies the repository.
+    fn test_request(self, endpoint: &StoredEndpoint, push: Push) -> Webhook;
+    /// Adds the headers that name a relayed event.
+    fn with_event(self, webhook: Webhook, name: &str, subtype: Option<&str>) -> Webhook;
 }
 
 /// A kind of webhook that a forge sends for a ref update.
@@ -39,63 +47,75 @@ impl ForgeEvent {
     }
 }
 
-impl Forge {
-    /// The name of its format.
-    pub fn as_str(self) -> &'static str {
-        super::Format::Forge(self).as_str()
-    }
-
-    /// The events that this format sends for ref updates.
-    pub(crate) fn events(self) -> &'static [ForgeEvent] {
+impl ForgeFormat for ForgeKind {
+    fn events(self) -> &'static [ForgeEvent] {
         match self {
-            Self::GitHub | Self::Gitea => &[ForgeEvent::Push, ForgeEvent::Create, ForgeEvent::Delete],
-            Self::GitLab => &[ForgeEvent::Push, ForgeEvent::TagPush],
+            Self::Github | Self::Gitea => &[ForgeEvent::Push, ForgeEvent::Create, ForgeEvent::Delete],
+            Self::Gitlab => &[ForgeEvent::Push, ForgeEvent::TagPush],
         }
     }
 
-    /// The events that the forge sends for this update, in order.
-    pub(crate) fn events_for(self, push: &PushEvent) -> &'static [ForgeEvent] {
+    fn events_for(self, push: &PushEvent) -> &'static [ForgeEvent] {
         use ForgeEvent::{Create, Delete, Push, TagPush};
         let is_tag = push.tag().is_some();
         match self {
-            Self::GitLab if is_tag => &[TagPush],
-            Self::GitLab => &[Push],
+            Self::Gitlab if is_tag => &[TagPush],
+            Self::Gitlab => &[Push],
             _ if push.ref_type().is_none() => &[Push],
             Self::Gitea if push.created && is_tag => &[Push, Create],
             Self::Gitea if push.deleted && !is_tag => &[Delete],
             _ if push.created => &[Create, Push],
             _ if push.deleted => &[Push, Delete],
-            Self::GitHub | Self::Gitea => &[Push],
+            Self::Github | Self::Gitea => &[Push],
         }
     }
 
-    /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
-    pub(crate) fn render(self, kind: ForgeEvent, push: &Push) -> Webhook {
-        let webhook = self.render_within_limit(kind, push);
+    fn render(self, kind: ForgeEvent, push: &Push) -> Webhook {
+        let webhook = render_within_limit(self, kind, push);
         if push.event.reconstructed { webhook.with_header("X-Event-Reconstructed", "true") } else { webhook }
     }
 
-    /// A shortened payload lists no files at all, because receivers take any list to be complete.
-    fn render_within_limit(self, kind: ForgeEvent, push: &Push) -> Webhook {
-        let (render, mut commits_max): (fn(ForgeEvent, &Push) -> Webhook, usize) = match self {
-            Self::GitHub => (github::render, usize::MAX),
-            Self::Gitea => (gitea::render, usize::MAX),
-            Self::GitLab => (gitlab::render, gitlab::COMMITS_MAX),
-        };
-        let fits = |webhook: &Webhook| webhook.body.len() <= Limits::default().payload_bytes_max;
-        if push.event.lists_all_files() && push.event.commits.len() <= commits_max {
-            let webhook = render(kind, push);
-            if fits(&webhook) {
-                return webhook;
+    fn test_request(self, endpoint: &StoredEndpoint, mut push: Push) -> Webhook {
+        match self {
+            Self::Github => github::ping(endpoint, &push),
+            Self::Gitea | Self::Gitlab => {
+                // Some receivers start a build for every listed commit.
+                push.event.commits = Vec::new();
+                push.event.total_commits = 0;
+                self.render(ForgeEvent::Push, &push)
             }
         }
-        loop {
-            let webhook = render(kind, &push.shortened(commits_max));
-            if fits(&webhook) || commits_max == 0 {
-                return webhook;
-            }
-            commits_max = commits_max.min(push.event.commits.len()) / 2;
+    }
+
+    fn with_event(self, webhook: Webhook, name: &str, subtype: Option<&str>) -> Webhook {
+        match self {
+            Self::Github => webhook.with_header("X-GitHub-Event", name),
+            Self::Gitea => gitea::with_event(webhook, name, subtype.unwrap_or(name)),
+            Self::Gitlab => gitlab::with_event(webhook, name),
         }
+    }
+}
+
+/// A shortened payload lists no files at all, because receivers take any list to be complete.
+fn render_within_limit(forge: ForgeKind, kind: ForgeEvent, push: &Push) -> Webhook {
+    let (render, mut commits_max): (fn(ForgeEvent, &Push) -> Webhook, usize) = match forge {
+        ForgeKind::Github => (github::render, usize::MAX),
+        ForgeKind::Gitea => (gitea::render, usize::MAX),
+        ForgeKind::Gitlab => (gitlab::render, gitlab::COMMITS_MAX),
+    };
+    let fits = |webhook: &Webhook| webhook.body.len() <= Limits::default().payload_bytes_max;
+    if push.event.lists_all_files() && push.event.commits.len() <= commits_max {
+        let webhook = render(kind, push);
+        if fits(&webhook) {
+            return webhook;
+        }
+    }
+    loop {
+        let webhook = render(kind, &push.shortened(commits_max));
+        if fits(&webhook) || commits_max == 0 {
+            return webhook;
+        }
+        commits_max = commits_max.min(push.event.commits.len()) / 2;
     }
 }
 

@@ -36,7 +36,7 @@ pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
 }
 
 /// Adds the headers that name an event.
-pub(in crate::payload) fn with_event(webhook: Webhook, name: &str, subtype: &str) -> Webhook {
+pub(super) fn with_event(webhook: Webhook, name: &str, subtype: &str) -> Webhook {
     let mut webhook = webhook
         .with_header("X-Gitea-Hook-Installation-Target-Type", "repository")
         .with_header("X-GitHub-Hook-Installation-Target-Type", "repository");

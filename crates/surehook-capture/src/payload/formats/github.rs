@@ -26,7 +26,7 @@ pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
 }
 
 /// The `ping` event for an endpoint. `push` supplies the repository.
-pub(crate) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
+pub(super) fn ping(endpoint: &StoredEndpoint, push: &Push) -> Webhook {
     let hook_id = endpoint.endpoint_id.as_fields().1;
     let url = format!("{}/hooks/{hook_id}", api_url(push));
     let body = json!({

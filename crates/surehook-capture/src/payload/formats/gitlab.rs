@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 use surehook_core::model::event::Commit;
+use surehook_core::model::forge::ForgeKind;
+use surehook_forge::hooks::Subject;
 use surehook_outbox::model::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push};
@@ -45,6 +47,21 @@ pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
     Webhook::new(kind.as_str(), body.to_string())
         .with_header("X-Gitlab-Event", header)
         .with_header("X-Gitlab-Instance", push.site_url())
+}
+
+/// Adds the headers of a relayed event: `merge_request` is `Merge Request Hook`.
+pub(super) fn with_event(webhook: Webhook, name: &str) -> Webhook {
+    let capitalized = |word: &str| {
+        let (first, rest) = word.split_at_checked(1).unwrap_or_default();
+        format!("{}{rest} ", first.to_ascii_uppercase())
+    };
+    let words: String = name.split('_').map(capitalized).collect();
+    let webhook = webhook.with_header("X-Gitlab-Event", format!("{words}Hook"));
+    let project = Subject::read(ForgeKind::Gitlab, name, &webhook.body).ok().flatten();
+    match project.as_ref().and_then(Subject::site_url) {
+        Some(url) => webhook.with_header("X-Gitlab-Instance", url),
+        None => webhook,
+    }
 }
 
 fn commit(push: &Push, commit: &Commit) -> Value {

@@ -3,20 +3,23 @@
 //! Signatures, tokens and delivery ids depend on the endpoint, so the outbox adds them when it sends.
 
 mod forge;
-pub(super) mod gitea;
-pub(crate) mod github;
+mod gitea;
+mod github;
 mod gitlab;
 pub(crate) mod sample;
 pub(crate) mod slack;
 pub mod template;
 
-pub use forge::{Forge, ForgeEvent, Push};
+use surehook_core::model::forge::ForgeKind;
+
+pub(crate) use self::forge::ForgeFormat;
+pub use self::forge::{ForgeEvent, Push};
 
 /// The kind of request that an endpoint receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
     Native,
-    Forge(Forge),
+    Forge(ForgeKind),
     Slack,
     Template,
     PagerDuty,
@@ -25,9 +28,9 @@ pub enum Format {
 impl Format {
     pub const ALL: [Self; 7] = [
         Self::Native,
-        Self::Forge(Forge::GitHub),
-        Self::Forge(Forge::Gitea),
-        Self::Forge(Forge::GitLab),
+        Self::Forge(ForgeKind::Github),
+        Self::Forge(ForgeKind::Gitea),
+        Self::Forge(ForgeKind::Gitlab),
         Self::Slack,
         Self::Template,
         Self::PagerDuty,
@@ -37,9 +40,7 @@ impl Format {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Native => surehook_outbox::model::target::NATIVE,
-            Self::Forge(Forge::GitHub) => "github",
-            Self::Forge(Forge::Gitea) => "gitea",
-            Self::Forge(Forge::GitLab) => "gitlab",
+            Self::Forge(forge) => forge.as_str(),
             Self::Slack => "slack",
             Self::Template => "template",
             Self::PagerDuty => surehook_outbox::model::target::PAGERDUTY,

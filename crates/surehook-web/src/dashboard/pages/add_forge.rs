@@ -9,8 +9,6 @@ use surehook_app::{ErrorKind, WithWarnings};
 use super::ui::{self, Field};
 use super::{PageResult, Screen, Visit, links};
 
-const KINDS: &[(&str, &str)] = &[("github", "GitHub"), ("gitlab", "GitLab"), ("gitea", "Gitea or Forgejo")];
-
 pub(super) async fn form(visit: Visit) -> PageResult {
     visit.admin()?;
     let url = Field::new("url", "URL").hint("Leave empty for github.com or gitlab.com.");
@@ -19,9 +17,10 @@ pub(super) async fn form(visit: Visit) -> PageResult {
         Field::new("token", "Access token").hint("It must list and clone the repositories. It is never shown again.");
     let private = Field::new("allow_private", "Allow private addresses")
         .hint("For a forge on this machine or on your own network.");
+    let kinds = steps::kinds();
     let fields = html! {
         div.fields {
-            (Field::new("kind", "Kind").select("github", KINDS))
+            (Field::new("kind", "Kind").select(kinds[0].0, &kinds))
             (url.example("https://git.example.com").input(""))
             (org.example("acme").required().input(""))
             (Field::new("name", "Name").hint("A name for this connection. Default: the organization.").input(""))

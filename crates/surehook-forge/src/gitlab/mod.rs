@@ -1,15 +1,41 @@
 //! GitLab's REST API.
 
+mod hooks;
+mod pull_requests;
+
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
 use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::{Paging, escaped};
-use super::{Dialect, line, text, time};
+use super::{Dialect, Profile, line, text, time};
+
+const PROFILE: Profile = Profile {
+    label: "GitLab",
+    default_url: Some("https://gitlab.com"),
+    has_subgroups: true,
+    redelivers_hooks: false,
+    has_check_runs: false,
+    has_advisory_forks: false,
+    redirects_former_names: false,
+    has_token_route: true,
+    // Comparisons must leave most of the connection's request budget to the polls.
+    compared_repositories_per_interval: 15,
+    visibility_advice: "the token's account needs the role Reporter",
+    hooks: hooks::PROFILE,
+};
 
 pub(super) struct Gitlab;
 
 impl Dialect for Gitlab {
+    fn profile(&self) -> &'static Profile {
+        &PROFILE
+    }
+
+    fn api_url(&self, url: &ForgeUrl) -> String {
+        format!("{}/api/v4", url.as_str())
+    }
+
     fn paging(&self) -> Paging {
         Paging { parameter: "per_page", size: 100 }
     }

@@ -1,16 +1,12 @@
-//! Lists and reads pull requests, which GitLab calls merge requests. `events` reads and builds their webhooks.
-
-mod events;
+//! Lists and reads pull requests, which GitLab calls merge requests, and builds a webhook that is missing.
 
 use jiff::Timestamp;
 use serde_json::Value;
-use surehook_core::model::build::pull_request::is_draft;
-use surehook_core::model::comparison::PullState;
-use surehook_core::model::forge::{ForgeError, ForgeKind};
+use surehook_core::model::comparison::{PullAction, PullState};
+use surehook_core::model::forge::ForgeError;
 
-pub use self::events::PullHook;
 use super::api::{Paging, escaped};
-use super::{Client, line, time};
+use super::{Client, Dialect, line, time};
 
 /// GitHub's search returns no more than ten pages.
 const SEARCH_PAGES_MAX: usize = 10;
@@ -40,7 +36,16 @@ pub struct PullDetails {
     pub state: PullState,
     /// By the forge's clock.
     pub created_at: Timestamp,
-    fields: Value,
+    pub(crate) fields: Value,
+}
+
+/// A change of a pull request whose webhook is missing.
+#[derive(Clone, Copy)]
+pub(crate) struct MissedChange<'a> {
+    pub(crate) pull: &'a PullDetails,
+    pub(crate) action: PullAction,
+    pub(crate) previous_head: Option<&'a str>,
+    pub(crate) sender: &'a Value,
 }
 
 impl Client {
@@ -49,20 +54,7 @@ impl Client {
     pub async fn pull_requests(&self, since: Option<Timestamp>) -> Result<Option<Vec<ListedPull>>, ForgeError> {
         let org = escaped(&self.settings.org);
         let since_text = since.map(|since| escaped(&format!("{since:.0}")));
-        let route = match (self.settings.kind, since_text) {
-            (ForgeKind::Github, None) => format!("/search/issues?q=is:pr+org:{org}+is:open&sort=created&order=asc"),
-            (ForgeKind::Github, Some(since)) => {
-                format!("/search/issues?q=is:pr+org:{org}+updated:%3E%3D{since}&sort=created&order=asc")
-            }
-            (ForgeKind::Gitea, None) => format!("/repos/issues/search?type=pulls&owner={org}&state=open"),
-            (ForgeKind::Gitea, Some(since)) => {
-                format!("/repos/issues/search?type=pulls&owner={org}&state=all&since={since}")
-            }
-            (ForgeKind::Gitlab, None) => format!("/groups/{org}/merge_requests?scope=all&state=opened"),
-            (ForgeKind::Gitlab, Some(since)) => {
-                format!("/groups/{org}/merge_requests?scope=all&state=all&updated_after={since}")
-            }
-        };
+        let route = self.dialect().search_route(&org, since_text.as_deref());
         match self.read_pulls(&route, SEARCH_PAGES_MAX, None).await {
             Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Ok(None),
             listed => listed,
@@ -76,18 +68,12 @@ impl Client {
         full_name: &str,
         since: Option<Timestamp>,
     ) -> Result<Vec<ListedPull>, ForgeError> {
-        let kind = self.settings.kind;
-        let order = match kind {
-            ForgeKind::Github => "sort=updated&direction=desc",
-            ForgeKind::Gitea => "sort=recentupdate",
-            ForgeKind::Gitlab => "order_by=updated_at&sort=desc",
-        };
-        let state = if since.is_some() { "all" } else { open_state(kind) };
-        let route = format!("{}?state={state}&{order}", self.pulls_route(id, full_name));
+        let dialect = self.dialect();
+        let route = format!("{}?{}", dialect.pulls_route(id, full_name), dialect.pulls_query(since.is_none()));
         let listed = match self.read_pulls(&route, REPOSITORY_PAGES_MAX, since).await {
             // Its pull requests are turned off, or a listing of the repositories reports that it has gone.
             Err(ForgeError::NotFound(_)) => return Ok(Vec::new()),
-            Err(ForgeError::Rejected(_)) if kind == ForgeKind::Gitlab => return Ok(Vec::new()),
+            Err(ForgeError::Rejected(_)) if dialect.refuses_disabled_pulls() => return Ok(Vec::new()),
             listed => listed?,
         };
         let too_many = || format!("{full_name} has more than {REPOSITORY_PAGES_MAX} pages of pull requests");
@@ -97,23 +83,35 @@ impl Client {
 
     /// `None` if it has been deleted.
     pub async fn pull_request(&self, id: i64, full_name: &str, number: i64) -> Result<Option<PullDetails>, ForgeError> {
-        let route = format!("{}/{number}", self.pulls_route(id, full_name));
+        let route = format!("{}/{number}", self.dialect().pulls_route(id, full_name));
         let Some(fields) = self.read_object(&route).await? else { return Ok(None) };
         let invalid = || ForgeError::invalid("the forge's response lacks its head, its state or a time");
-        let state = state_of(self.settings.kind, &fields).ok_or_else(invalid)?;
+        let state = state_of(self.dialect(), &fields).ok_or_else(invalid)?;
         let created_at = whole_seconds(&fields["created_at"]).ok_or_else(invalid)?;
         Ok(Some(PullDetails { number, state, created_at, fields }))
     }
 
-    fn pulls_route(&self, id: i64, full_name: &str) -> String {
-        match self.settings.kind {
-            ForgeKind::Github | ForgeKind::Gitea => format!("/repos/{full_name}/pulls"),
-            ForgeKind::Gitlab => format!("/projects/{id}/merge_requests"),
+    /// The body that the forge would have sent. The inner error says why it cannot be built.
+    ///
+    /// The API does not say who made a change, so the sender is the account that merged it, or else its author.
+    pub async fn pull_request_event(
+        &self,
+        pull: &PullDetails,
+        action: PullAction,
+        previous_head: Option<&str>,
+    ) -> Result<Result<Value, &'static str>, ForgeError> {
+        if pull.state.head.is_empty() && action != PullAction::Closed {
+            return Ok(Err("it has no head commit"));
         }
+        let fields = &pull.fields;
+        let sender =
+            [&fields["merged_by"], &fields["user"], &fields["author"]].into_iter().find(|user| user.is_object());
+        let Some(sender) = sender else { return Ok(Err("the forge names no author")) };
+        self.dialect().missed_event(self, MissedChange { pull, action, previous_head, sender }).await
     }
 
     /// `None` if it does not exist, or the token cannot see it.
-    async fn read_object(&self, route: &str) -> Result<Option<Value>, ForgeError> {
+    pub(crate) async fn read_object(&self, route: &str) -> Result<Option<Value>, ForgeError> {
         match self.api.get_once(route).await {
             Err(ForgeError::NotFound(_)) => Ok(None),
             read => read.map(Some),
@@ -130,7 +128,7 @@ impl Client {
         let Paging { parameter, size } = self.dialect().paging();
         let parse = |body: &Value| -> Option<(Vec<ListedPull>, bool)> {
             let items = body.as_array().or(body["items"].as_array())?;
-            let pulls = items.iter().map(|fields| listed_pull(self.settings.kind, fields)).collect::<Option<_>>()?;
+            let pulls = items.iter().map(|fields| listed_pull(self.dialect(), fields)).collect::<Option<_>>()?;
             Some((pulls, body["incomplete_results"] != true))
         };
         let mut listed = Vec::new();
@@ -151,44 +149,53 @@ impl Client {
     }
 }
 
-fn open_state(kind: ForgeKind) -> &'static str {
-    if kind == ForgeKind::Gitlab { "opened" } else { "open" }
+impl MissedChange<'_> {
+    /// The title before a change of the draft mark, on a forge where one of `prefixes` is that mark. `None` for other
+    /// changes. The API lacks the old title, so this is a likely one.
+    pub(crate) fn previous_title(self, prefixes: &[&str]) -> Option<String> {
+        let title = self.pull.fields["title"].as_str().unwrap_or_default();
+        match self.action {
+            PullAction::ConvertedToDraft => Some(without_prefix(title, prefixes).unwrap_or(title).to_owned()),
+            PullAction::ReadyForReview => Some(format!("{} {title}", prefixes.first()?)),
+            _ => None,
+        }
+    }
 }
 
-fn listed_pull(kind: ForgeKind, fields: &Value) -> Option<ListedPull> {
+/// The rest of a title that starts with one of `prefixes`, in any case.
+pub(crate) fn without_prefix<'a>(title: &'a str, prefixes: &[&str]) -> Option<&'a str> {
+    prefixes.iter().find_map(|prefix| {
+        let (start, rest) = title.split_at_checked(prefix.len())?;
+        start.eq_ignore_ascii_case(prefix).then_some(rest.trim_start())
+    })
+}
+
+fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
     let name_in_url = || Some(line(&fields["repository_url"])?.split_once("/repos/")?.1.to_owned());
     Some(ListedPull {
         repository_id: fields["repository"]["id"].as_i64().or(fields["project_id"].as_i64()),
         repository_name: line(&fields["repository"]["full_name"]).or_else(name_in_url),
-        number: number_of(kind, fields)?,
+        number: dialect.number(fields)?,
         updated_at: whole_seconds(&fields["updated_at"])?,
-        state: state_of(kind, fields),
+        state: state_of(dialect, fields),
     })
 }
 
-fn number_of(kind: ForgeKind, fields: &Value) -> Option<i64> {
-    fields[if kind == ForgeKind::Gitlab { "iid" } else { "number" }].as_i64()
-}
-
 /// Reads a pull request from the API or from a webhook.
-fn state_of(kind: ForgeKind, fields: &Value) -> Option<PullState> {
-    let head = match kind {
-        ForgeKind::Github | ForgeKind::Gitea => &fields["head"]["sha"],
-        ForgeKind::Gitlab => fields.get("sha").unwrap_or(&fields["last_commit"]["id"]),
-    };
+pub(crate) fn state_of(dialect: &dyn Dialect, fields: &Value) -> Option<PullState> {
     let is_object_id = |text: &&str| matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     Some(PullState {
         // It has none if its branch is missing.
-        head: head.as_str().filter(is_object_id).unwrap_or_default().to_owned(),
+        head: dialect.head(fields).as_str().filter(is_object_id).unwrap_or_default().to_owned(),
         // GitLab locks a merge request while it merges it.
         is_open: matches!(fields["state"].as_str()?, "open" | "opened" | "locked"),
-        is_draft: is_draft(kind, fields),
+        is_draft: dialect.is_draft(fields),
         updated_at: whole_seconds(&fields["updated_at"])?,
     })
 }
 
 /// GitLab's API has milliseconds, and its webhooks have none, in a format such as `2026-01-31 12:00:00 UTC`.
-fn whole_seconds(value: &Value) -> Option<Timestamp> {
+pub(crate) fn whole_seconds(value: &Value) -> Option<Timestamp> {
     let from_hook = || {
         let (local, zone) = value.as_str()?.rsplit_once(' ')?;
         format!("{local}{}", if zone == "UTC" { "Z" } else { zone }).parse().ok()

@@ -1,15 +1,40 @@
 //! The API of Gitea and Forgejo.
 
+mod hooks;
+mod pull_requests;
+
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
 use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::Paging;
-use super::{Dialect, line, text, time};
+use super::{Dialect, Profile, line, text, time};
+
+const PROFILE: Profile = Profile {
+    label: "Gitea or Forgejo",
+    default_url: None,
+    has_subgroups: false,
+    redelivers_hooks: false,
+    has_check_runs: false,
+    has_advisory_forks: false,
+    redirects_former_names: true,
+    has_token_route: false,
+    compared_repositories_per_interval: 50,
+    visibility_advice: "the token must not be limited to public ones, and its account must be able to read them",
+    hooks: hooks::PROFILE,
+};
 
 pub(super) struct Gitea;
 
 impl Dialect for Gitea {
+    fn profile(&self) -> &'static Profile {
+        &PROFILE
+    }
+
+    fn api_url(&self, url: &ForgeUrl) -> String {
+        format!("{}/api/v1", url.as_str())
+    }
+
     fn paging(&self) -> Paging {
         Paging { parameter: "limit", size: 50 }
     }

@@ -1,18 +1,36 @@
 //! GitHub's REST API, with the parts that only GitHub has: check runs, and the deliveries of a hook.
 
+pub(crate) mod hooks;
+pub(crate) mod pull_requests;
+
 use serde::Deserialize as _;
 use serde_json::Value;
 use surehook_core::model::forge::{
-    DeliveryPage, ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
+    DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
 };
 use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::{Paging, escaped};
-use super::{Client, Dialect, line, text, time};
+use super::{Client, Dialect, Profile, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
 /// The app whose check suites are workflow runs.
 const ACTIONS: &str = "github-actions";
+
+const PROFILE: Profile = Profile {
+    label: "GitHub",
+    default_url: Some("https://github.com"),
+    has_subgroups: false,
+    redelivers_hooks: true,
+    has_check_runs: true,
+    has_advisory_forks: true,
+    redirects_former_names: false,
+    has_token_route: false,
+    compared_repositories_per_interval: 50,
+    visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
+        a classic one the scope repo",
+    hooks: hooks::PROFILE,
+};
 
 pub(super) struct Github;
 
@@ -26,6 +44,17 @@ struct WorkflowRun {
 }
 
 impl Dialect for Github {
+    fn profile(&self) -> &'static Profile {
+        &PROFILE
+    }
+
+    fn api_url(&self, url: &ForgeUrl) -> String {
+        match url.github_cloud_host() {
+            Some(host) => format!("https://api.{host}"),
+            None => format!("{}/api/v3", url.as_str()),
+        }
+    }
+
     fn paging(&self) -> Paging {
         PAGING
     }
@@ -79,7 +108,7 @@ impl Dialect for Github {
 impl Client {
     /// The check runs of a commit, as statuses whose context is the name of the run. Other forges have none.
     pub async fn check_runs(&self, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
-        if self.settings.kind != ForgeKind::Github {
+        if !self.dialect().profile().has_check_runs {
             return Ok(Vec::new());
         }
         // By default, a suite lists only one of its jobs with the same name.

@@ -1,0 +1,104 @@
+//! The interface behind which each kind of forge has its routes, its fields and its webhooks.
+
+use std::pin::Pin;
+
+use http::HeaderMap;
+use serde_json::Value;
+use surehook_core::model::build::pull_request::PullRequestEvent;
+use surehook_core::model::comparison::PullAction;
+use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
+
+use crate::api::Paging;
+use crate::hooks::{NamedRepositories, PusherFields, Subject};
+use crate::pull_requests::MissedChange;
+use crate::{Client, Profile, gitea, github, gitlab};
+
+/// The body of a webhook. The inner error says why it cannot be built.
+pub(crate) type EventFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<Result<Value, &'static str>, ForgeError>> + Send + 'a>>;
+
+pub(crate) fn of(kind: ForgeKind) -> &'static dyn Dialect {
+    match kind {
+        ForgeKind::Github => &github::Github,
+        ForgeKind::Gitea => &gitea::Gitea,
+        ForgeKind::Gitlab => &gitlab::Gitlab,
+    }
+}
+
+/// One kind of forge. Routes are relative to the base of the API.
+pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
+    fn profile(&self) -> &'static Profile;
+    /// The base of the API's routes, without a trailing slash.
+    fn api_url(&self, url: &ForgeUrl) -> String;
+    fn paging(&self) -> Paging;
+    fn organization_route(&self, org: &str) -> String;
+    /// Together they list a user's repositories, and possibly those of other owners.
+    fn user_routes(&self, user: &str) -> Vec<String>;
+    fn repository_route(&self, id: i64) -> String;
+    fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
+    /// `None` if a required field is missing or invalid.
+    fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
+    /// `None` if it is not a report of a build.
+    fn status(&self, fields: &Value) -> Option<ForgeStatus>;
+
+    /// Whether the forge only lists it until it is erased.
+    fn is_deleted(&self, _fields: &Value) -> bool {
+        false
+    }
+}
+
+/// Reads a forge's webhooks. An event's `name` is canonical: lowercase, with underscores.
+pub(crate) trait HookDialect {
+    /// Chooses the repository that an event is about.
+    fn subject(&self, name: &str, named: NamedRepositories) -> Option<Subject>;
+    /// The account that made a ref update.
+    fn pusher<'a>(&self, body: &'a Value) -> PusherFields<'a>;
+
+    /// Replaces the forge's other spellings of a name that is in lowercase and has underscores.
+    fn canonical_name(&self, name: String) -> String {
+        name
+    }
+
+    /// The name of an event whose header does not tell it apart from others.
+    fn name_in_body(&self, _header_name: &str, _body: &[u8]) -> Option<&'static str> {
+        None
+    }
+
+    /// Whether the webhook is configured for the whole organization. `None` if the forge does not say.
+    fn is_from_organization(&self, _headers: &HeaderMap) -> Option<bool> {
+        None
+    }
+
+    /// The subtype of the event for this change of a pull request, if it differs from the event's name.
+    fn pull_subtype(&self, _action: PullAction) -> Option<&'static str> {
+        None
+    }
+}
+
+/// Lists and reads a forge's pull requests. `fields` are those of one, from the API or a webhook. `body` is a webhook's.
+pub(crate) trait PullDialect {
+    /// Lists an organization's pull requests that have changed since a time, or else all open ones. Both arguments are
+    /// escaped.
+    fn search_route(&self, org: &str, since: Option<&str>) -> String;
+    fn pulls_route(&self, id: i64, full_name: &str) -> String;
+    /// The query for [`Self::pulls_route`] that lists the latest change first.
+    fn pulls_query(&self, is_open_only: bool) -> String;
+
+    /// Whether a repository whose pull requests are turned off refuses the request for them, instead of a 404.
+    fn refuses_disabled_pulls(&self) -> bool {
+        false
+    }
+
+    fn number(&self, fields: &Value) -> Option<i64>;
+    fn head<'a>(&self, fields: &'a Value) -> &'a Value;
+    fn is_draft(&self, fields: &Value) -> bool;
+    /// Whether it was a draft before the change that a webhook reports. `None` if that change cannot have affected it.
+    fn was_draft(&self, body: &Value) -> Option<bool>;
+    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value;
+    /// `None` unless it was opened, reopened, closed or pushed to.
+    fn action(&self, body: &Value) -> Option<PullAction>;
+    /// `None` for a change that does not concern builds, and for a body without a number or a needed head.
+    fn build_change(&self, body: &Value) -> Option<PullRequestEvent>;
+    /// Builds the webhook that the forge would have sent.
+    fn missed_event<'a>(&self, client: &'a Client, change: MissedChange<'a>) -> EventFuture<'a>;
+}

@@ -1,0 +1,81 @@
+//! Gitea's pull requests. They have the shape of GitHub's, but a prefix of the title marks a draft.
+
+use std::future::ready;
+
+use serde_json::{Value, json};
+use surehook_core::model::build::pull_request::PullRequestEvent;
+use surehook_core::model::comparison::PullAction;
+
+use super::Gitea;
+use crate::Client;
+use crate::dialect::{EventFuture, PullDialect};
+use crate::github::pull_requests as github;
+use crate::pull_requests::{MissedChange, without_prefix};
+
+/// The default prefixes of a draft's title.
+const DRAFT_PREFIXES: &[&str] = &["WIP:", "[WIP]"];
+
+impl PullDialect for Gitea {
+    fn search_route(&self, org: &str, since: Option<&str>) -> String {
+        let condition = since.map_or("state=open".to_owned(), |since| format!("state=all&since={since}"));
+        format!("/repos/issues/search?type=pulls&owner={org}&{condition}")
+    }
+
+    fn pulls_route(&self, _id: i64, full_name: &str) -> String {
+        format!("/repos/{full_name}/pulls")
+    }
+
+    fn pulls_query(&self, is_open_only: bool) -> String {
+        format!("state={}&sort=recentupdate", if is_open_only { "open" } else { "all" })
+    }
+
+    fn number(&self, fields: &Value) -> Option<i64> {
+        fields["number"].as_i64()
+    }
+
+    fn head<'a>(&self, fields: &'a Value) -> &'a Value {
+        &fields["head"]["sha"]
+    }
+
+    /// Older versions have only the title.
+    fn is_draft(&self, fields: &Value) -> bool {
+        fields["draft"].as_bool().unwrap_or_else(|| fields["title"].as_str().is_some_and(is_draft_title))
+    }
+
+    fn was_draft(&self, body: &Value) -> Option<bool> {
+        body["changes"]["title"]["from"].as_str().map(is_draft_title)
+    }
+
+    fn fields_in<'a>(&self, body: &'a Value) -> &'a Value {
+        &body["pull_request"]
+    }
+
+    fn action(&self, body: &Value) -> Option<PullAction> {
+        github::action(body)
+    }
+
+    fn build_change(&self, body: &Value) -> Option<PullRequestEvent> {
+        github::build_change(self, body)
+    }
+
+    fn missed_event<'a>(&self, _client: &'a Client, change: MissedChange<'a>) -> EventFuture<'a> {
+        Box::pin(ready(Ok(missed_event(change))))
+    }
+}
+
+fn missed_event(change: MissedChange<'_>) -> Result<Value, &'static str> {
+    let mut body = github::event_body(change)?;
+    body["requested_reviewer"] = Value::Null;
+    body["commit_id"] = "".into();
+    body["review"] = Value::Null;
+    // Gitea reports a change of the draft mark as one of the title.
+    if let Some(title) = change.previous_title(DRAFT_PREFIXES) {
+        body["action"] = "edited".into();
+        body["changes"] = json!({ "title": { "from": title }, "added_labels": null, "removed_labels": null });
+    }
+    Ok(body)
+}
+
+fn is_draft_title(title: &str) -> bool {
+    without_prefix(title, DRAFT_PREFIXES).is_some()
+}

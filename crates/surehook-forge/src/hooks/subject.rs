@@ -1,0 +1,92 @@
+//! Reads which repository a webhook is about, and what has happened to it.
+
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use surehook_core::model::forge::ForgeKind;
+
+use super::json_of;
+use crate::dialect;
+
+/// The repository that a webhook is about.
+#[derive(Default, Deserialize)]
+pub struct Subject {
+    /// The forge's id.
+    pub id: Option<i64>,
+    /// With its owner.
+    #[serde(alias = "path_with_namespace")]
+    pub full_name: Option<String>,
+    pub(crate) web_url: Option<String>,
+    pub(crate) created_at: Option<Box<RawValue>>,
+    /// `None` for the events that change none of these.
+    #[serde(skip)]
+    pub change: Option<Change>,
+}
+
+/// A change to a repository that a listing or a fetch cannot always recognize.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Change {
+    /// With the name of the ref.
+    Pushed(String),
+    /// The repository itself was deleted.
+    Deleted,
+    /// With its new full name.
+    Transferred(String),
+}
+
+/// The fields of a body that can name a repository.
+pub(crate) struct NamedRepositories {
+    pub(crate) repository: Option<Subject>,
+    pub(crate) forkee: Option<Subject>,
+    pub(crate) project: Option<Subject>,
+    pub(crate) project_id: Option<i64>,
+}
+
+impl Subject {
+    /// Reads the body of the event `name`, which is JSON or a form. `None` for an event of the organization.
+    pub fn read(kind: ForgeKind, name: &str, body: &[u8]) -> serde_json::Result<Option<Self>> {
+        #[derive(Deserialize)]
+        struct Fields<'a> {
+            repository: Option<Subject>,
+            forkee: Option<Subject>,
+            project: Option<Subject>,
+            project_id: Option<i64>,
+            // These can have any type and size, so they are decoded only if they are strings.
+            #[serde(borrow)]
+            action: Option<&'a RawValue>,
+            event_name: Option<&'a RawValue>,
+            path_with_namespace: Option<&'a RawValue>,
+            r#ref: Option<&'a RawValue>,
+        }
+        let json = json_of(body);
+        let Fields { repository, forkee, project, project_id, action, event_name, path_with_namespace, r#ref } =
+            serde_json::from_slice(&json)?;
+        let text = |value: Option<&RawValue>| serde_json::from_str::<String>(value?.get()).ok();
+        let change = match (name, text(event_name.or(action)).as_deref()) {
+            ("repository", Some("deleted")) | ("project" | "system", Some("project_destroy")) => Some(Change::Deleted),
+            ("repository", Some("transferred")) => {
+                repository.as_ref().and_then(|moved| moved.full_name.clone()).map(Change::Transferred)
+            }
+            ("project" | "system", Some("project_transfer")) => text(path_with_namespace).map(Change::Transferred),
+            ("push" | "tag_push" | "system", _) => text(r#ref).map(Change::Pushed),
+            _ => None,
+        };
+        let subject = dialect::of(kind).subject(name, NamedRepositories { repository, forkee, project, project_id });
+        Ok(subject.map(|subject| Self { change, ..subject }))
+    }
+
+    /// GitHub's pushes have it in seconds, and its other events and Gitea's as text. GitLab's do not have it.
+    pub fn created_at(&self) -> Option<Timestamp> {
+        let json = self.created_at.as_ref()?.get();
+        match json.parse() {
+            Ok(seconds) => Timestamp::from_second(seconds).ok(),
+            Err(_) => serde_json::from_str::<String>(json).ok()?.parse().ok(),
+        }
+    }
+
+    /// The forge's address, if the body has the field `web_url`.
+    pub fn site_url(&self) -> Option<&str> {
+        let url = self.web_url.as_deref()?.strip_suffix(self.full_name.as_deref()?)?.strip_suffix('/')?;
+        url.bytes().all(|byte| byte.is_ascii_graphic()).then_some(url)
+    }
+}

@@ -1,0 +1,72 @@
+//! The facts about a kind of forge on which the code above this crate decides. Pure.
+
+use surehook_core::model::forge::ForgeKind;
+
+use crate::dialect;
+
+/// What a kind of forge has and does. Each dialect defines one.
+pub struct Profile {
+    /// Its name for people.
+    pub label: &'static str,
+    /// The address of the hosted service, if there is an obvious one.
+    pub default_url: Option<&'static str>,
+    /// Whether an organization can be inside another.
+    pub has_subgroups: bool,
+    /// Whether its API lists the deliveries of a webhook, and repeats them on request.
+    pub redelivers_hooks: bool,
+    /// Whether builds can also report check runs.
+    pub has_check_runs: bool,
+    /// Whether it lists the temporary forks of security advisories like other repositories.
+    pub has_advisory_forks: bool,
+    /// Whether it redirects a transferred repository's former name, even if the token cannot see the repository.
+    pub redirects_former_names: bool,
+    /// Whether a route of its API describes the token.
+    pub has_token_route: bool,
+    /// If each repository needs its own request for pull requests, each this many add one interval between comparisons.
+    pub compared_repositories_per_interval: usize,
+    /// What a token needs to see private repositories.
+    pub visibility_advice: &'static str,
+    /// Its webhooks.
+    pub hooks: HookProfile,
+}
+
+/// The webhooks of a kind of forge. Of each list of headers, the first that a request has counts.
+pub struct HookProfile {
+    pub(crate) event_headers: &'static [&'static str],
+    pub(crate) subtype_headers: &'static [&'static str],
+    pub(crate) delivery_id_headers: &'static [&'static str],
+    pub(crate) event_id_headers: &'static [&'static str],
+    /// Separated by whitespace.
+    pub(crate) relayed_events: &'static str,
+    /// The name of the event for pull requests.
+    pub pull_request_event: &'static str,
+    /// Whether a delivery that somebody repeats in the forge gets a new id.
+    pub replays_with_new_id: bool,
+    /// Whether it is common for each repository to have its own webhook, so that they fail one by one.
+    pub is_often_per_repository: bool,
+    /// Where to add the webhook of an organization.
+    pub place: fn(org: &str) -> String,
+    /// The values to enter besides the URL and the secret, one a line.
+    pub form_fields: &'static [&'static str],
+    /// The step that allows webhooks to a private host, or to the forge's own machine (`None`), if it needs one.
+    pub private_host_step: Option<fn(host: Option<&str>) -> String>,
+}
+
+impl Profile {
+    /// The profile of this kind.
+    pub fn of(kind: ForgeKind) -> &'static Self {
+        dialect::of(kind).profile()
+    }
+
+    /// The stored names of the kinds whose profile meets a condition, for `kind = ANY($1)`.
+    pub fn kinds_with(condition: impl Fn(&Self) -> bool) -> Vec<&'static str> {
+        ForgeKind::ALL.into_iter().filter(|kind| condition(Self::of(*kind))).map(ForgeKind::as_str).collect()
+    }
+}
+
+impl HookProfile {
+    /// The events of a repository that an endpoint can select, other than ref updates.
+    pub fn relayed_events(&'static self) -> impl Iterator<Item = &'static str> {
+        self.relayed_events.split_whitespace()
+    }
+}
