@@ -165,7 +165,7 @@ async fn rekey(
         )
     });
     let forges = forges.iter().map(|name| {
-        format!("Forge connection {name} lost its secrets. Replace them with: surehook forge set {name} --token-file FILE --rotate-hook-secret")
+        format!("Forge connection {name} lost its secrets. Replace them with: surehook forge set {name} --token-file FILE --rotate-hook-secret (for a GitHub App, use --app-key-file)")
     });
     let losses = endpoints.chain(remotes).chain(forges).collect();
     Ok((rekey, losses))

@@ -69,6 +69,11 @@ pub(crate) trait HookDialect {
         None
     }
 
+    /// Whether the webhook belongs to an app.
+    fn is_from_app(&self, _headers: &HeaderMap) -> bool {
+        false
+    }
+
     /// The subtype of the event for this change of a pull request, if it differs from the event's name.
     fn pull_subtype(&self, _action: PullAction) -> Option<&'static str> {
         None

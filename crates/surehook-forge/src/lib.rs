@@ -8,6 +8,7 @@
 
 mod api;
 mod cache;
+mod credential;
 mod dialect;
 mod gitea;
 mod github;
@@ -28,7 +29,6 @@ use std::sync::{Arc, LazyLock};
 
 use jiff::Timestamp;
 use parking_lot::Mutex;
-use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::{
     ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl, parse_owner,
@@ -36,6 +36,7 @@ use surehook_core::model::forge::{
 use uuid::Uuid;
 
 use self::api::Api;
+pub use self::credential::{AppKey, Credential};
 use self::dialect::Dialect;
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
@@ -68,20 +69,20 @@ pub struct Client {
 
 impl Client {
     /// A client that shares nothing, for settings that are not stored yet. It makes no request.
-    pub fn new(settings: &ForgeSettings, token: &SecretString) -> Self {
-        Self { api: Arc::new(Api::new(settings, token)), settings: Arc::new(settings.clone()) }
+    pub fn new(settings: &ForgeSettings, credential: &Credential) -> Self {
+        Self { api: Arc::new(Api::new(settings, credential)), settings: Arc::new(settings.clone()) }
     }
 
-    /// The client of a stored connection. It is replaced when the address or the token changes.
-    pub fn shared(connection_id: Uuid, settings: &ForgeSettings, token: &SecretString) -> Self {
-        let access = |of: &ForgeSettings| (api_url(of), of.allow_private, of.ca_certificates.clone());
+    /// The client of a stored connection. It is replaced when the address, the owner or the credential changes.
+    pub fn shared(connection_id: Uuid, settings: &ForgeSettings, credential: &Credential) -> Self {
+        let access = |of: &ForgeSettings| (api_url(of), of.org.clone(), of.allow_private, of.ca_certificates.clone());
         let mut clients = SHARED.lock();
-        let current = clients.get(&connection_id).filter(|client| {
-            access(&client.settings) == access(settings) && client.api.token.expose_secret() == token.expose_secret()
-        });
+        let current = clients
+            .get(&connection_id)
+            .filter(|client| access(&client.settings) == access(settings) && client.api.credential == *credential);
         let client = match current {
             Some(current) => Self { api: Arc::clone(&current.api), settings: Arc::new(settings.clone()) },
-            None => Self::new(settings, token),
+            None => Self::new(settings, credential),
         };
         clients.insert(connection_id, client.clone());
         client
@@ -111,7 +112,7 @@ impl Client {
         let dialect = self.dialect();
         let org = &self.settings.org;
         let listed = match self.list(&[dialect.organization_route(org)]).await {
-            Err(ForgeError::NotFound(_)) if !org.contains('/') => match self.list(&dialect.user_routes(org)).await {
+            Err(ForgeError::NotFound(_)) if !org.contains('/') => match self.repositories_of_user().await {
                 // A token for an organization need not read users, so the name is the likelier cause.
                 Err(ForgeError::Rejected(cause)) => Err(ForgeError::NotFound(format!("as a user: {cause}"))),
                 listed => listed,
@@ -167,6 +168,19 @@ impl Client {
         let dialect = self.dialect();
         let route = dialect.statuses_route(id, full_name, sha);
         self.api.newest(&route, dialect.paging(), None, |fields| dialect.status(fields), |status| status.id).await
+    }
+
+    /// An app is no user, so only its installation lists the private ones.
+    async fn repositories_of_user(&self) -> Result<Vec<ForgeRepository>, ForgeError> {
+        if self.api.credential.app_id().is_none() {
+            return self.list(&self.dialect().user_routes(&self.settings.org)).await;
+        }
+        let parse = |fields: &Value| self.parse_repository(fields);
+        let paging = self.dialect().paging();
+        let mut listed = self.api.list("/installation/repositories", paging, Some("repositories"), parse).await?;
+        listed.sort_by_key(|repository| repository.id);
+        listed.dedup_by_key(|repository| repository.id);
+        Ok(listed)
     }
 
     async fn list(&self, routes: &[String]) -> Result<Vec<ForgeRepository>, ForgeError> {

@@ -22,6 +22,10 @@ pub struct Profile {
     pub redirects_former_names: bool,
     /// Whether a route of its API describes the token.
     pub has_token_route: bool,
+    /// Whether an app's id and private key can take the place of a token.
+    pub has_apps: bool,
+    /// Whether a rate limit that its API reports can also apply to Git.
+    pub limits_git_with_api: bool,
     /// If each repository needs its own request for pull requests, each this many add one interval between comparisons.
     pub compared_repositories_per_interval: usize,
     /// What a token needs to see private repositories.

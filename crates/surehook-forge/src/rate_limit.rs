@@ -1,4 +1,4 @@
-//! Decides from a response how long to send no request. Pure.
+//! Decides from a response which requests to hold, and for how long. Pure.
 
 use std::time::Duration;
 
@@ -12,6 +12,25 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(3601);
 /// A smaller reset value is a number of seconds, as some proxies send it.
 const UNIX_TIME_MIN: u64 = 1_000_000_000;
+
+/// The routes that share a rate limit. GitHub limits each group by itself, and the other forges have only `General`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Allowance {
+    General,
+    Search,
+    /// The routes that take an app's JWT instead of a token.
+    App,
+}
+
+impl Allowance {
+    pub(super) fn of(route: &str) -> Self {
+        match Vec::from_iter(route.split('/').skip(1))[..] {
+            ["search", ..] => Self::Search,
+            ["app", ..] | ["orgs" | "users", _, "installation"] => Self::App,
+            _ => Self::General,
+        }
+    }
+}
 
 /// Whether the request was refused because of a rate limit. GitHub uses 403 both for that and for missing permissions.
 pub(super) fn is_refusal(status: StatusCode, headers: &HeaderMap, message: &str) -> bool {
@@ -33,11 +52,6 @@ pub(super) fn wait(headers: &HeaderMap, refusals: u32, now: Option<Timestamp>) -
     });
     let doubled = refusals.checked_sub(1).map(|repeats| DEFAULT_WAIT.saturating_mul(2_u32.saturating_pow(repeats)));
     requested.max(reset).or(doubled).map(|wait| wait.min(WAIT_MAX))
-}
-
-/// Whether a refusal concerns only an allowance of GitHub's API, and so neither Git nor its other allowances.
-pub(super) fn is_api_only(headers: &HeaderMap) -> bool {
-    headers.contains_key("x-ratelimit-remaining") && is_exhausted(headers)
 }
 
 fn is_exhausted(headers: &HeaderMap) -> bool {

@@ -57,7 +57,8 @@ impl Client {
             self.api.token_expiry.set(expires_at);
             return Ok(expires_at);
         }
-        let is_of_app = APP_TOKEN_PREFIXES.iter().any(|prefix| self.api.token.expose_secret().starts_with(prefix));
+        let secret = self.api.credential.secret().expose_secret();
+        let is_of_app = APP_TOKEN_PREFIXES.iter().any(|prefix| secret.starts_with(prefix));
         Ok(known.and_then(|known| known.expires_at).filter(|_| !is_of_app))
     }
 }

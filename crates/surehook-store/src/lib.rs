@@ -122,6 +122,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270102_build_filters",
     "20270103_owner_tokens",
     "20270103_manifest_references",
+    "20270103_github_apps",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -30,10 +30,12 @@ enum Pace {
 
 impl TestApp {
     /// Adds a connection to a mock, and waits for the first fetches. `settings` is the API's request without `url` and
-    /// `token`.
+    /// `token`. If it has an `app_id`, the connection gets no token.
     pub async fn add_forge(&self, mock: &MockForge, mut settings: Value) -> Result<Value, AppError> {
         settings["url"] = mock.url().into();
-        settings["token"] = TOKEN.into();
+        if settings["app_id"].is_null() {
+            settings["token"] = TOKEN.into();
+        }
         let saved = Box::pin(forges::add(&self.app, request(settings))).await?.value;
         Ok(view(SavedForge { forge: self.finish_first_fetches(saved.forge).await, ..saved }))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forge::{ForgeError, ForgeRepository, ForgeSettings};
 use surehook_core::model::message::Warning;
-use surehook_forge::{Client, Profile};
+use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::{Forge, access};
 
@@ -24,12 +24,19 @@ pub(crate) fn expiry_notice(expires_at: Option<Timestamp>, now: Timestamp) -> Op
 }
 
 /// A token without access to an organization gets no error: the forge lists the public repositories.
-pub(super) fn visibility_warning(settings: &ForgeSettings, listed: &[ForgeRepository]) -> Option<Warning> {
+pub(super) fn visibility_warning(
+    settings: &ForgeSettings,
+    credential: &Credential,
+    listed: &[ForgeRepository],
+) -> Option<Warning> {
     if listed.iter().any(|found| found.is_private) {
         return None;
     }
-    let advice = Profile::of(settings.kind).visibility_advice;
-    Some(format!("the token sees no private repository of {}; if there are any, {advice}", settings.org).into())
+    let (subject, advice) = match credential {
+        Credential::Token(_) => ("token", Profile::of(settings.kind).visibility_advice),
+        Credential::App(_) => ("app", "install it on all repositories"),
+    };
+    Some(format!("the {subject} sees no private repository of {}; if there are any, {advice}", settings.org).into())
 }
 
 /// Records when the token expires. A failed request leaves the earlier value, and the next listing repeats it.

@@ -1,4 +1,4 @@
-//! Forge connections, which follow every repository of an organization with one token and one inbound hook.
+//! Forge connections, which follow every repository of an organization with one credential and one inbound hook.
 //!
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
@@ -6,6 +6,7 @@ mod access;
 mod budget;
 pub mod comparison;
 mod coverage;
+mod credential;
 pub mod listing;
 mod push_hooks;
 mod reconcile;
@@ -26,8 +27,8 @@ use surehook_core::model::budget::Priority;
 use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning};
-use surehook_forge::Client;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, members, silence};
+use surehook_forge::{Client, Credential};
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, silence};
 use surehook_store::storages::{self, StorageStatus};
 use surehook_store::{remotes, repositories};
 use uuid::Uuid;
@@ -53,7 +54,7 @@ const WARNINGS_MAX: usize = 10;
 
 /// Adds a connection and registers its repositories, but does not clone them. Adds nothing unless they can be listed.
 pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge>, AppError> {
-    let (settings, token) = request.resolve(app)?;
+    let (settings, credential) = request.resolve(app)?;
     let name = request.name.as_str();
     require_unique(app, name, &settings, None).await?;
     app.open_storage().await?;
@@ -62,7 +63,7 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
     let insert = async {
         let now = super::time::now(app).await?;
         let listing =
-            Listing::read(&Client::new(&settings, &token), now).await.map_err(|error| listing_error(&error))?;
+            Listing::read(&Client::new(&settings, &credential), now).await.map_err(|error| listing_error(&error))?;
         let existing = listing
             .repositories
             .iter()
@@ -75,12 +76,13 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
         }
         budgets::plan(&transaction, id).await?;
         budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
-        forges::set_secret(&transaction, id, SecretKind::Credential, &token).await?;
+        credentials::write(&transaction, id, &credential).await?;
         forges::set_secret(&transaction, id, SecretKind::Hook, &hook_secret).await?;
         transaction.commit().await?;
-        Ok(access::visibility_warning(&settings, &listing.repositories))
+        Ok(access::visibility_warning(&settings, &credential, &listing.repositories))
     };
-    let visibility = app.audited("forge.add", name, audit_details(&settings), insert).await?;
+    let details = audit_details(&settings, credential.app_id());
+    let visibility = app.audited("forge.add", name, details, insert).await?;
     let mut saved = saved(app, id, name, true, Some(hook_secret)).await?;
     saved.warnings.extend(visibility);
     saved.warnings.extend(exposure(&settings));
@@ -101,23 +103,26 @@ pub async fn show(app: &App, name: &str) -> Result<ForgeView, AppError> {
     view(app, find(app, name).await?).await
 }
 
-/// Changes a connection and makes a listing due. A new token or new access settings are saved only if they work.
+/// Changes a connection and makes a listing due. A new credential or new access settings are saved only if they work.
 pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithWarnings<SavedForge>, AppError> {
     let Forge { connection_id: id, settings: current, .. } = find(app, name).await?;
-    let (settings, new_token) = request.resolve(current.clone())?;
+    let present_app_id = credentials::app_id(&app.database.session().await?, id).await?;
+    let new_credential = request.credential(&current, present_app_id)?;
+    let settings = request.resolve(current.clone())?;
     require_unique(app, name, &settings, Some(id)).await?;
     let hook_secret = request.rotate_hook_secret.then(generate_secret).transpose()?;
     let access = |of: &ForgeSettings| (of.org.clone(), of.allow_private, of.ca_certificates.clone());
-    let changes_access = new_token.is_some() || access(&settings) != access(&current);
+    let changes_access = new_credential.is_some() || access(&settings) != access(&current);
     let save = async {
         let mut visibility = None;
         if changes_access {
-            let token = match &new_token {
-                Some(token) => token.clone(),
-                None => token(app, id).await?,
+            let credential = match &new_credential {
+                Some(credential) => credential.clone(),
+                None => stored_credential(app, id).await?,
             };
-            let listed = Client::new(&settings, &token).repositories().await.map_err(|error| listing_error(&error))?;
-            visibility = access::visibility_warning(&settings, &listed);
+            let listed =
+                Client::new(&settings, &credential).repositories().await.map_err(|error| listing_error(&error))?;
+            visibility = access::visibility_warning(&settings, &credential, &listed);
         }
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
@@ -127,29 +132,26 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
         budgets::plan(&transaction, id).await?;
         forges::update(&transaction, id, &settings).await?;
         budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
-        if hook_secret.is_some() {
+        if let Some(secret) = &hook_secret {
+            forges::set_secret(&transaction, id, SecretKind::Hook, secret).await?;
             silence::reset(&transaction, id).await?;
             forges::access::forget_hook_source(&transaction, id).await?;
         }
-        if new_token.is_some() {
+        if let Some(credential) = &new_credential {
+            credentials::write(&transaction, id, credential).await?;
             forges::access::set_token_expiry(&transaction, id, None).await?;
-        }
-        for (kind, secret) in [(SecretKind::Credential, &new_token), (SecretKind::Hook, &hook_secret)] {
-            if let Some(secret) = secret {
-                forges::set_secret(&transaction, id, kind, secret).await?;
-            }
         }
         transaction.commit().await?;
         Ok(visibility)
     };
-    let mut details = audit_details(&settings);
-    details["token_changed"] = new_token.is_some().into();
+    let mut details = audit_details(&settings, new_credential.as_ref().map_or(present_app_id, Credential::app_id));
+    details["token_changed"] = new_credential.is_some().into();
     details["hook_rotated"] = hook_secret.is_some().into();
     let visibility = app.audited("forge.update", name, details, save).await?;
     let changes_coverage = !settings.paused && (changes_access || settings.excludes != current.excludes);
     let mut saved = saved(app, id, name, changes_coverage, hook_secret).await?;
     saved.warnings.extend(visibility);
-    saved.warnings.extend(new_token.and(exposure(&settings)));
+    saved.warnings.extend(new_credential.and(exposure(&settings)));
     let dropped =
         current.excludes.iter().filter(|glob| !settings.excludes.is_empty() && !settings.excludes.contains(glob));
     saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
@@ -202,7 +204,7 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
     let served = Vec::from_iter(served.map(|storage| storage.storage_id));
     let session = app.database.session().await?;
     if budgets::find(&session, id).await?.is_some_and(|account| account.is_token_rejected) {
-        return Err(AppError::unavailable("The forge has rejected the token."));
+        return Err(AppError::unavailable("The forge has rejected the token or app."));
     }
     let all = members::of(&session, &[id]).await?;
     let mut unserved = Vec::new();
@@ -249,17 +251,16 @@ pub(crate) async fn resume_listing(app: &App, name: &str) -> Result<(), AppError
     Ok(())
 }
 
-/// The stored token of a connection.
-pub(crate) async fn token(app: &App, connection_id: Uuid) -> Result<SecretString, AppError> {
-    forges::secret(&app.database.session().await?, connection_id, SecretKind::Credential).await?.ok_or_else(|| {
-        AppError::conflict("The connection's token was discarded.")
-            .hint("Set it with: surehook forge set NAME --token-file FILE")
+pub(crate) async fn stored_credential(app: &App, connection_id: Uuid) -> Result<Credential, AppError> {
+    credentials::read(&app.database.session().await?, connection_id).await?.ok_or_else(|| {
+        AppError::conflict("The connection's token or private key was discarded.")
+            .hint("Set it with --token-file or --app-key-file of: surehook forge set NAME")
     })
 }
 
 /// The names of the repositories that a connection with these settings would follow. Changes nothing.
-pub(crate) async fn preview(settings: &ForgeSettings, token: &SecretString) -> Result<Vec<String>, AppError> {
-    let listed = Client::new(settings, token).repositories().await;
+pub(crate) async fn preview(settings: &ForgeSettings, credential: &Credential) -> Result<Vec<String>, AppError> {
+    let listed = Client::new(settings, credential).repositories().await;
     let coverage = Coverage::of(settings);
     let names = listed
         .map_err(|error| listing_error(&error))?
@@ -337,11 +338,11 @@ pub(crate) async fn require_unique(
     Ok(())
 }
 
-fn audit_details(settings: &ForgeSettings) -> serde_json::Value {
+fn audit_details(settings: &ForgeSettings, app_id: Option<i64>) -> serde_json::Value {
     let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, clone_url_from, paused, .. } = settings;
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
-        "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused,
+        "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused, "app_id": app_id,
     })
 }
 

@@ -134,7 +134,8 @@ impl ConnectionHook {
             }
         }
         if let Some(is_from_organization) = request.is_from_organization {
-            access::record_hook_source(&session, id, is_from_organization).await?;
+            let is_from_own_app = request.is_from_app && forges::credentials::app_id(&session, id).await?.is_some();
+            access::record_hook_source(&session, id, is_from_organization || is_from_own_app).await?;
         }
         let target = locate(&session, &forge, mirror, &request).await?;
         silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;

@@ -1,18 +1,17 @@
-//! Requests about forge connections, and their validation. Those that carry a token do not implement `Debug`.
+//! Requests about forge connections, and their validation. Those that carry a credential do not implement `Debug`.
 
-use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::filter::Pattern;
 use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl};
 use surehook_core::model::message::{Part, Setting};
 use surehook_core::model::remote::Transport;
-use surehook_forge::{Profile, parse_org};
+use surehook_forge::{Credential, Profile, parse_org};
 use utoipa::ToSchema;
 
 use super::budget::AUTOMATIC_INTERVAL;
 use crate::access::Channel;
-use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged, merged_certificates};
+use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged_certificates};
 use crate::{App, AppError};
 
 const NAME_BYTES_MAX: usize = 100;
@@ -29,8 +28,15 @@ pub struct AddForge {
     pub url: Option<String>,
     /// The organization, group or user.
     pub org: String,
-    /// An access token that can list and clone the repositories.
-    pub token: String,
+    /// An access token that can list and clone the repositories. Required unless the connection uses a GitHub App.
+    pub token: Option<String>,
+    /// The id of a GitHub App that is installed in the organization.
+    // An older server rejects a field that it does not know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_id: Option<i64>,
+    /// That app's private key, as PEM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app_key: Option<String>,
     /// The time between polls of each repository. The default is 0, which leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Globs of the repositories to leave out, with or without the organization.
@@ -55,7 +61,15 @@ pub struct AddForge {
 pub struct UpdateForge {
     /// The new name of an organization that was renamed.
     pub org: Option<String>,
+    /// Replaces the token or the GitHub App.
     pub token: Option<String>,
+    /// Replaces the token or the GitHub App with this app. It needs `app_key`.
+    // An older server rejects a field that it does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app_id: Option<i64>,
+    /// A private key of the app, as PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub app_key: Option<String>,
     /// The time between polls of each repository. 0 leaves it to the request budget.
     pub interval_s: Option<i32>,
     /// Replaces all globs.
@@ -90,8 +104,8 @@ pub struct RemoveForge {
 }
 
 impl AddForge {
-    /// Validates the request without contacting the forge, and returns the settings and the token.
-    pub(crate) fn resolve(&self, app: &App) -> Result<(ForgeSettings, SecretString), AppError> {
+    /// Validates the request without contacting the forge, and returns the settings and the credential.
+    pub(crate) fn resolve(&self, app: &App) -> Result<(ForgeSettings, Credential), AppError> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
         let name = &self.name;
         if name.len() > NAME_BYTES_MAX
@@ -119,30 +133,38 @@ impl AddForge {
             clone_url_from: self.clone_url_from.unwrap_or_default(),
             paused: self.paused,
         };
-        let Self { org, token, interval_s, excludes, allow_private, ca_certificates, .. } = self.clone();
+        let Self { org, token, app_id, app_key, interval_s, excludes, allow_private, ca_certificates, .. } =
+            self.clone();
         let org = Some(org);
-        let token = Some(token);
         let excludes = Some(excludes);
-        let given =
-            UpdateForge { org, token, interval_s, excludes, allow_private, ca_certificates, ..UpdateForge::default() };
-        Ok((given.resolve(defaults)?.0, self.token.trim().to_owned().into()))
+        let given = UpdateForge {
+            org,
+            token,
+            app_id,
+            app_key,
+            interval_s,
+            excludes,
+            allow_private,
+            ca_certificates,
+            ..UpdateForge::default()
+        };
+        let credential = given.credential(&defaults, None)?.ok_or_else(|| {
+            let alternative =
+                if Profile::of(self.kind).has_apps { ", or a GitHub App's id and private key" } else { "" };
+            AppError::missing(Setting::Token, format!("The connection needs a token{alternative}."))
+        })?;
+        Ok((given.resolve(defaults)?, credential))
     }
 }
 
 impl UpdateForge {
-    /// Validates the request, and returns the new settings and the new token, if there is one.
-    pub(crate) fn resolve(&self, current: ForgeSettings) -> Result<(ForgeSettings, Option<SecretString>), AppError> {
-        let token = self.token.clone();
+    /// Validates the request except for its credential, and returns the new settings.
+    pub(crate) fn resolve(&self, current: ForgeSettings) -> Result<ForgeSettings, AppError> {
         let ca_certificates = self.ca_certificates.clone();
-        if token.as_ref().is_some_and(|token| token.trim().is_empty()) {
-            return Err(AppError::invalid("The token is empty.")
-                .about(Setting::Token)
-                .hint("Create an access token in the forge."));
-        }
         let transport = if current.url.as_str().starts_with("https:") { Transport::Https } else { Transport::Http };
-        RemoteAccess { token, ca_certificates, ..RemoteAccess::default() }.check(transport)?;
+        RemoteAccess { ca_certificates, ..RemoteAccess::default() }.check(transport)?;
         let org = parse_org(current.kind, self.org.as_ref().unwrap_or(&current.org));
-        let settings = ForgeSettings {
+        Ok(ForgeSettings {
             org: org
                 .map_err(|reason| AppError::invalid(format!("Invalid organization: {reason}.")).about(Setting::Org))?,
             interval_s: match self.interval_s {
@@ -155,8 +177,7 @@ impl UpdateForge {
             clone_url_from: self.clone_url_from.unwrap_or(current.clone_url_from),
             paused: self.paused.unwrap_or(current.paused),
             ..current
-        };
-        Ok((settings, merged(self.token.as_deref(), None)))
+        })
     }
 }
 

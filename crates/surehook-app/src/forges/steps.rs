@@ -9,6 +9,13 @@ pub struct HookSetup<'a> {
     pub kind: ForgeKind,
     pub url: &'a str,
     pub secret: &'a str,
+    /// Whether the connection uses a GitHub App, which has a webhook of its own.
+    pub is_for_app: bool,
+}
+
+/// Whether a connection to this kind of forge can use an app instead of a token.
+pub fn accepts_app(kind: ForgeKind) -> bool {
+    Profile::of(kind).has_apps
 }
 
 /// The name and the label of each kind of forge, those with a hosted service first.
@@ -57,7 +64,14 @@ pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
 }
 
 fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
-    let HookSetup { kind, url, secret } = hook;
+    let HookSetup { kind, url, secret, is_for_app } = hook;
+    if *is_for_app {
+        return format!(
+            "Activate the webhook in the app's settings, and subscribe to its events under \"Permissions & events\".\n\
+             The secret is not shown again.\n  URL:    {url}\n  Secret: {secret}\n  \
+             Events: Push, Pull request, Repository, Status and Check run"
+        );
+    }
     let HookProfile { place, form_fields, .. } = &Profile::of(*kind).hooks;
     let (place, fields) = (place(org), form_fields.join("\n  "));
     format!(
@@ -90,7 +104,7 @@ mod tests {
             (Gitlab, "0.0.0.0", &["public_url", "GitLab Free"]),
         ] {
             let url = format!("http://{host}/-/hooks/1");
-            let steps = after_adding("acme", &HookSetup { kind, url: &url, secret: "s3cret" });
+            let steps = after_adding("acme", &HookSetup { kind, url: &url, secret: "s3cret", is_for_app: false });
             assert_eq!(Vec::from_iter(optional.into_iter().filter(|text| steps.contains(text))), expected, "{steps}");
             assert_eq!(steps.matches(&format!("--repo 'acme/*' --format {kind} ")).count(), 2, "{steps}");
             assert!(!steps.contains("--event-type push"), "only one endpoint may receive the pushes: {steps}");

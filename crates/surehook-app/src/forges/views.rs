@@ -1,4 +1,4 @@
-//! The views of a forge connection. None contains its token.
+//! The views of a forge connection. None contains its token or private key.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
-use surehook_store::forges::{Forge, Unfollowed, silence};
+use surehook_store::forges::{Forge, Unfollowed, credentials, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -46,6 +46,9 @@ pub struct ForgeView {
     pub url: String,
     /// The organization, group or user.
     pub org: String,
+    /// The GitHub App that it authenticates as. Null if it has a token.
+    #[serde(default)]
+    pub app_id: Option<i64>,
     /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected` or `hooks_silent`.
     #[schema(value_type = String)]
     pub status: OpenEnum<ForgeHealth>,
@@ -148,6 +151,7 @@ impl ForgeView {
         let mut view = Self::new(forge, &members, silent, invisible);
         view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
         view.token_expires_at = access::token_expiry(client, view.connection_id).await?;
+        view.app_id = credentials::app_id(client, view.connection_id).await?;
         Ok(view)
     }
 
@@ -178,6 +182,7 @@ impl ForgeView {
             kind: settings.kind,
             url: settings.url.as_str().to_owned(),
             org: settings.org,
+            app_id: None,
             status: status.into(),
             interval_s: settings.interval_s,
             budget: ForgeBudget::default(),

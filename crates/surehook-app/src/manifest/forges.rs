@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use secrecy::{ExposeSecret as _, SecretString};
+use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
 use surehook_core::model::forge::{CloneUrlFrom, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning, WarningCode};
-use surehook_store::forges::{self as rows, SecretKind, budgets};
+use surehook_forge::Credential;
+use surehook_store::forges::{self as rows, budgets, credentials};
 
 use super::document::Entry;
 use super::plan::{Plan, Step};
@@ -20,13 +21,13 @@ pub(super) const NAME: &str = "name";
 
 pub(super) fn defaults() -> Values {
     members(json!({
-        "kind": null, "url": null, "org": null, "token": null,
+        "kind": null, "url": null, "org": null, "token": null, "app_id": null, "app_key": null,
         "interval_s": AUTOMATIC_INTERVAL, "excludes": [], "allow_private": false, "ca_certificates": "",
         "clone_url_from": CloneUrlFrom::default(),
     }))
 }
 
-fn describe(settings: &ForgeSettings, token: Option<&SecretString>, is_interval_chosen: bool) -> Values {
+fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interval_chosen: bool) -> Values {
     let ForgeSettings {
         kind,
         url,
@@ -39,8 +40,11 @@ fn describe(settings: &ForgeSettings, token: Option<&SecretString>, is_interval_
         paused: _,
     } = settings;
     let interval_s = if is_interval_chosen { *interval_s } else { AUTOMATIC_INTERVAL };
+    let secret = credential.map(|credential| credential.secret().expose_secret());
+    let app_id = credential.and_then(Credential::app_id);
+    let (token, app_key) = if app_id.is_some() { (None, secret) } else { (secret, None) };
     members(json!({
-        "kind": kind, "url": url.as_str(), "org": org, "token": token.map(SecretString::expose_secret),
+        "kind": kind, "url": url.as_str(), "org": org, "token": token, "app_id": app_id, "app_key": app_key,
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
         "clone_url_from": clone_url_from,
     }))
@@ -50,9 +54,9 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
     let session = app.database.session().await?;
     let mut all = Vec::new();
     for forge in rows::list(&session).await? {
-        let token = rows::secret(&session, forge.connection_id, SecretKind::Credential).await?;
+        let credential = credentials::read(&session, forge.connection_id).await?;
         let is_chosen = budgets::is_interval_chosen(&session, forge.connection_id).await?;
-        all.push((forge.name, describe(&forge.settings, token.as_ref(), is_chosen)));
+        all.push((forge.name, describe(&forge.settings, credential.as_ref(), is_chosen)));
     }
     Ok(all)
 }
@@ -124,9 +128,9 @@ pub(super) async fn check(
     plan: &mut Plan,
 ) -> Result<Values, AppError> {
     let add = add_request(name, values)?;
-    let (settings, token) = add.resolve(app)?;
+    let (settings, credential) = add.resolve(app)?;
     let is_chosen = add.interval_s.is_some_and(|interval_s| interval_s != AUTOMATIC_INTERVAL);
-    let mut wanted = describe(&settings, Some(&token), is_chosen);
+    let mut wanted = describe(&settings, Some(&credential), is_chosen);
     wanted.extend(old_name(stored).map(|_| (NAME.to_owned(), Value::from(name))));
     plan.orgs.push(settings.org.clone());
     let own = rows::find_by_name(&app.database.session().await?, old_name(stored).unwrap_or(name)).await?;
@@ -150,7 +154,7 @@ pub(super) async fn check(
         plan.add_unlisted_org(&wanted);
     } else if needs_probe {
         app.open_storage().await?;
-        let listed = forges::preview(&settings, &token).await?;
+        let listed = forges::preview(&settings, &credential).await?;
         plan.previewed_forges.extend(own_id);
         if own.is_none_or(|forge| !forge.settings.paused) {
             plan.new_repositories.extend(listed);

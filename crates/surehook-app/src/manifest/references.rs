@@ -85,7 +85,8 @@ fn is_redirected(entry: &Entry, stored: &Values) -> bool {
 /// Whether the server at the URL receives this value itself. Most formats only sign with their secret.
 pub(super) fn is_sent(key: &str, stored: &Values) -> bool {
     match key {
-        "token" | "ssh_key" => true,
+        // A server can use the JWT that an app's key signs for it.
+        "token" | "ssh_key" | "app_key" => true,
         "secret" | "secret_next" => matches!(text(stored, "format"), Some("gitlab" | PAGERDUTY)),
         _ => key.starts_with(HEADER_PREFIX),
     }

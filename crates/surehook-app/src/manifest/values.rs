@@ -18,7 +18,7 @@ pub(super) type Values = BTreeMap<String, Value>;
 /// Each header is a setting of its own, so that it can be a reference.
 pub(super) const HEADER_PREFIX: &str = "headers.";
 /// These can only be references.
-pub(super) const SECRET_KEYS: [&str; 5] = ["secret", "secret_next", "token", "ssh_key", "client_key"];
+pub(super) const SECRET_KEYS: [&str; 6] = ["secret", "secret_next", "token", "app_key", "ssh_key", "client_key"];
 
 /// The members of a JSON object.
 pub(super) fn members(object: Value) -> Values {

@@ -1,5 +1,6 @@
 //! Exporting and applying manifests.
 
+mod apps;
 mod input;
 mod lifecycle;
 mod owners;

@@ -215,9 +215,10 @@ pub struct ForgeStatus {
     pub origin: StatusOrigin,
 }
 
-/// A webhook of a GitHub organization.
+/// A webhook of a GitHub organization or app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hook {
+    /// For the webhook of an app, minus the app's id.
     pub id: i64,
     pub url: String,
     pub is_active: bool,

@@ -19,6 +19,8 @@ const PROFILE: Profile = Profile {
     has_advisory_forks: false,
     redirects_former_names: true,
     has_token_route: false,
+    has_apps: false,
+    limits_git_with_api: true,
     compared_repositories_per_interval: 50,
     visibility_advice: "the token must not be limited to public ones, and its account must be able to read them",
     hooks: hooks::PROFILE,

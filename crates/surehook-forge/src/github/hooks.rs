@@ -44,6 +44,10 @@ impl HookDialect for Github {
     fn is_from_organization(&self, headers: &HeaderMap) -> Option<bool> {
         Some(headers.get("x-github-hook-installation-target-type").is_none_or(|source| source == "organization"))
     }
+
+    fn is_from_app(&self, headers: &HeaderMap) -> bool {
+        headers.get("x-github-hook-installation-target-type").is_some_and(|source| source == "integration")
+    }
 }
 
 /// The account that made a ref update, also on Gitea.

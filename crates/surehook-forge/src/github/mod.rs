@@ -26,6 +26,8 @@ const PROFILE: Profile = Profile {
     has_advisory_forks: true,
     redirects_former_names: false,
     has_token_route: false,
+    has_apps: true,
+    limits_git_with_api: false,
     compared_repositories_per_interval: 50,
     visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
         a classic one the scope repo",
@@ -139,11 +141,30 @@ impl Client {
         }
     }
 
-    /// The organization's webhook whose URL contains `marker`, preferring an active one. GitHub only.
+    /// The webhook whose URL contains `marker`: the app's own, or else one of the organization. GitHub only.
     ///
-    /// The error is [`ForgeError::NotFound`] for a user, and that or [`ForgeError::Rejected`] if the token cannot manage
-    /// hooks.
+    /// The error is [`ForgeError::NotFound`] for a user's token, and that or [`ForgeError::Rejected`] if the credential
+    /// cannot manage hooks.
     pub async fn find_hook(&self, marker: &str) -> Result<Option<Hook>, ForgeError> {
+        let Some(app_id) = self.api.credential.app_id() else { return self.organization_hook(marker).await };
+        let url = match self.api.get("/app/hook/config", |fields| Some(text(&fields["url"]))).await {
+            Err(ForgeError::NotFound(_)) => None,
+            config => config?.body,
+        };
+        if let Some(url) = url.filter(|url| url.contains(marker)) {
+            // GitHub gives it no id and no state. It is as old as the app, so it may have had another URL before.
+            return Ok(Some(Hook { id: -app_id, url, is_active: true, created_at: Some(jiff::Timestamp::UNIX_EPOCH) }));
+        }
+        match self.organization_hook(marker).await {
+            Err(error @ (ForgeError::NotFound(_) | ForgeError::Rejected(_))) => Err(ForgeError::Rejected(
+                format!("the app's own webhook does not have the connection's hook URL, and {error}").into(),
+            )),
+            found => found,
+        }
+    }
+
+    /// Prefers an active one.
+    async fn organization_hook(&self, marker: &str) -> Result<Option<Hook>, ForgeError> {
         let parse = |fields: &Value| {
             let id = fields["id"].as_i64()?;
             let url = text(&fields["config"]["url"]).unwrap_or_default();
@@ -156,7 +177,7 @@ impl Client {
     /// Up to 100 deliveries of a hook: the newest, or those at the cursor of an earlier page. GitHub only.
     pub async fn deliveries(&self, hook_id: i64, cursor: Option<&str>) -> Result<DeliveryPage, ForgeError> {
         let cursor = cursor.map(|cursor| format!("&cursor={}", escaped(cursor))).unwrap_or_default();
-        let route = format!("/orgs/{}/hooks/{hook_id}/deliveries?per_page={}{cursor}", self.settings.org, PAGING.size);
+        let route = format!("{}/deliveries?per_page={}{cursor}", self.hook_route(hook_id), PAGING.size);
         let page = self.api.get(&route, |body| Vec::<HookDelivery>::deserialize(body).ok()).await?;
         let cursor_in = |query: String| {
             let cursor = url::form_urlencoded::parse(query.as_bytes()).find(|(name, _)| name == "cursor");
@@ -168,7 +189,11 @@ impl Client {
 
     /// Requests a delivery again. GitHub sends it later, with the same `guid`. GitHub only.
     pub async fn redeliver(&self, hook_id: i64, delivery_id: i64) -> Result<(), ForgeError> {
-        self.api.post(&format!("/orgs/{}/hooks/{hook_id}/deliveries/{delivery_id}/attempts", self.settings.org)).await
+        self.api.post(&format!("{}/deliveries/{delivery_id}/attempts", self.hook_route(hook_id))).await
+    }
+
+    fn hook_route(&self, hook_id: i64) -> String {
+        if hook_id < 0 { "/app/hook".to_owned() } else { format!("/orgs/{}/hooks/{hook_id}", self.settings.org) }
     }
 }
 

@@ -19,6 +19,8 @@ const PROFILE: Profile = Profile {
     has_advisory_forks: false,
     redirects_former_names: false,
     has_token_route: true,
+    has_apps: false,
+    limits_git_with_api: true,
     // Comparisons must leave most of the connection's request budget to the polls.
     compared_repositories_per_interval: 15,
     visibility_advice: "the token's account needs the role Reporter",

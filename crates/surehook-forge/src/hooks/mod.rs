@@ -26,7 +26,8 @@ pub const FORM_PREFIX: &[u8] = b"payload=";
 /// Capture sends these, from the mirror. GitLab's system hooks include pushes.
 pub const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
 /// These can change the list of repositories.
-const LISTING_EVENTS: [&str; 4] = ["repository", "fork", "project", "subgroup"];
+const LISTING_EVENTS: [&str; 6] =
+    ["repository", "fork", "project", "subgroup", "installation", "installation_repositories"];
 
 /// What a request says about its event.
 pub struct ReceivedHook<'a> {
@@ -40,6 +41,8 @@ pub struct ReceivedHook<'a> {
     pub event_id: Option<&'a str>,
     /// Whether the webhook is configured for the whole organization. `None` if the forge does not say.
     pub is_from_organization: Option<bool>,
+    /// Whether the webhook belongs to an app.
+    pub is_from_app: bool,
     /// `None` for an event of the organization.
     pub subject: Option<Subject>,
     /// The ref update that it reports.
@@ -87,6 +90,7 @@ impl<'a> ReceivedHook<'a> {
             delivery_id: first_header(headers, profile.delivery_id_headers),
             event_id: first_header(headers, profile.event_id_headers),
             is_from_organization: dialect.is_from_organization(headers),
+            is_from_app: dialect.is_from_app(headers),
             push: is_ref_update.then(|| PushHook::read(dialect, &name, &outline)),
             pull: if is_pull_request { PullHook::read(dialect, &outline) } else { None },
             name,

@@ -1,5 +1,7 @@
 //! The conformance suite: every dialect against its mock. GitHub's own parts are at the end.
 
+mod apps;
+
 use std::time::Duration;
 
 use jiff::SignedDuration;

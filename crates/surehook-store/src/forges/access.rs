@@ -39,13 +39,14 @@ pub async fn set_token_expiry(
     client.execute(sql, &[&connection_id, &expires_at]).await.map(drop)
 }
 
-/// False if GitHub's webhooks come only from repositories or an app, or none has arrived since the secret was replaced.
+/// False if GitHub's webhooks come only from repositories or another app, or none has arrived since the secret was replaced.
 pub async fn expects_organization_hook(client: &impl Sql, connection_id: Uuid) -> Result<bool, DatabaseError> {
     let sql = "SELECT NOT EXISTS (SELECT FROM forge_access WHERE connection_id = $1 AND NOT has_organization_hook)";
     Ok(client.query_one(sql, &[&connection_id]).await?.try_get(0)?)
 }
 
 /// Records where a webhook of GitHub came from. That of a repository says nothing against one of the organization.
+/// The webhook of the connection's own app counts as the organization's.
 pub async fn record_hook_source(
     client: &impl Sql,
     connection_id: Uuid,

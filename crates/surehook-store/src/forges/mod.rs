@@ -3,6 +3,7 @@
 pub mod access;
 pub mod budgets;
 pub mod comparisons;
+pub mod credentials;
 pub mod hints;
 pub mod identities;
 pub mod listings;
@@ -96,16 +97,16 @@ impl Forge {
         PollSchedule::new(self.settings.interval_s, self.failures)
     }
 
-    /// The API client with the stored token, which the whole process shares. The inner error: there is no token.
+    /// The API client with the stored credential, which the whole process shares. The inner error: there is none.
     ///
     /// Each request takes a session to charge the connection's budget, so the caller should hold none.
     pub async fn client(&self, database: &Database) -> Result<Result<Client, ForgeError>, DatabaseError> {
         let connection_id = self.connection_id;
-        let token = secret(&database.session().await?, connection_id, SecretKind::Credential).await?;
+        let credential = credentials::read(&database.session().await?, connection_id).await?;
         let meter = Arc::new(ApiMeter { database: database.clone(), connection_id });
-        Ok(match token {
-            Some(token) => Ok(Client::shared(connection_id, &self.settings, &token).metered(meter)),
-            None => Err(ForgeError::Rejected("the token was discarded with a lost master key".into())),
+        Ok(match credential {
+            Some(credential) => Ok(Client::shared(connection_id, &self.settings, &credential).metered(meter)),
+            None => Err(ForgeError::Rejected("the token or private key was discarded with a lost master key".into())),
         })
     }
 }

@@ -14,6 +14,9 @@ use uuid::Uuid;
 pub enum SecretKind {
     /// The HTTP token or SSH private key.
     Credential,
+    /// The private key of a connection's GitHub App.
+    #[strum(serialize = "app_key")]
+    AppKey,
     /// Verifies inbound webhooks.
     Hook,
 }
@@ -93,6 +96,12 @@ impl Table {
         let sql = format!("SELECT {key}, kind, key_id, secret FROM {name} WHERE {key} = $1 AND kind = $2");
         let row = client.query_opt(&sql, &[&id, &kind.as_ref()]).await?;
         row.map(|row| self.decrypt(client, &row)).transpose()
+    }
+
+    pub(crate) async fn contains(self, client: &impl Sql, id: Uuid, kind: SecretKind) -> Result<bool, DatabaseError> {
+        let Self { name, key, .. } = self;
+        let sql = format!("SELECT FROM {name} WHERE {key} = $1 AND kind = $2");
+        Ok(client.query_opt(&sql, &[&id, &kind.as_ref()]).await?.is_some())
     }
 
     pub(crate) async fn store(

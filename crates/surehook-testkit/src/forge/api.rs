@@ -10,30 +10,30 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Dialect::{Gitea, Github, Gitlab};
-use super::{Fault, Repository, State, bodies, hooks, pulls, repositories};
+use super::{Fault, Repository, State, apps, bodies, hooks, pulls, repositories};
 use crate::receiver::{MockResponse, Request};
 
 const USERS: [&str; 2] = ["ada", "bob"];
 const DELIVERY_WINDOW: SignedDuration = SignedDuration::from_hours(72);
 
-struct Reply {
-    code: u16,
-    headers: Vec<(&'static str, String)>,
-    body: Value,
+pub(super) struct Reply {
+    pub(super) code: u16,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Value,
 }
 
 impl Reply {
-    fn ok(body: Value) -> Self {
+    pub(super) fn ok(body: Value) -> Self {
         Self { code: 200, headers: Vec::new(), body }
     }
 
-    fn error(code: u16, message: &str) -> Self {
+    pub(super) fn error(code: u16, message: &str) -> Self {
         Self { code, ..Self::ok(json!({ "message": message })) }
     }
 }
 
-struct Call<'a> {
-    request: &'a Request,
+pub(super) struct Call<'a> {
+    pub(super) request: &'a Request,
     path: &'a str,
     query: &'a str,
 }
@@ -47,7 +47,7 @@ impl Call<'_> {
         self.parameter(name)?.parse().ok().filter(|number| *number > 0)
     }
 
-    fn has_token(&self, token: &str) -> bool {
+    pub(super) fn has_token(&self, token: &str) -> bool {
         match self.request.header("authorization").and_then(|value| value.split_once(' ')) {
             Some(("Basic", encoded)) => base64::engine::general_purpose::STANDARD
                 .decode(encoded)
@@ -87,7 +87,7 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
     if let Some(route) = route {
         let reply = match call.has_token(&state.token) {
             true => metered(&mut state, &call, |state| dispatch(shared, state, &call, route)),
-            false => Reply::error(401, "Bad credentials"),
+            false => apps::respond(shared, &mut state, &call, route),
         };
         let expiry = state.expiry_header();
         let date = state.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
@@ -101,7 +101,7 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
         return MockResponse::Status { code: reply.code, headers, body };
     }
     let Some((name, rest)) = path[1..].split_once(".git/") else { return MockResponse::status(404) };
-    if !call.has_token(&state.token) {
+    if !call.has_token(&state.token) && !apps::may_fetch(&state, &call) {
         return MockResponse::with_header(401, "WWW-Authenticate", "Basic realm=\"forge\"");
     }
     if let Some(refusal) = state.meter_git(path) {
@@ -121,14 +121,15 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
 }
 
 /// Applies the rate limits and the ETag.
-fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(&State) -> Option<Reply>) -> Reply {
+pub(super) fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(&State) -> Option<Reply>) -> Reply {
     let now = Instant::now();
     let seconds_until = |time: Instant| time.saturating_duration_since(now).as_secs() + 1;
     state.renew_allowance();
     let refusal = if state.dialect == Github { 403 } else { 429 };
-    let mut reply = if state.throttled_until > now {
+    let throttled_until = state.throttle_end(call.path);
+    let mut reply = if throttled_until > now {
         state.counts.refused += 1;
-        let headers = vec![("Retry-After", seconds_until(state.throttled_until).to_string())];
+        let headers = vec![("Retry-After", seconds_until(throttled_until).to_string())];
         Reply { headers, ..Reply::error(refusal, "Secondary rate limit exceeded") }
     } else if state.allowance.0 == 0 {
         state.counts.refused += 1;
@@ -158,7 +159,7 @@ fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(&State) -> 
 }
 
 /// `None` is 404.
-fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &str) -> Option<Reply> {
+pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &str) -> Option<Reply> {
     let by_id = |id: &str| visible(state).find(|repository| repository.id.to_string() == id);
     let by_name = |owner: &str, name: &str| named(state, &format!("{owner}/{name}"));
     let is_hook = |org: &str, id: &str| is_organization(state, org) && state.hook.is_some() && id == "1";
@@ -199,12 +200,7 @@ fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_>, route: &
         }
         (Github, "GET", &["orgs", org, "hooks", id, "deliveries"]) if is_hook(org, id) => deliveries(state, call),
         (Github, "POST", &["orgs", org, "hooks", id, "deliveries", delivery, "attempts"]) if is_hook(org, id) => {
-            let first = recent_deliveries(state).find(|found| found.id.to_string() == delivery)?.clone();
-            let shared = Arc::clone(shared);
-            #[expect(clippy::disallowed_methods, reason = "the task ends with the mock's runtime")]
-            let _redelivery =
-                tokio::spawn(async move { hooks::send(&shared, first.guid, first.event, first.body, true).await });
-            Reply { code: 202, ..Reply::ok(json!({})) }
+            redeliver(shared, state, delivery)?
         }
         (Gitlab, "GET", &["personal_access_tokens", "self"]) => {
             Reply::ok(json!({ "expires_at": state.grant.expires_at.map(|at| at.strftime("%F").to_string()) }))
@@ -271,12 +267,12 @@ fn name_below<'a>(repository: &'a Repository, owner: &str) -> Option<&'a str> {
     rest.strip_prefix('/').filter(|_| start.eq_ignore_ascii_case(owner))
 }
 
-fn is_organization(state: &State, name: &str) -> bool {
+pub(super) fn is_organization(state: &State, name: &str) -> bool {
     let has_repository = || state.repositories.iter().any(|repository| name_below(repository, name).is_some());
     name == "acme" || (!USERS.contains(&name) && has_repository())
 }
 
-fn listing(state: &State, call: &Call<'_>, owner: &str, is_shown: impl Fn(&Repository) -> bool) -> Reply {
+pub(super) fn listing(state: &State, call: &Call<'_>, owner: &str, is_shown: impl Fn(&Repository) -> bool) -> Reply {
     let has_subgroups = call.parameter("include_subgroups") == Some("true");
     let is_owned =
         |found: &Repository| name_below(found, owner).is_some_and(|name| has_subgroups || !name.contains('/'));
@@ -304,13 +300,23 @@ fn page<T>(state: &State, call: &Call<'_>, items: Vec<T>, render: impl Fn(&T) ->
     reply
 }
 
+/// Sends a delivery again, after the response. `None` if it is unknown or too old.
+pub(super) fn redeliver(shared: &Arc<Mutex<State>>, state: &State, id: &str) -> Option<Reply> {
+    let first = recent_deliveries(state).find(|found| found.id.to_string() == id)?.clone();
+    let shared = Arc::clone(shared);
+    #[expect(clippy::disallowed_methods, reason = "the task ends with the mock's runtime")]
+    let _redelivery =
+        tokio::spawn(async move { hooks::send(&shared, first.guid, first.event, first.body, true).await });
+    Some(Reply { code: 202, ..Reply::ok(json!({})) })
+}
+
 /// Newest first.
 fn recent_deliveries(state: &State) -> impl Iterator<Item = &hooks::Delivery> {
     let oldest = state.now() - DELIVERY_WINDOW;
     state.deliveries.iter().rev().filter(move |delivery| delivery.delivered_at >= oldest)
 }
 
-fn deliveries(state: &State, call: &Call<'_>) -> Reply {
+pub(super) fn deliveries(state: &State, call: &Call<'_>) -> Reply {
     let newest_id =
         call.parameter("cursor").and_then(|cursor| cursor.strip_prefix("v1_")?.parse().ok()).unwrap_or(i64::MAX);
     let mut found = recent_deliveries(state).filter(|delivery| delivery.id <= newest_id);

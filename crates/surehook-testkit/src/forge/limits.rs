@@ -19,6 +19,12 @@ impl MockForge {
         self.state.lock().git_operations_max = operations;
     }
 
+    /// Refuses only searches for this long, with `Retry-After`. GitHub's searches get secondary limits while their
+    /// allowance remains (hub4j/github-api#1842, rymndhng/release-on-push-action#73).
+    pub fn throttle_searches(&self, duration: Duration) {
+        self.state.lock().searches_throttled_until = Instant::now() + duration;
+    }
+
     /// Advances the forge's clock, and the windows of its rate limits with it.
     pub fn pass_time(&self, duration: Duration) {
         let earlier = |time: Instant| time.checked_sub(duration).unwrap_or_else(Instant::now);
@@ -26,10 +32,17 @@ impl MockForge {
         state.clock_offset += SignedDuration::try_from(duration).expect("a short duration");
         state.allowance.1 = earlier(state.allowance.1);
         state.throttled_until = earlier(state.throttled_until);
+        state.searches_throttled_until = earlier(state.searches_throttled_until);
     }
 }
 
 impl State {
+    /// The end of the secondary limit on a path of the API.
+    pub(super) fn throttle_end(&self, path: &str) -> Instant {
+        let is_search = path.starts_with("/api/v3/search/");
+        if is_search { self.throttled_until.max(self.searches_throttled_until) } else { self.throttled_until }
+    }
+
     /// Starts a new hour if the previous one has ended.
     pub(super) fn renew_allowance(&mut self) {
         let now = Instant::now();

@@ -4,6 +4,7 @@
 //! organization. The token belongs to `ada`.
 
 mod api;
+mod apps;
 mod bodies;
 mod hooks;
 mod limits;
@@ -21,6 +22,8 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
+use self::apps::App;
+pub use self::apps::{APP_ID, APP_KEY, Installation, OTHER_APP_KEY};
 pub use self::hooks::Delivery;
 use self::limits::{GIT_OPERATIONS_MAX, HOURLY_ALLOWANCE};
 pub use self::pulls::PullRequest;
@@ -99,6 +102,7 @@ struct State {
     directory: tempfile::TempDir,
     token: String,
     grant: TokenGrant,
+    app: Option<App>,
     repositories: Vec<Repository>,
     last_id: i64,
     page_size_max: usize,
@@ -107,6 +111,7 @@ struct State {
     /// The requests that remain, and when the allowance is renewed.
     allowance: (u32, Instant),
     throttled_until: Instant,
+    searches_throttled_until: Instant,
     /// The starts of those in the last minute.
     git_operations: Vec<Timestamp>,
     git_operations_max: usize,
@@ -152,6 +157,7 @@ impl MockForge {
             directory: tempfile::Builder::new().prefix("surehook-forge-").tempdir().expect("a temporary directory"),
             token: TOKEN.into(),
             grant: TokenGrant::default(),
+            app: None,
             repositories: Vec::new(),
             last_id: 100,
             page_size_max: if dialect == Dialect::Gitea { 50 } else { 100 },
@@ -159,6 +165,7 @@ impl MockForge {
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),
             throttled_until: Instant::now(),
+            searches_throttled_until: Instant::now(),
             git_operations: Vec::new(),
             git_operations_max: GIT_OPERATIONS_MAX,
             clock_offset: SignedDuration::ZERO,

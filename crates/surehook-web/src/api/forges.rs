@@ -29,9 +29,9 @@ async fn show(Admin(app): Admin, Path(name): Path<String>) -> Reply<ForgeView> {
     ok(forges::show(&app, &name).await?)
 }
 
-/// Change a connection's token, exclusions or interval, or pause it
+/// Change a connection's credential, exclusions or interval, or pause it
 ///
-/// A new token or new access settings are saved only if they work.
+/// A new credential or new access settings are saved only if they work.
 #[utoipa::path(patch, path = "/forges/{name}", params(("name" = String, Path)), request_body = UpdateForge,
     responses((status = 200, body = WithWarnings<SavedForge>)))]
 async fn update(

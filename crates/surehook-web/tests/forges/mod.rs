@@ -2,6 +2,7 @@
 
 mod access;
 mod alerts;
+mod apps;
 mod budget;
 mod build_results;
 mod builds;

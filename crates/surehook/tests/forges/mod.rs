@@ -1,5 +1,6 @@
 //! Forge connections, through commands and servers. The tests of their rules are in `surehook-app` and `surehook-web`.
 
+mod apps;
 mod commands;
 mod costs;
 mod faults;

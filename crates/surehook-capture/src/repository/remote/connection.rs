@@ -1,5 +1,5 @@
-//! The steps that a poll adds for a repository of a forge connection: checking its identity, its first cursors,
-//! and noting changes that no webhook has reported.
+//! The steps that a poll adds for a repository of a forge connection: its app's token, checking its identity, its
+//! first cursors, and noting changes that no webhook has reported.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -114,6 +114,22 @@ impl Poller {
         silence::record_polled(&session, remote.repository.repository_id, &topics).await.map_err(PollError::local)
     }
 
+    /// The token of the connection's app. `None` for a repository without a connection, or if its key was discarded.
+    pub(super) async fn obtain_token(&self, remote: &Remote) -> Result<Option<SecretString>, PollError> {
+        let Some((client, _)) = self.client(remote).await.map_err(PollError::local)? else { return Ok(None) };
+        client.git_token().await.map(Some).map_err(token_error)
+    }
+
+    /// Another token to try after the forge has refused this one, if the connection can obtain one.
+    pub(super) async fn replace_token(
+        &self,
+        remote: &Remote,
+        refused: &SecretString,
+    ) -> Result<Option<SecretString>, PollError> {
+        let Some((client, _)) = self.client(remote).await.map_err(PollError::local)? else { return Ok(None) };
+        client.replace_git_token(refused).await.map_err(token_error)
+    }
+
     async fn identity(&self, remote: &Remote) -> Result<Option<ForgeIdentity>, DatabaseError> {
         let Some(connection_id) = remote.connection_id else { return Ok(None) };
         identities::find(&self.storage.database.session().await?, connection_id, remote.repository.repository_id).await
@@ -142,7 +158,7 @@ impl Poller {
         if all.is_empty() {
             return Ok(FirstCursors { cursors: all, held: BTreeMap::new(), next: Some(first.after_empty()) });
         }
-        let token = self.credential(remote).await.map_err(PollError::local)?;
+        let token = self.credential(remote).await?;
         let parent = parent_refs(remote, first, git, token.as_ref()).await?;
         let id = remote.repository.repository_id;
         let first = first.clone();
@@ -161,6 +177,13 @@ impl Poller {
             Ok(result)
         })
         .await
+    }
+}
+
+fn token_error(error: ForgeError) -> PollError {
+    match error {
+        ForgeError::Rejected(message) => PollError::rejected(message),
+        other => PollError::unreachable(format!("cannot obtain a token for the app: {other}")).because(other.cause()),
     }
 }
 

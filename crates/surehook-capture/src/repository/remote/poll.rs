@@ -111,15 +111,32 @@ impl Poller {
         Ok(outcome)
     }
 
-    /// Sets `requests` to the number that Git has made, even if it fails.
+    /// Adds the number that Git has made to `requests`, even if it fails.
     async fn sync(&self, remote: &Remote, mode: PollMode, requests: &mut u32) -> Result<Synced, PollError> {
-        let credential = self.credential(remote).await.map_err(PollError::local)?;
+        let credential = self.credential(remote).await?;
+        let synced = self.sync_as(remote, mode, credential.as_ref(), requests).await;
+        let is_refused = synced.as_ref().is_err_and(|error| error.cause() == Cause::CredentialsRejected);
+        if let Some(refused) = credential.filter(|_| is_refused)
+            && let Some(token) = Box::pin(self.replace_token(remote, &refused)).await?
+        {
+            return Box::pin(self.sync_as(remote, mode, Some(&token), requests)).await;
+        }
+        synced
+    }
+
+    async fn sync_as(
+        &self,
+        remote: &Remote,
+        mode: PollMode,
+        credential: Option<&SecretString>,
+        requests: &mut u32,
+    ) -> Result<Synced, PollError> {
         // A new credential must not be sent to the old URL.
         self.require_unchanged(remote).await?;
         let git = self.storage.git_as_owner()?;
-        let upstream = Upstream::resolve(&git, &remote.settings, credential.as_ref()).await?;
+        let upstream = Upstream::resolve(&git, &remote.settings, credential).await?;
         let synced = self.sync_with(remote, &git, &upstream, mode).await;
-        *requests = upstream.requests();
+        *requests += upstream.requests();
         synced
     }
 
@@ -257,11 +274,17 @@ impl Poller {
         Ok(plan)
     }
 
-    pub(super) async fn credential(&self, remote: &Remote) -> Result<Option<SecretString>, DatabaseError> {
-        let session = self.storage.database.session().await?;
-        match remote.connection_id {
+    /// The token or SSH key for Git. A connection with a GitHub App has no stored token, and obtains one.
+    pub(super) async fn credential(&self, remote: &Remote) -> Result<Option<SecretString>, PollError> {
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        let stored = match remote.connection_id {
             Some(connection_id) => forges::secret(&session, connection_id, SecretKind::Credential).await,
             None => secrets::read(&session, remote.repository.repository_id, SecretKind::Credential).await,
+        };
+        drop(session);
+        match stored.map_err(PollError::local)? {
+            Some(stored) => Ok(Some(stored)),
+            None => Box::pin(self.obtain_token(remote)).await,
         }
     }
 

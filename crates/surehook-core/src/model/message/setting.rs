@@ -90,6 +90,8 @@ settings! {
     KnownHosts: "--known-hosts-file", Some("SSH host keys");
     Kind: "--kind", None;
     Org: "--org", None;
+    AppId: "--app-id", None;
+    AppKey: "--app-key-file", None;
     Excludes: "--exclude", None;
     CloneUrlFrom: "--clone-url-from", None;
 

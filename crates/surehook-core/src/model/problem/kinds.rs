@@ -358,6 +358,7 @@ kinds! {
     ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "Renew the token: surehook forge set {name} --token-file FILE",
+        "For a GitHub App, replace a revoked key: surehook forge set {name} --app-key-file FILE",
     ];
     /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue, or the statuses of overdue builds cannot be read.
     ForgeUnreachable = "forge_unreachable", Some(Error),
@@ -387,7 +388,7 @@ kinds! {
     remedy: [
         "If pull requests cannot be read, let the token read them: surehook forge set {name} --token-file FILE",
         "On GitHub, check that the organization has an active webhook with the hook URL: surehook forge show {name}",
-        "Give the token the scope admin:org_hook, or write access to the organization's webhooks.",
+        "Give the token the scope admin:org_hook, or write access to the organization's webhooks. A GitHub App uses its own webhook.",
         "Read the webhook's recent deliveries on GitHub, which keeps them for three days.",
     ];
     /// Webhooks of a forge may never have arrived: surehook was unavailable, GitHub discarded them, or one cannot be reconstructed.

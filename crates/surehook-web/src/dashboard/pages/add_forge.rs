@@ -4,10 +4,10 @@ use maud::{Markup, html};
 use surehook_app::forges::steps::{self, HookSetup};
 use surehook_app::forges::{self, AddForge, SavedForge};
 use surehook_app::wording::count;
-use surehook_app::{ErrorKind, WithWarnings};
+use surehook_app::{AppError, ErrorKind, WithWarnings};
 
 use super::ui::{self, Field};
-use super::{PageResult, Screen, Visit, links};
+use super::{PageResult, Params, Screen, Visit, links};
 
 pub(super) async fn form(visit: Visit) -> PageResult {
     visit.admin()?;
@@ -25,7 +25,8 @@ pub(super) async fn form(visit: Visit) -> PageResult {
             (org.example("acme").required().input(""))
             (Field::new("name", "Name").hint("A name for this connection. Default: the organization.").input(""))
         }
-        (token.required().password())
+        (token.password())
+        (ui::collapsed("Use a GitHub App instead of a token", app_fields(None)))
         (private.checkbox(false))
         (ui::collapsed("More settings", html! {
             (Field::new("excludes", "Excluded repositories").hint("One glob per line.").example("archive-*").textarea(""))
@@ -48,7 +49,9 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         kind: form.parse("kind")?,
         url: form.optional("url"),
         org: org.into(),
-        token: form.text("token").into(),
+        token: form.optional("token"),
+        app_id: app_id(form)?,
+        app_key: form.optional("app_key"),
         interval_s: None,
         excludes: form.lines("excludes"),
         allow_private: Some(form.has("allow_private")),
@@ -61,7 +64,8 @@ pub(super) async fn create(visit: Visit) -> PageResult {
             let field = if error.kind == ErrorKind::Unavailable { "url" } else { "org" };
             error.at(field)
         })?;
-    let hook = HookSetup { kind: forge.kind, url: &forge.hook_url, secret: hook_secret.as_deref().unwrap_or_default() };
+    let secret = hook_secret.as_deref().unwrap_or_default();
+    let hook = HookSetup { kind: forge.kind, url: &forge.hook_url, secret, is_for_app: forge.app_id.is_some() };
     let next_steps = html! {
         ol.steps { @for text in steps::list(&forge.org, &hook) { li { div.stack { (step(&text)) } } } }
         div.row {
@@ -75,6 +79,21 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     Ok(screen.show(html! {
         div.stack.narrow { (ui::warnings(&ui::spelled(&warnings))) (ui::card("Next steps", next_steps)) }
     }))
+}
+
+/// The fields for the id and the private key of a GitHub App.
+pub(super) fn app_fields(app_id: Option<i64>) -> Markup {
+    let app_id = app_id.map(|id| id.to_string()).unwrap_or_default();
+    html! {
+        (Field::new("app_id", "App ID").hint("The app must be installed in the organization.").input(&app_id))
+        (Field::new("app_key", "Private key").hint("The contents of its .pem file. It is never shown again.").textarea(""))
+    }
+}
+
+/// Reads the id from [`app_fields`].
+pub(super) fn app_id(form: &Params) -> Result<Option<i64>, AppError> {
+    let invalid = |_| AppError::invalid("The app's id must be a number, and not its client ID.").at("app_id");
+    form.optional("app_id").map(|text| text.trim().parse().map_err(invalid)).transpose()
 }
 
 /// Has only valid characters, so that a mistake in the organization is reported there, and not at the empty name.

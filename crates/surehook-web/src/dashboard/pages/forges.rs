@@ -1,9 +1,10 @@
 //! Lists forge connections, and shows the state of one.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::forges::{self, ForgeHealth, ForgeView, SyncForge, UpdateForge};
+use surehook_app::forges::{self, ForgeHealth, ForgeView, SyncForge, UpdateForge, steps};
 use surehook_app::wording::count;
 
+use super::add_forge::{app_fields, app_id};
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, action, links, page};
 
@@ -16,6 +17,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/forges/{name}/sync", action(sync))
         .route("/-/forges/{name}/prune", action(prune))
         .route("/-/forges/{name}/token", action(replace_token))
+        .route("/-/forges/{name}/app", action(replace_app))
 }
 
 /// The link to the endpoint form, filled in for all repositories of a connection.
@@ -62,8 +64,9 @@ async fn show(visit: Visit) -> PageResult {
     });
     let token_fields = html! {
         (Field::new("token", "New access token").hint("It is saved only if it works.").required().password())
-        div.row { button { "Replace token" } }
+        div.row { button { @if forge.app_id.is_some() { "Use this token instead" } @else { "Replace token" } } }
     };
+    let app_form = visit.form(&path("app"), html! { (app_fields(forge.app_id)) div.row { button { "Use this key" } } });
     Ok(screen.show_live(html! {
         (ui::warnings(&problems(&forge)))
         div.split {
@@ -71,6 +74,7 @@ async fn show(visit: Visit) -> PageResult {
             div.stack {
                 (ui::card("Settings", settings(&forge)))
                 (ui::card("Access token", visit.form(&path("token"), token_fields)))
+                @if steps::accepts_app(forge.kind) { (ui::card("GitHub App", app_form)) }
             }
         }
     }))
@@ -95,6 +99,16 @@ async fn replace_token(visit: Visit) -> PageResult {
     let request = UpdateForge { token: Some(token), ..UpdateForge::default() };
     let saved = forges::update(visit.admin()?, name, request).await.map_err(ui::or_at("token"))?;
     Ok(Reply::done(links::forge(name), format!("Replaced the token of {name}."), saved.warnings))
+}
+
+async fn replace_app(visit: Visit) -> PageResult {
+    let app = visit.admin()?;
+    let form = visit.params();
+    let name = form.text("name");
+    let app_key = Some(form.text("app_key").to_owned());
+    let request = UpdateForge { app_id: app_id(form)?, app_key, ..UpdateForge::default() };
+    let saved = forges::update(app, name, request).await.map_err(ui::or_at("app_key"))?;
+    Ok(Reply::done(links::forge(name), format!("{name} now uses this private key."), saved.warnings))
 }
 
 fn problems(forge: &ForgeView) -> Vec<String> {
@@ -130,7 +144,10 @@ fn repositories(forge: &ForgeView) -> Markup {
 fn hooks(forge: &ForgeView) -> Markup {
     html! {
         (ui::facts([("Last webhook", ui::time_or(forge.last_hook_at, "Never")), ("Rejected webhooks", rejected_hooks(forge))]))
-        p.muted { "Add a webhook to this URL in the organization's settings:" }
+        p.muted {
+            @if forge.app_id.is_some() { "Set this URL in the app's webhook:" }
+            @else { "Add a webhook to this URL in the organization's settings:" }
+        }
         (ui::code(&forge.hook_url))
     }
 }
@@ -140,6 +157,7 @@ fn settings(forge: &ForgeView) -> Markup {
         ("Kind", forge.kind.as_str().render()),
         ("URL", forge.url.render()),
         ("Organization", forge.org.render()),
+        ("GitHub App", html! { @if let Some(id) = forge.app_id { (id) } }),
         ("Poll interval", ui::duration(i64::from(forge.budget.sweep_s) * 1000).render()),
         ("Longest delay", ui::duration(i64::from(forge.budget.longest_delay_s) * 1000).render()),
         ("Clone URL from", forge.clone_url_from.as_str().render()),

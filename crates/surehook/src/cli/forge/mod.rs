@@ -31,6 +31,7 @@ pub enum ForgeCommand {
     /// Follow every repository of an organization, group or user
     #[command(after_help = "Examples:\n  \
         surehook forge add acme --kind github --org acme --token-file token.txt\n  \
+        surehook forge add acme --kind github --org acme --app-id 123456 --app-key-file app.pem\n  \
         surehook forge add acme --kind gitea --url https://git.example.com --org acme --token-file token.txt --exclude 'old-*'\n\n\
         Existing branches and tags send no webhooks. The command returns once each repository is fetched. If it is \
         interrupted, or the request budget makes that take over 20 minutes, the server fetches the rest.")]
@@ -44,12 +45,12 @@ pub enum ForgeCommand {
         /// Connection name
         name: String,
     },
-    /// Change the token, exclusions or interval of a connection, or pause it
+    /// Change the credential, exclusions or interval of a connection, or pause it
     #[command(after_help = "Examples:\n  \
         surehook forge set acme --token-file token.txt\n  \
         surehook forge set acme --exclude 'old-*' --exclude sandbox\n  \
         surehook forge set acme --paused true\n\n\
-        A new token is saved only if it works.")]
+        A new token or key is saved only if it works.")]
     Set(SetArgs),
     /// Look for new, renamed and deleted repositories now
     #[command(after_help = "Example:\n  surehook forge sync acme")]
@@ -88,8 +89,8 @@ pub struct AddArgs {
     #[arg(long)]
     org: String,
     /// File with an access token that can list and clone the repositories; - reads standard input
-    #[arg(long, value_name = "FILE")]
-    token_file: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["app_id", "app_key_file"])]
+    token_file: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingsArgs,
 }
@@ -117,6 +118,12 @@ pub struct SetArgs {
 
 #[derive(Debug, Args)]
 struct SettingsArgs {
+    /// App ID of a GitHub App to use instead of a token
+    #[arg(long, value_name = "ID", value_parser = parse_app_id, conflicts_with = "token_file")]
+    app_id: Option<i64>,
+    /// PEM file with a private key of the app; - reads standard input
+    #[arg(long, value_name = "FILE", conflicts_with = "token_file")]
+    app_key_file: Option<PathBuf>,
     /// Time between polls of each repository, even beyond the request budget [default: auto, which is 60s for a small
     /// organization]
     #[arg(long, value_name = "DURATION", value_parser = parse_interval)]
@@ -138,8 +145,17 @@ struct SettingsArgs {
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings }) => {
-            let SettingsArgs { interval: interval_s, exclude, ca_file, allow_private, clone_url_from } = settings;
-            let token = read_token(token_file).await?;
+            let SettingsArgs {
+                app_id,
+                app_key_file,
+                interval: interval_s,
+                exclude,
+                ca_file,
+                allow_private,
+                clone_url_from,
+            } = settings;
+            let token = read_credential(token_file).await?;
+            let app_key = read_credential(app_key_file).await?;
             let ca_certificates = read_file(ca_file).await?;
             let excludes = exclude.unwrap_or_default();
             let request = AddForge {
@@ -148,6 +164,8 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 url,
                 org,
                 token,
+                app_id,
+                app_key,
                 interval_s,
                 excludes,
                 allow_private,
@@ -166,16 +184,23 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
             out.one(&forge, || text::details(&forge))
         }
         ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings }) => {
-            let SettingsArgs { interval: interval_s, exclude: excludes, ca_file, allow_private, clone_url_from } =
-                settings;
-            let token = match token_file {
-                Some(file) => Some(read_token(file).await?),
-                None => None,
-            };
+            let SettingsArgs {
+                app_id,
+                app_key_file,
+                interval: interval_s,
+                exclude: excludes,
+                ca_file,
+                allow_private,
+                clone_url_from,
+            } = settings;
+            let token = read_credential(token_file).await?;
+            let app_key = read_credential(app_key_file).await?;
             let ca_certificates = read_file(ca_file).await?;
             let request = UpdateForge {
                 org,
                 token,
+                app_id,
+                app_key,
                 interval_s,
                 excludes,
                 allow_private,
@@ -257,8 +282,13 @@ async fn fetched(client: Client<'_>, mut saved: WithWarnings<SavedForge>) -> Wit
     saved
 }
 
-async fn read_token(file: PathBuf) -> Result<String, CliError> {
-    Ok(read_secret_file(file).await?.expose_secret().to_owned())
+async fn read_credential(file: Option<PathBuf>) -> Result<Option<String>, CliError> {
+    let Some(file) = file else { return Ok(None) };
+    Ok(Some(read_secret_file(file).await?.expose_secret().to_owned()))
+}
+
+fn parse_app_id(text: &str) -> Result<i64, &'static str> {
+    text.trim().parse().map_err(|_| "expected the number that GitHub shows as \"App ID\", and not the client ID")
 }
 
 fn parse_interval(text: &str) -> Result<i32, String> {

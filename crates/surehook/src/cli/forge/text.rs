@@ -10,7 +10,8 @@ const LISTED_MAX: usize = 20;
 
 pub(super) fn added(saved: &SavedForge) -> String {
     let ForgeView { kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
-    let hook = HookSetup { kind: *kind, url: hook_url, secret: saved.hook_secret.as_deref().unwrap_or_default() };
+    let secret = saved.hook_secret.as_deref().unwrap_or_default();
+    let hook = HookSetup { kind: *kind, url: hook_url, secret, is_for_app: saved.forge.app_id.is_some() };
     format!(
         "Following {} of {org} at {url}. The server polls each repository every {}, and finds new ones.\n\
          That needs no further setup. These steps reduce the delay to seconds, and connect your CI:\n\n{}",
@@ -34,7 +35,8 @@ pub(super) fn updated(saved: &SavedForge) -> String {
 }
 
 pub(super) fn removed(RemovedForge { name, mirrors_kept, mirrors_deleted }: &RemovedForge) -> String {
-    let mut lines = vec![format!("Removed the connection {name}. Also delete its webhook and token in the forge.")];
+    let mut lines =
+        vec![format!("Removed the connection {name}. Also delete its webhook and its token or app in the forge.")];
     if *mirrors_deleted > 0 {
         lines.push(format!("Moved {} to the trash.", count(*mirrors_deleted, "mirror", "mirrors")));
     }
@@ -71,6 +73,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("kind", forge.kind.to_string()),
         ("URL", forge.url.clone()),
         ("organization", forge.org.clone()),
+        ("credential", forge.app_id.map_or_else(|| "token".into(), |id| format!("GitHub App {id}"))),
         ("repositories", format!("{} followed{}", forge.repositories, String::from_iter(others))),
         ("excludes", if forge.excludes.is_empty() { "-".into() } else { forge.excludes.join(" ") }),
         ("private addresses", if forge.allow_private { "allowed" } else { "blocked" }.into()),

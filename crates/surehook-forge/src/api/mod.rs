@@ -3,6 +3,10 @@
 //! Every URL is the configured base and one of our routes. Neither a redirect nor a link is followed, so the token
 //! cannot reach another host.
 
+mod installation;
+mod response;
+
+use std::collections::HashMap;
 use std::fmt::Debug;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -14,31 +18,24 @@ use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
-use surehook_core::model::message::{Message, Setting};
-use surehook_core::model::problem::Cause;
-use surehook_outbox::internal::memory::{Reservation, Share};
-use surehook_outbox::internal::{ApiBody, ApiClient, ApiError};
+use surehook_outbox::internal::ApiClient;
 
+use self::installation::{Installation, permission_error};
+use self::response::{Content, date_of, reason, request_failed, status_error};
 use super::cache::{Cache, approximate_bytes};
 use super::meter::Meter;
-use super::rate_limit;
-use super::shorten::{
-    KEPT_BYTES_MAX, RECEIVED_BYTES_MAX, RELAYED_TEXT_BYTES_MAX, STEP_BYTES, Shortened, TEXT_BYTES_MAX,
-};
+use super::rate_limit::{self, Allowance};
+use super::shorten::{RECEIVED_BYTES_MAX, RELAYED_TEXT_BYTES_MAX, TEXT_BYTES_MAX};
 use super::token::TokenExpiry;
+use super::{Credential, Profile};
 
 /// For one request, from connecting to the end of the response.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Once more than this is kept of a response, it takes its memory from the budget.
-const UNRESERVED_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The text, and the values that are parsed from it.
-const COPIES: usize = 2;
 const PAGES_MAX: usize = 500;
 /// The memory for the items of one list. 500 pages of repositories take about half.
 const LIST_BYTES_MAX: usize = 48 * 1024 * 1024;
 /// The most items that [`Api::newest`] returns.
 const NEWEST_MAX: usize = 1000;
-const MESSAGE_CHARS_MAX: usize = 300;
 
 /// The query parameter that sets the size of a page, and the size to request.
 #[derive(Clone, Copy)]
@@ -68,19 +65,25 @@ enum OnExcess {
     KeepItems,
 }
 
-/// The body of a response, as far as it was read.
-struct Content {
-    shortened: Shortened,
-    /// The limit at which reading stopped.
-    excess: Option<String>,
-    _memory: Reservation,
+/// One request, without its credential.
+#[derive(Clone, Copy)]
+struct Call<'a> {
+    method: &'a Method,
+    route: &'a str,
+    etag: Option<&'a HeaderValue>,
+    /// The length at which each text in the response is cut.
+    text_bytes_max: usize,
 }
 
 #[derive(Clone)]
 pub(super) struct Api {
-    pub(super) token: SecretString,
+    pub(super) credential: Credential,
     pub(super) token_expiry: Arc<TokenExpiry>,
     base: String,
+    org: String,
+    /// Whether a rate limit of the API also applies to Git.
+    limits_git: bool,
+    installation: Arc<tokio::sync::Mutex<Installation>>,
     http: Arc<ApiClient>,
     state: Arc<Mutex<State>>,
     meter: Option<Arc<dyn Meter>>,
@@ -89,20 +92,28 @@ pub(super) struct Api {
 #[derive(Default)]
 struct State {
     cache: Cache,
-    limited_until: Option<Instant>,
-    /// Consecutive responses that refused a request because of a rate limit.
-    refusals: u32,
+    limits: HashMap<Allowance, Limit>,
     /// The last `Date` header, and when it arrived.
     date: Option<(Timestamp, Instant)>,
 }
 
+#[derive(Default)]
+struct Limit {
+    until: Option<Instant>,
+    /// Consecutive responses that refused a request because of a rate limit.
+    refusals: u32,
+}
+
 impl Api {
-    pub(super) fn new(settings: &ForgeSettings, token: &SecretString) -> Self {
+    pub(super) fn new(settings: &ForgeSettings, credential: &Credential) -> Self {
         let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
         Self {
-            token: token.clone(),
+            credential: credential.clone(),
             token_expiry: Arc::default(),
             base: super::api_url(settings),
+            org: settings.org.clone(),
+            limits_git: Profile::of(settings.kind).limits_git_with_api,
+            installation: Arc::default(),
             http: Arc::new(http),
             state: Arc::default(),
             meter: None,
@@ -274,11 +285,12 @@ impl Api {
 
     /// The path to which the forge redirects a route, if it does. The redirect is not followed.
     pub(super) async fn redirect_of(&self, route: &str) -> Result<Option<String>, ForgeError> {
-        let response = self.exchange(&Method::GET, route, None, TEXT_BYTES_MAX).await?;
+        let call = Call { method: &Method::GET, route, etag: None, text_bytes_max: TEXT_BYTES_MAX };
+        let response = self.exchange(call).await?;
         if response.status().is_redirection() {
             return Ok(text(response.headers(), "location").map(|location| path_of(location).to_owned()));
         }
-        self.check(&Method::GET, route, false, response).await.map(|_| None)
+        self.check(call, response).await.map(|_| None)
     }
 
     /// Succeeds for 2xx, and for 304 if there is an `etag`.
@@ -289,19 +301,23 @@ impl Api {
         etag: Option<&HeaderValue>,
         text_bytes_max: usize,
     ) -> Result<Response<Content>, ForgeError> {
-        let response = self.exchange(&method, route, etag, text_bytes_max).await?;
-        self.check(&method, route, etag.is_some(), response).await
+        let call = Call { method: &method, route, etag, text_bytes_max };
+        let response = self.exchange(call).await?;
+        self.check(call, response).await
     }
 
     /// Returns a response with any status.
-    async fn exchange(
-        &self,
-        method: &Method,
-        route: &str,
-        etag: Option<&HeaderValue>,
-        text_bytes_max: usize,
-    ) -> Result<Response<Content>, ForgeError> {
-        if let Some(wait) = self.remaining_wait() {
+    async fn exchange(&self, call: Call<'_>) -> Result<Response<Content>, ForgeError> {
+        match &self.credential {
+            Credential::Token(token) => self.transmit(call, token).await,
+            Credential::App(key) => Box::pin(self.exchange_as_app(key, call)).await,
+        }
+    }
+
+    /// Makes exactly one request, unless a rate limit holds it.
+    async fn transmit(&self, call: Call<'_>, bearer: &SecretString) -> Result<Response<Content>, ForgeError> {
+        let Call { method, route, etag, text_bytes_max } = call;
+        if let Some(wait) = self.remaining_wait(Allowance::of(route)) {
             return Err(ForgeError::RateLimited(wait));
         }
         if let Some(meter) = &self.meter {
@@ -311,7 +327,7 @@ impl Api {
             .method(method)
             .uri(format!("{}{route}", self.base))
             .header(header::ACCEPT, "application/json")
-            .header(header::AUTHORIZATION, format!("Bearer {}", self.token.expose_secret()));
+            .header(header::AUTHORIZATION, format!("Bearer {}", bearer.expose_secret()));
         if let Some(etag) = etag {
             request = request.header(header::IF_NONE_MATCH, etag);
         }
@@ -321,108 +337,59 @@ impl Api {
         let request =
             request.body(()).map_err(|error| ForgeError::Rejected(format!("invalid token or name: {error}").into()))?;
         let (head, body) = self.http.send(request).await.map_err(request_failed)?.into_parts();
-        Ok(Response::from_parts(head, Content::read(body, text_bytes_max).await?))
+        if let Some(date) = date_of(&head.headers) {
+            self.state.lock().date = Some((date, Instant::now()));
+        }
+        Ok(Response::from_parts(head, Content::read(body, text_bytes_max, bearer).await?))
     }
 
     /// Records the rate limit of a response, and turns a failed one into an error.
-    async fn check(
-        &self,
-        method: &Method,
-        route: &str,
-        is_conditional: bool,
-        response: Response<Content>,
-    ) -> Result<Response<Content>, ForgeError> {
+    async fn check(&self, call: Call<'_>, response: Response<Content>) -> Result<Response<Content>, ForgeError> {
+        let Call { route, etag, .. } = call;
+        let allowance = Allowance::of(route);
         let status = response.status();
-        let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && is_conditional);
-        let message = if is_success { String::new() } else { self.message(&response) };
-        let is_refusal = rate_limit::is_refusal(status, response.headers(), &message);
-        self.observe(response.headers(), is_refusal);
+        let is_success = status.is_success() || (status == StatusCode::NOT_MODIFIED && etag.is_some());
+        let is_refusal = !is_success && rate_limit::is_refusal(status, response.headers(), &reason(&response));
+        self.observe(allowance, response.headers(), is_refusal);
         if is_success {
             return Ok(response);
         }
-        if is_refusal
-            && !rate_limit::is_api_only(response.headers())
-            && let (Some(meter), Some(wait)) = (&self.meter, self.remaining_wait())
-        {
-            meter.hold(wait).await;
+        if is_refusal {
+            let wait = self.remaining_wait(allowance).unwrap_or_default();
+            if let Some(meter) = self.meter.as_ref().filter(|_| self.limits_git) {
+                meter.hold(wait).await;
+            }
+            return Err(ForgeError::RateLimited(wait));
         }
-        let failure = format!("{method} {}: HTTP {}{message}", path_of(route), status.as_u16());
+        let failure = call.failure(&response);
         Err(match status.as_u16() {
-            _ if is_refusal => ForgeError::RateLimited(self.remaining_wait().unwrap_or_default()),
             // GitHub has no such commit, or does not let the token search this owner.
-            422 if route.contains("/commits/") || route.starts_with("/search/") => ForgeError::NotFound(failure),
-            status => status_error(status, failure),
+            422 if route.contains("/commits/") || allowance == Allowance::Search => ForgeError::NotFound(failure),
+            status => permission_error(&response, &failure).unwrap_or_else(|| status_error(status, failure)),
         })
     }
 
-    /// The reason that a failed response gives, as a suffix that is safe to store and print.
-    fn message(&self, response: &Response<Content>) -> String {
-        let body: Value = serde_json::from_slice(&response.body().shortened.json).unwrap_or_default();
-        let location = text(response.headers(), "location").map(path_of);
-        let reason =
-            location.or(["message", "error_description", "error"].iter().find_map(|name| body[*name].as_str()));
-        let Some(reason) = reason.filter(|reason| !reason.is_empty()) else { return String::new() };
-        let reason = reason.replace(self.token.expose_secret(), "***").replace(char::is_control, " ");
-        format!(", {reason:.MESSAGE_CHARS_MAX$}")
-    }
-
-    fn observe(&self, headers: &HeaderMap, is_refusal: bool) {
-        let parser = jiff::fmt::rfc2822::DateTimeParser::new();
-        let date = text(headers, "date").and_then(|date| parser.parse_timestamp(date).ok());
-        self.token_expiry.observe(headers, date);
+    fn observe(&self, allowance: Allowance, headers: &HeaderMap, is_refusal: bool) {
+        let date = date_of(headers);
+        if self.credential.app_id().is_none() {
+            self.token_expiry.observe(headers, date);
+        }
         let mut state = self.state.lock();
-        state.date = date.map(|date| (date, Instant::now())).or(state.date);
-        state.refusals = if is_refusal { state.refusals.saturating_add(1) } else { 0 };
-        let until = rate_limit::wait(headers, state.refusals, date).map(|wait| Instant::now() + wait);
-        state.limited_until = state.limited_until.max(until);
+        let limit = state.limits.entry(allowance).or_default();
+        limit.refusals = if is_refusal { limit.refusals.saturating_add(1) } else { 0 };
+        let until = rate_limit::wait(headers, limit.refusals, date).map(|wait| Instant::now() + wait);
+        limit.until = limit.until.max(until);
     }
 
-    fn remaining_wait(&self) -> Option<Duration> {
-        self.state.lock().limited_until?.checked_duration_since(Instant::now())
-    }
-}
-
-impl Content {
-    /// Reads a body up to its end, or up to a limit.
-    async fn read(mut body: ApiBody<'_>, text_bytes_max: usize) -> Result<Self, ForgeError> {
-        let mut shortened = Shortened::new(text_bytes_max);
-        let mut memory = Reservation::default();
-        while let Some(chunk) = body.next_chunk().await.map_err(request_failed)? {
-            if shortened.json.len() > UNRESERVED_BYTES_MAX && memory.is_empty() {
-                let reserved = Share::Api.reserve_in_time(KEPT_BYTES_MAX * COPIES).await;
-                memory = reserved.map_err(|busy| ForgeError::Unreachable(busy.to_string().into()))?;
-                shortened.json.reserve_exact(KEPT_BYTES_MAX + STEP_BYTES - shortened.json.len());
-            }
-            if let Err(excess) = shortened.push(&chunk) {
-                return Ok(Self { shortened, excess: Some(excess), _memory: memory });
-            }
-        }
-        Ok(Self { shortened, excess: None, _memory: memory })
+    fn remaining_wait(&self, allowance: Allowance) -> Option<Duration> {
+        self.state.lock().limits.get(&allowance)?.until?.checked_duration_since(Instant::now())
     }
 }
 
-/// Classifies a response that is neither a success nor a rate limit. `failure` describes it.
-fn status_error(status: u16, failure: String) -> ForgeError {
-    let rejected = |text: &str, cause| Message::from(format!("{text} ({failure})")).because(cause);
-    ForgeError::Rejected(match status {
-        401 => rejected("the forge rejected the token", Cause::CredentialsRejected).about(Setting::Token),
-        403 => rejected("the token lacks a permission", Cause::Http(status)).about(Setting::Token),
-        451 => rejected("the forge has blocked access", Cause::Http(status)),
-        300..=399 => rejected("redirects are not followed; check the URL and the name", Cause::Http(status)),
-        404 | 410 => return ForgeError::NotFound(failure),
-        _ => return ForgeError::Unreachable(Message::from(failure).because(Cause::Http(status))),
-    })
-}
-
-fn request_failed(error: ApiError) -> ForgeError {
-    match error {
-        ApiError::PrivateAddress(host) => {
-            ForgeError::Rejected(Message::needs_allow_private(format!("{host} is not a public address"), "connection"))
-        }
-        ApiError::Certificate(message, code) => {
-            ForgeError::Rejected(Message::from(message).because(Cause::parse(code)))
-        }
-        ApiError::Failed(message, code) => ForgeError::Unreachable(Message::from(message).because(Cause::parse(code))),
+impl Call<'_> {
+    /// Describes a failed response to this request.
+    fn failure(self, response: &Response<Content>) -> String {
+        format!("{} {}: HTTP {}{}", self.method, path_of(self.route), response.status().as_u16(), reason(response))
     }
 }
 

@@ -1,0 +1,225 @@
+//! Authenticates as a GitHub App: finds its installation, and renews that installation's token.
+//!
+//! Each process keeps its own token, in memory. A new token does not revoke the earlier ones.
+
+use std::time::{Duration, Instant};
+
+use http::{Method, Response, StatusCode};
+use jiff::{SignedDuration, Timestamp};
+use secrecy::{ExposeSecret as _, SecretString};
+use serde_json::Value;
+use surehook_core::model::forge::ForgeError;
+use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::problem::Cause;
+
+use super::response::{Content, reason};
+use super::{Api, Call, text};
+use crate::rate_limit::Allowance;
+use crate::shorten::TEXT_BYTES_MAX;
+use crate::{AppKey, Client, Credential, line, time};
+
+/// A token lasts an hour. It is renewed this long before its end, so that it outlasts the start of a fetch.
+const RENEWAL_MARGIN: SignedDuration = SignedDuration::from_mins(10);
+/// Git's refusal may concern only one repository, so a new token is not tried for each of them.
+const GIT_RENEWAL_EVERY: Duration = Duration::from_secs(60);
+
+/// What a process knows of an app's installation. It stays locked during a renewal.
+#[derive(Default)]
+pub(super) struct Installation {
+    token: Option<InstallationToken>,
+    /// The last failed renewal, and when it ended.
+    failure: Option<(ForgeError, Instant)>,
+    /// When Git's refusal last caused a renewal.
+    git_refusal_at: Option<Instant>,
+}
+
+#[derive(Clone)]
+struct InstallationToken {
+    secret: SecretString,
+    /// By the forge's clock.
+    expires_at: Timestamp,
+    can_read_pull_requests: bool,
+}
+
+impl Client {
+    /// The password for Git. That of an app is renewed if it is about to expire.
+    pub async fn git_token(&self) -> Result<SecretString, ForgeError> {
+        match &self.api.credential {
+            Credential::Token(token) => Ok(token.clone()),
+            Credential::App(key) => Ok(Box::pin(self.api.installation_token(key)).await?.secret),
+        }
+    }
+
+    /// Another password for Git, after the forge has refused this one. `None` if there is no other to try.
+    pub async fn replace_git_token(&self, refused: &SecretString) -> Result<Option<SecretString>, ForgeError> {
+        let mut installation = self.api.installation.lock().await;
+        let may_renew = installation.git_refusal_at.is_none_or(|at| at.elapsed() >= GIT_RENEWAL_EVERY);
+        if may_renew && installation.discard(refused) {
+            installation.git_refusal_at = Some(Instant::now());
+        }
+        drop(installation);
+        Ok(Some(self.git_token().await?).filter(|token| token.expose_secret() != refused.expose_secret()))
+    }
+}
+
+impl Installation {
+    /// Returns false if the token has already been replaced.
+    fn discard(&mut self, refused: &SecretString) -> bool {
+        self.token.take_if(|token| token.secret.expose_secret() == refused.expose_secret()).is_some()
+    }
+}
+
+impl Api {
+    /// Sends a request with the JWT or the installation's token, whichever its route takes.
+    pub(super) async fn exchange_as_app(&self, key: &AppKey, call: Call<'_>) -> Result<Response<Content>, ForgeError> {
+        let allowance = Allowance::of(call.route);
+        if allowance == Allowance::App {
+            return self.exchange_with_jwt(key, call).await;
+        }
+        let token = self.installation_token(key).await?;
+        // A search would succeed, and omit the pull requests of private repositories.
+        if allowance == Allowance::Search && !token.can_read_pull_requests {
+            return Err(missing_permission("pull_requests=read", "its token does not include it", Cause::Http(403)));
+        }
+        let response = self.transmit(call, &token.secret).await?;
+        if response.status() != StatusCode::UNAUTHORIZED && !is_suspended(&response) {
+            return Ok(response);
+        }
+        self.installation.lock().await.discard(&token.secret);
+        let token = self.installation_token(key).await?;
+        self.transmit(call, &token.secret).await
+    }
+
+    async fn installation_token(&self, key: &AppKey) -> Result<InstallationToken, ForgeError> {
+        let asked_at = Instant::now();
+        let mut installation = self.installation.lock().await;
+        let lasts = |token: &InstallationToken, margin| token.expires_at.duration_since(self.now()) > margin;
+        if let Some(token) = installation.token.as_ref().filter(|token| lasts(token, RENEWAL_MARGIN)) {
+            return Ok(token.clone());
+        }
+        // The requests that have waited for a renewal share its failure, instead of repeating it one after the other.
+        let error = match installation.failure.clone().filter(|(_, ended_at)| *ended_at > asked_at) {
+            Some((error, _)) => error,
+            None => match Box::pin(self.request_token(key)).await {
+                Ok(token) => return Ok(installation.token.insert(token).clone()),
+                Err(error) => installation.failure.insert((error, Instant::now())).0.clone(),
+            },
+        };
+        // A failed renewal interrupts nothing while the old token is still valid.
+        installation.token.clone().filter(|token| lasts(token, SignedDuration::ZERO)).ok_or(error)
+    }
+
+    /// The installation is looked up each time, because an app that was installed again has a new one.
+    async fn request_token(&self, key: &AppKey) -> Result<InstallationToken, ForgeError> {
+        let org = &self.org;
+        let not_installed = |error: ForgeError| match error {
+            ForgeError::NotFound(failure) => rejected(
+                format!("the app is not installed in {org} at {}; install it, or check the name", self.base),
+                &failure,
+            ),
+            error => error,
+        };
+        let found = match self.call_with_jwt(key, &Method::GET, &format!("/orgs/{org}/installation")).await {
+            Err(ForgeError::NotFound(_)) => {
+                self.call_with_jwt(key, &Method::GET, &format!("/users/{org}/installation")).await
+            }
+            found => found,
+        };
+        let id = found.map_err(not_installed)?["id"].as_i64();
+        let id = id.ok_or_else(|| ForgeError::invalid("the response about the app's installation has no id"))?;
+        let route = format!("/app/installations/{id}/access_tokens");
+        let issued = self.call_with_jwt(key, &Method::POST, &route).await.map_err(not_installed)?;
+        let Some((secret, expires_at)) = line(&issued["token"]).zip(time(&issued["expires_at"])) else {
+            return Err(ForgeError::invalid(format!("{route} did not return a token with its expiry")));
+        };
+        let permissions = &issued["permissions"];
+        // Listings would succeed, and the fetch of each private repository would fail.
+        if permissions["contents"].is_null() {
+            return Err(missing_permission("contents=read", "Git needs it", Cause::CredentialsRejected));
+        }
+        let can_read_pull_requests = !permissions["pull_requests"].is_null();
+        Ok(InstallationToken { secret: secret.into(), expires_at, can_read_pull_requests })
+    }
+
+    /// Returns null for a body that is not JSON.
+    async fn call_with_jwt(&self, key: &AppKey, method: &Method, route: &str) -> Result<Value, ForgeError> {
+        let call = Call { method, route, etag: None, text_bytes_max: TEXT_BYTES_MAX };
+        let response = self.check(call, self.exchange_with_jwt(key, call).await?).await?;
+        Ok(serde_json::from_slice(&response.body().shortened.json).unwrap_or_default())
+    }
+
+    /// Fails if the forge refuses the app itself.
+    async fn exchange_with_jwt(&self, key: &AppKey, call: Call<'_>) -> Result<Response<Content>, ForgeError> {
+        let mut response = self.transmit(call, &self.jwt(key)?).await?;
+        if is_mistimed(&response) {
+            // That response has shown the forge's clock, which dates the next JWT.
+            response = self.transmit(call, &self.jwt(key)?).await?;
+        }
+        if !response.status().is_client_error() {
+            return Ok(response);
+        }
+        let app_id = key.app_id;
+        let failure = call.failure(&response);
+        if is_mistimed(&response) {
+            let problem = "the forge rejected the time of the app's request; check the clocks of the forge, of any \
+                           proxy before it, and of this machine";
+            Err(rejected(problem, &failure))
+        } else if is_suspended(&response) {
+            Err(rejected(format!("the app's installation in {} is suspended; unsuspend it", self.org), &failure))
+        } else if says(&response, "Integration not found") {
+            let problem = format!("the forge has no app with the id {app_id}");
+            Err(ForgeError::Rejected(refusal(problem, &failure).about(Setting::AppId)))
+        } else if response.status() == StatusCode::UNAUTHORIZED {
+            let problem = format!("the private key was revoked, or is not one of the app {app_id}; generate a new one");
+            Err(ForgeError::Rejected(refusal(problem, &failure).about(Setting::AppKey)))
+        } else {
+            Ok(response)
+        }
+    }
+
+    fn jwt(&self, key: &AppKey) -> Result<SecretString, ForgeError> {
+        key.jwt(self.now()).map_err(|reason| rejected("the app's private key is invalid", reason))
+    }
+
+    /// The forge's time, or this machine's until the forge has responded.
+    #[expect(clippy::disallowed_methods, reason = "the forge checks the age of a JWT")]
+    fn now(&self) -> Timestamp {
+        self.clock().unwrap_or_else(Timestamp::now)
+    }
+}
+
+/// The error for a response that refuses a route to an app. `failure` describes the response.
+pub(super) fn permission_error(response: &Response<Content>, failure: &str) -> Option<ForgeError> {
+    let is_forbidden = response.status() == StatusCode::FORBIDDEN && says(response, "not accessible by integration");
+    let accepted = text(response.headers(), "x-accepted-github-permissions").filter(|names| !names.is_empty());
+    is_forbidden.then(|| missing_permission(accepted.unwrap_or("for this request"), failure, Cause::Http(403)))
+}
+
+fn missing_permission(name: &str, details: &str, cause: Cause) -> ForgeError {
+    let text = format!(
+        "the app lacks the permission {name:.100}; add it to the app, and accept it in the installation ({details})"
+    );
+    ForgeError::Rejected(Message::from(text).because(cause))
+}
+
+fn rejected(problem: impl AsRef<str>, details: &str) -> ForgeError {
+    ForgeError::Rejected(refusal(problem, details))
+}
+
+/// Its cause holds the connection's polls, as a revoked token does.
+fn refusal(problem: impl AsRef<str>, details: &str) -> Message {
+    Message::from(format!("{} ({details})", problem.as_ref())).because(Cause::CredentialsRejected)
+}
+
+fn is_suspended(response: &Response<Content>) -> bool {
+    response.status() == StatusCode::FORBIDDEN && says(response, "suspended")
+}
+
+/// GitHub names the claim that it rejects.
+fn is_mistimed(response: &Response<Content>) -> bool {
+    response.status() == StatusCode::UNAUTHORIZED && (says(response, "('exp')") || says(response, "('iat')"))
+}
+
+fn says(response: &Response<Content>, words: &str) -> bool {
+    reason(response).contains(words)
+}
