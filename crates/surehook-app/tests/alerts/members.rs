@@ -183,3 +183,16 @@ async fn retention_removes_only_resolved_alerts_and_pages() {
         assert_eq!(test.sql.query_one(&sql, &[]).await.unwrap().get::<_, &str>(0), "1 2", "{table}");
     }
 }
+
+/// No delivery succeeds, as after a changed secret, so the waits do not count toward `max_age`.
+#[tokio::test]
+async fn a_failure_lasts_from_its_first_attempt() {
+    let site = Site::new(json!({ "max_attempts": 1000, "retry_max_delay_ms": 1000 })).await;
+    let _worker = site.test.start_worker();
+    site.enqueue("api").await;
+    site.test.until("EXISTS (SELECT FROM outbox_lanes WHERE attempts >= 2)").await;
+    site.test
+        .execute("UPDATE outbox_attempts SET started_at = started_at - interval '2 minutes' WHERE attempt = 1")
+        .await;
+    site.page("endpoint_failing", "http_413", &["api"]).await;
+}

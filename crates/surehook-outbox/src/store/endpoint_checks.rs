@@ -27,24 +27,29 @@ pub struct FailingEndpoint {
     pub status: Option<i32>,
 }
 
+/// A lane's `first_tried_at` measures `max_age`, and moves forward over the waits in which the endpoint has no success.
+/// Only the first attempt shows when the failures began.
 const FAILING: &str = "
     SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts, e.state = 'paused' AS is_paused,
            EXISTS (SELECT FROM outbox_windows AS o WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
-           extract(epoch FROM clock_timestamp() - lane.first_tried_at)::float8 AS failing_s, dead.failed_at IS NOT NULL AS is_dead,
+           extract(epoch FROM clock_timestamp() - lane.failing_since)::float8 AS failing_s, dead.failed_at IS NOT NULL AS is_dead,
            coalesce((SELECT a.status_code FROM outbox_attempts AS a WHERE a.lane_id = lane.lane_id AND a.seq = lane.done_seq + 1
                       ORDER BY a.attempt DESC LIMIT 1), dead.last_status_code) AS status
       FROM endpoints AS e LEFT JOIN endpoint_successes AS s USING (endpoint_id)
      CROSS JOIN LATERAL (SELECT e.event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts) AS x
       LEFT JOIN LATERAL (
-               SELECT first_tried_at, lane_id, done_seq
+               SELECT lane_id, done_seq,
+                      least(first_tried_at, (SELECT a.started_at FROM outbox_attempts AS a
+                                              WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1
+                                              ORDER BY a.attempt LIMIT 1)) AS failing_since
                  FROM (SELECT first_tried_at, last_error, lane_id, done_seq FROM outbox_lanes
                         WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
-                WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY first_tried_at LIMIT 1) AS lane ON true
+                WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY failing_since LIMIT 1) AS lane ON true
       LEFT JOIN LATERAL (
                SELECT failed_at, last_status_code FROM outbox_dlq
                 WHERE endpoint_id BETWEEN e.endpoint_id AND e.endpoint_id AND state = 'dead' AND NOT is_outdated
                 ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
-     WHERE e.state = 'active' AND (lane.first_tried_at IS NOT NULL OR dead.failed_at IS NOT NULL)
+     WHERE e.state = 'active' AND (lane.failing_since IS NOT NULL OR dead.failed_at IS NOT NULL)
         OR e.state = 'paused' AND x.is_for_alerts
      ORDER BY e.name";
 

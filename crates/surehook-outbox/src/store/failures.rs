@@ -59,10 +59,14 @@ pub struct FailureGroup {
     pub is_partial: bool,
 }
 
-/// The lanes that are due last are blocked or backing off.
+/// The lanes that are due last are blocked or backing off. `first_tried_at` can be later than the first attempt,
+/// because it measures `max_age`.
 const PENDING: &str = "
     SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, e.event_type, d.aggregate_id, e.aggregate_name,
-           a.cause, NULL::text AS reason, coalesce(l.first_tried_at, d.created_at) AS failed_at, a.started_at AS tried_at,
+           a.cause, NULL::text AS reason, a.started_at AS tried_at,
+           coalesce(least(l.first_tried_at, (SELECT x.started_at FROM outbox_attempts AS x
+                                              WHERE x.lane_id = l.lane_id AND x.seq = l.done_seq + 1 AND l.first_tried_at IS NOT NULL
+                                              ORDER BY x.attempt LIMIT 1)), d.created_at) AS failed_at,
            d.created_at AS queued_at, l.last_seq > l.done_seq + 1 AS has_later, false AS is_replaying
       FROM unnest($1::uuid[]) AS p (id)
      CROSS JOIN LATERAL (SELECT lane_id, done_seq, last_seq, first_tried_at, last_error FROM outbox_lanes

@@ -22,6 +22,7 @@ use super::{CliError, Globals, suggestions};
 
 /// Deliveries.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "a process parses one command")]
 pub enum DeliveryCommand {
     /// List deliveries, newest first
     #[command(after_help = "Examples:\n  \
