@@ -14,6 +14,8 @@ pub struct Misses {
     pub repository_id: Uuid,
     pub repository: String,
     pub has_started: bool,
+    /// When the first of them started.
+    pub first_started_at: Option<Timestamp>,
     pub builds: i64,
     pub newest_event_id: Uuid,
     pub newest_delivered_at: Timestamp,
@@ -27,7 +29,8 @@ pub struct Misses {
 /// not show that the CI server works now.
 pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
     let sql = "
-        SELECT endpoint_id, repository_id, r.name AS repository, has_started, builds, newest_event_id, newest_delivered_at,
+        SELECT endpoint_id, repository_id, r.name AS repository, has_started, first_started_at, builds, newest_event_id,
+               newest_delivered_at,
                (SELECT greatest(w.started_at, w.delivered_at) FROM expected_builds AS w
                  WHERE w.repository_id = m.repository_id AND w.endpoint_id = m.endpoint_id AND w.started_at IS NOT NULL
                    AND greatest(w.started_at, w.delivered_at) <= m.newest_delivered_at
@@ -36,7 +39,7 @@ pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<
                  ORDER BY 1 DESC LIMIT 1) AS worked_at
           FROM (SELECT endpoint_id, repository_id, started_at IS NOT NULL AS has_started, count(*) AS builds,
                        (array_agg(event_id ORDER BY delivered_at DESC, sequence DESC))[1] AS newest_event_id,
-                       max(delivered_at) AS newest_delivered_at
+                       max(delivered_at) AS newest_delivered_at, min(started_at) AS first_started_at
                   FROM expected_builds WHERE state = 'missing' GROUP BY 1, 2, 3) AS m
           JOIN unnest($1::uuid[], $2::boolean[]) AS d (endpoint_id, needs_no_result) USING (endpoint_id)
           JOIN repositories AS r USING (repository_id)
@@ -46,6 +49,7 @@ pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<
     let read = |row: &Row| {
         Ok(read_row!(row => Misses {
             endpoint_id, repository_id, repository, has_started, builds, newest_event_id, newest_delivered_at, worked_at,
+            first_started_at,
         }))
     };
     client.query(sql, &[&ids, &needs_no_result]).await?.iter().map(read).collect()

@@ -123,3 +123,34 @@ async fn one_build_counts_for_a_branch_and_its_tag_if_the_endpoint_expects_one_p
     }
     assert_eq!(check.states_after(2).await, "finished finished");
 }
+
+#[tokio::test]
+async fn a_lost_worker_is_one_page_and_a_hang_after_ignored_pushes_is_another() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, "app", &receiver, json!({ "expect_result_within_s": 3600 })).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    let pages = async || {
+        test.execute("UPDATE alert_pages SET opened_at = opened_at - interval '15 seconds'").await;
+        test.check_health().await;
+        test.send_alerts().await;
+        test.count("SELECT count(*) FROM alert_pages WHERE kind = 'build_missing'").await
+    };
+    let running = deliver_commit(&test, &checkout, "running", "1").await;
+    deliver_commit(&test, &checkout, "queued", "2").await;
+    assert_eq!(ci.report("app", &running, "pending", "ci/test").await, 201);
+    assert_eq!(check.states_after(0).await, "running expected");
+    pass_minutes(&test, 300).await;
+    assert_eq!(check.states_after(0).await, "missing missing");
+    assert_eq!([pages().await, pages().await], [1, 1]);
+
+    test.execute("UPDATE expected_builds SET state = 'dismissed' WHERE started_at IS NOT NULL").await;
+    assert_eq!(pages().await, 1);
+    let hanging = deliver_commit(&test, &checkout, "hanging", "3").await;
+    assert_eq!(ci.report("app", &hanging, "pending", "ci/test").await, 201);
+    assert_eq!(check.states_after(0).await, "dismissed missing running");
+    test.execute("UPDATE expected_builds SET state = 'missing' WHERE state = 'running'").await;
+    assert_eq!([pages().await, pages().await], [2, 2]);
+}

@@ -64,10 +64,12 @@ fn member(deadline: &BuildDeadline, group: &Misses) -> Member {
     } else {
         (Cause::NoStatus, deadline.within_s)
     };
+    let deadline_at = group.newest_delivered_at + SignedDuration::from_secs(limit_s.into());
     Member {
         cause,
-        failed_at: Some(group.newest_delivered_at + SignedDuration::from_secs(limit_s.into())),
-        worked_at: group.worked_at,
+        failed_at: Some(deadline_at).max(group.first_started_at),
+        // A CI server that starts a build after a page has changed, so that build's hang is a new fault.
+        worked_at: group.worked_at.max(group.first_started_at),
         ..Member::new(group.repository_id, &group.repository)
     }
 }

@@ -127,6 +127,8 @@ impl Cause {
             | Self::DatabaseRestarting
             | Self::Http(408 | 502..=504 | 520..=524 | 530) => Self::Unreachable,
             Self::Http(429) => Self::RateLimited,
+            // A lost worker leaves its build without a result, and those in the queue without a status.
+            Self::NoResult => Self::NoStatus,
             other => other,
         }
     }
