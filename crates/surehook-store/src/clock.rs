@@ -1,55 +1,54 @@
 //! The stored times of the server's tables that are corrected after the database's clock was set back.
 
+use std::sync::LazyLock;
+
+use surehook_core::model::schedule::Work;
 use surehook_outbox::internal::clock::TimeRule::{Due, Past, PastOr};
 use surehook_outbox::internal::clock::{TimeColumns, correct_times};
 use surehook_outbox::store::{Database, DatabaseError};
 
-/// The rules. A test requires each timestamp column to have one, or to be declared harmless.
+use crate::schedule::longest_wait;
+
+/// The rules for the tables of scheduled work. Their longest waits follow from the rules of each [`Work`].
+pub static SCHEDULED_TIMES: LazyLock<[TimeColumns; 4]> = LazyLock::new(|| {
+    let due = |longest: String, since| Due { longest: longest.leak(), since };
+    let sweep_s =
+        "greatest(t.interval_s, (SELECT b.sweep_s FROM forge_budgets AS b WHERE b.connection_id = t.connection_id))";
+    let interval_s = "(SELECT f.interval_s FROM forges AS f WHERE f.connection_id = t.connection_id)";
+    let members = "(SELECT count(*) FROM remotes AS m WHERE m.connection_id = t.connection_id)";
+    let remotes = vec![
+        ("next_poll_at", due(longest_wait(Work::Poll, sweep_s, "1", "t.failures > 0"), Some("last_poll_at"))),
+        ("last_poll_at", Past),
+        ("last_success_at", Past),
+        ("last_hook_at", Past),
+        ("failing_since", Past),
+        ("stopped_at", Past),
+        ("removal_hook_at", Past),
+    ];
+    let listing = longest_wait(Work::Listing, "t.interval_s", "t.listed", "t.failures > 0");
+    let forges = vec![
+        ("next_listing_at", due(listing, Some("last_listing_at"))),
+        ("claimed_until", Due { longest: "interval '15 seconds'", since: None }),
+        ("last_listing_at", Past),
+        ("last_success_at", Past),
+        ("last_hook_at", Past),
+        ("failing_since", Past),
+        ("created_at", Past),
+    ];
+    let comparisons = vec![
+        ("next_run_at", due(longest_wait(Work::Comparison, interval_s, members, "true"), None)),
+        ("tracked_since", Past),
+        ("baseline_at", Past),
+        ("failing_since", Past),
+        ("swept_at", Past),
+    ];
+    let reads = vec![("due_at", due(longest_wait(Work::Comparison, interval_s, "1", "true"), None))];
+    [("remotes", remotes), ("forges", forges), ("forge_comparisons", comparisons), ("forge_pull_reads", reads)]
+        .map(|(table, columns)| TimeColumns { table, rows: "true", columns: columns.leak() })
+});
+
+/// The other rules. A test requires each timestamp column to have one, or to be declared harmless.
 pub const SERVER_TIMES: &[TimeColumns] = &[
-    TimeColumns {
-        table: "remotes",
-        rows: "true",
-        columns: &[
-            (
-                "next_poll_at",
-                Due {
-                    // The longest backoff of `PollSchedule`, or the connection's sweep.
-                    longest: "greatest(t.interval_s, CASE WHEN t.failures > 0 THEN 900 END,
-                                       (SELECT b.sweep_s FROM forge_budgets AS b WHERE b.connection_id = t.connection_id))
-                              * interval '1 second'",
-                    since: Some("last_poll_at"),
-                },
-            ),
-            ("last_poll_at", Past),
-            ("last_success_at", Past),
-            ("last_hook_at", Past),
-            ("failing_since", Past),
-            ("stopped_at", Past),
-            ("removal_hook_at", Past),
-        ],
-    },
-    TimeColumns {
-        table: "forges",
-        rows: "true",
-        columns: &[
-            (
-                "next_listing_at",
-                Due {
-                    // Each 200 repositories add an interval, and a forge can request a wait of an hour.
-                    longest:
-                        "greatest(t.interval_s::bigint * (1 + t.listed / 200), CASE WHEN t.failures > 0 THEN 3601 END)
-                              * interval '1 second'",
-                    since: Some("last_listing_at"),
-                },
-            ),
-            ("claimed_until", Due { longest: "interval '15 seconds'", since: None }),
-            ("last_listing_at", Past),
-            ("last_success_at", Past),
-            ("last_hook_at", Past),
-            ("failing_since", Past),
-            ("created_at", Past),
-        ],
-    },
     TimeColumns {
         table: "forge_budgets",
         rows: "true",
@@ -64,24 +63,6 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
     TimeColumns { table: "forge_unlisted_repositories", rows: "true", columns: &[("reported_at", Past)] },
     TimeColumns { table: "forge_recovery", rows: "true", columns: &[("started_at", Past), ("gap_found_at", Past)] },
     TimeColumns { table: "forge_hooks", rows: "t.requested_at IS NOT NULL", columns: &[("requested_at", Past)] },
-    TimeColumns {
-        table: "forge_comparisons",
-        rows: "true",
-        columns: &[
-            (
-                "next_run_at",
-                Due {
-                    // Each 50 repositories can add an interval.
-                    longest: "interval '5 minutes'
-                              * (SELECT 1 + count(*) / 50 FROM remotes AS m WHERE m.connection_id = t.connection_id)",
-                    since: None,
-                },
-            ),
-            ("tracked_since", Past),
-            ("baseline_at", Past),
-            ("failing_since", Past),
-        ],
-    },
     TimeColumns {
         table: "forge_listeners",
         rows: "true",
@@ -140,7 +121,9 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
     TimeColumns { table: "surehook_installation", rows: "true", columns: &[("rewound_at", Past)] },
 ];
 
-/// Applies [`SERVER_TIMES`]. The outbox's sweep corrects its own tables.
+/// Applies [`SCHEDULED_TIMES`] and [`SERVER_TIMES`]. The outbox's sweep corrects its own tables.
 pub async fn correct(database: &Database) -> Result<(), DatabaseError> {
-    correct_times(&mut database.session().await?, SERVER_TIMES).await
+    let mut session = database.session().await?;
+    let scheduled = correct_times(&mut session, &*SCHEDULED_TIMES).await;
+    scheduled.and(correct_times(&mut session, SERVER_TIMES).await)
 }

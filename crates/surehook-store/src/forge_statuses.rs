@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use surehook_core::model::build::BuildTarget;
 use surehook_core::model::forge::ForgeError;
 use surehook_core::model::problem::Cause;
+use surehook_core::model::schedule::Work;
 use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
@@ -15,9 +16,9 @@ use uuid::Uuid;
 use super::build_checks::{GAP_MAX_S, RESTARTS_MAX};
 use super::build_reports::IS_PUSH_TO_REF;
 use super::expected_builds::{self, ExpectedBuild, IS_CHECKED_HERE, IS_OPEN};
-use super::pull_request_changes;
 use super::status_reads::{self, ForgeSource};
 use super::statuses::NewStatus;
+use super::{pull_request_changes, schedule};
 
 const DUE_MAX: u32 = 1_000;
 /// The most later pushes whose commits are read before a build becomes missing.
@@ -75,6 +76,8 @@ pub async fn due(
     storage_id: Uuid,
     deadlines: &[BuildDeadline],
 ) -> Result<Vec<DueRead>, DatabaseError> {
+    let interval = schedule::interval(Work::StatusRead, "extract(epoch FROM t.age)");
+    let backoff_max_s = Work::StatusRead.rules().backoff_max.as_secs();
     let sql = format!(
         "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
@@ -87,9 +90,9 @@ pub async fn due(
                     AND b.delivered_at > now() - interval '1 day' - (SELECT max(s) FROM unnest($4::integer[]) AS s) * interval '1 second')
             AND {IS_CHECKED_HERE} AND now() >= CASE
                 WHEN {IS_UNDECIDED} AND b.forge_problem IS NULL THEN t.due_at
-                WHEN {IS_UNDECIDED} THEN b.forge_tried_at + least(b.forge_tried_at - t.due_at, interval '1 minute')
+                WHEN {IS_UNDECIDED} THEN b.forge_tried_at + least(b.forge_tried_at - t.due_at, interval '{backoff_max_s} seconds')
                 WHEN b.forge_tried_at IS NULL THEN b.delivered_at + interval '1 minute'
-                ELSE b.forge_tried_at + greatest(interval '5 seconds', least(t.age, interval '10 minutes'), t.age / 6) END
+                ELSE b.forge_tried_at + greatest({interval}, t.age / 6) END
           ORDER BY is_deciding DESC, random() LIMIT {DUE_MAX}"
     );
     let read = |row: &Row| -> Result<DueRead, DatabaseError> {
@@ -101,13 +104,10 @@ pub async fn due(
     query(database, &sql, &storage_id, deadlines).await?.iter().map(read).collect()
 }
 
-/// The connections with builds that have been overdue for `grace_s`, also counted from a change of the connection.
+/// The connections with builds whose deciding read is overdue, also counted from a change of the connection.
 /// Repositories that a working listing lacks are left out, because they have their own alert.
-pub async fn undecided(
-    database: &Database,
-    deadlines: &[BuildDeadline],
-    grace_s: i32,
-) -> Result<Vec<Undecided>, DatabaseError> {
+pub async fn undecided(database: &Database, deadlines: &[BuildDeadline]) -> Result<Vec<Undecided>, DatabaseError> {
+    let grace_s = Work::StatusRead.rules().overdue_after.as_secs_f64();
     // Without a running check, the deadlines are about to start again.
     let sql = format!(
         "SELECT f.connection_id, count(*) AS builds, min(r.name) AS repository,
@@ -119,7 +119,7 @@ pub async fn undecided(
           WHERE {IS_OPEN} AND {IS_UNDECIDED} AND f.connection_id = m.connection_id
             AND (f.paused OR m.stopped IS NULL AND (f.missing = 0 OR b.forge_problem IS DISTINCT FROM 'rejected'))
             AND greatest(t.due_at, d.updated_at, CASE WHEN b.forge_problem IS NULL THEN b.forge_tried_at END)
-                <= now() - $1::integer * interval '1 second'
+                <= now() - make_interval(secs => $1)
             AND EXISTS (SELECT FROM build_checks WHERE alive_at > now() - interval '{GAP_MAX_S} seconds')
           GROUP BY f.connection_id"
     );

@@ -57,6 +57,7 @@ pub mod repositories;
 pub mod repository_access;
 pub mod rewinds;
 pub mod routes;
+mod schedule;
 pub mod scopes;
 pub mod self_checks;
 pub mod sequence;
@@ -123,6 +124,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270103_owner_tokens",
     "20270103_manifest_references",
     "20270103_github_apps",
+    "20270103_pull_reads",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -2,11 +2,13 @@
 
 use jiff::Timestamp;
 use surehook_core::model::forge::HookDelivery;
+use surehook_core::model::schedule::Work;
 use surehook_forge::Profile;
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
+use crate::schedule;
 use crate::scopes::PUSH_EVENT_TYPES;
 
 /// The longest id that is stored as it is.
@@ -41,15 +43,19 @@ pub struct RelayHealth {
     pub name: String,
     pub kind: String,
     pub has_received_hooks: bool,
-    /// Set after two failed runs, unless the connection is paused or its listings fail too.
+    /// Set once failed runs have lasted, unless the connection is paused or its listings fail too.
     pub error: Option<String>,
-    /// Missing webhooks that have been requested three times.
+    /// Missing webhooks whose requests have failed often enough for an alert.
     pub overdue: i64,
     /// Webhooks that were given up in the last day.
     pub lost: i64,
     /// The start of a gap that was found in the last day.
     pub gap_since: Option<Timestamp>,
     pub gap_found_at: Option<Timestamp>,
+    /// How long the comparison has been due. Zero unless a server is running and lists the connection on time.
+    pub comparison_late_s: i64,
+    /// The same for the recovery, if the forge has one.
+    pub recovery_late_s: i64,
 }
 
 /// Stores the id of a webhook. Returns `false` for a duplicate, after waiting for the transaction that stores the original.
@@ -93,26 +99,29 @@ pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
     client.execute(&sql, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
 }
 
-/// Starts a run for each GitHub connection that is due: after five of its intervals, but at least every five minutes.
+/// Starts a run for each GitHub connection that is due.
 pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, DatabaseError> {
-    let sql = "
+    let interval = schedule::interval(Work::Recovery, "f.interval_s");
+    let sql = format!(
+        "
         WITH started AS (
             INSERT INTO forge_recovery AS r (connection_id, listed_until)
             SELECT f.connection_id, f.created_at FROM forges AS f LEFT JOIN forge_recovery AS o USING (connection_id)
              WHERE f.kind = ANY($2) AND NOT f.paused
-               AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - make_interval(secs => 5 * least(f.interval_s, 60)))
+               AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - {interval})
              ORDER BY f.connection_id
             ON CONFLICT (connection_id) DO UPDATE SET started_at = now()
             RETURNING r.connection_id, r.hook_id, r.repointed_at, r.listed_until, r.page_cursor, r.page_until)
         SELECT s.connection_id, s.hook_id, s.repointed_at, s.listed_until, s.page_cursor, s.page_until,
                f.created_at AS connected_at, f.last_hook_at, now() AS now
-          FROM started AS s JOIN forges AS f USING (connection_id)";
+          FROM started AS s JOIN forges AS f USING (connection_id)"
+    );
     let read = |row: &tokio_postgres::Row| -> Result<Run, DatabaseError> {
         let position = read_row!(row => Position { hook_id, repointed_at, listed_until, page_cursor, page_until });
         Ok(read_row!(row => Run { connection_id, connected_at, last_hook_at, now; position }))
     };
     let kinds = Profile::kinds_with(|profile| profile.redelivers_hooks);
-    client.query(sql, &[&is_forced, &kinds]).await?.iter().map(read).collect()
+    client.query(&sql, &[&is_forced, &kinds]).await?.iter().map(read).collect()
 }
 
 /// Records those of `deliveries` that are not stored as missing, together with the position after them.
@@ -161,20 +170,21 @@ pub async fn give_up(
     client.query(sql, &[&connection_id, &sent_before]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// The delivery and attempt ids of the missing webhooks to request now, oldest first. The wait for each doubles, from one
-/// minute. With those of the last three minutes, they are at most `requests_max`.
+/// The delivery and attempt ids of the missing webhooks to request now, oldest first. Each has its own backoff.
+/// With those of the last three minutes, they are at most `requests_max`.
 pub async fn due_requests(
     client: &impl Sql,
     connection_id: Uuid,
     requests_max: i64,
 ) -> Result<Vec<(String, i64)>, DatabaseError> {
-    let sql = "
+    let backoff = schedule::backoff(Work::Redelivery, "requests");
+    let sql = format!("
         SELECT delivery_id, attempt_id FROM forge_hooks
          WHERE connection_id = $1 AND state = 'missing'
-           AND (requests = 0 OR requested_at <= now() - interval '30 seconds' * 2 ^ least(requests, 20))
+           AND (requests = 0 OR requested_at <= now() - {backoff})
          ORDER BY requests, sent_at, attempt_id
-         LIMIT (SELECT greatest($2 - count(*), 0) FROM forge_hooks WHERE connection_id = $1 AND requested_at > now() - interval '3 minutes')";
-    let rows = client.query(sql, &[&connection_id, &requests_max]).await?;
+         LIMIT (SELECT greatest($2 - count(*), 0) FROM forge_hooks WHERE connection_id = $1 AND requested_at > now() - interval '3 minutes')");
+    let rows = client.query(&sql, &[&connection_id, &requests_max]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -193,22 +203,43 @@ pub async fn finish_run(client: &impl Sql, connection_id: Uuid, error: Option<&s
     client.execute(sql, &[&connection_id, &error]).await.map(drop)
 }
 
+/// Keeps a recovery from being overdue because its connection was paused.
+pub(crate) async fn forget_delay(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    let interval = schedule::interval(Work::Recovery, "f.interval_s");
+    let sql = format!(
+        "UPDATE forge_recovery AS r SET started_at = greatest(r.started_at, now() - {interval})
+           FROM forges AS f WHERE r.connection_id = $1 AND f.connection_id = $1"
+    );
+    client.execute(&sql, &[&connection_id]).await.map(drop)
+}
+
 pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError> {
-    let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.last_hook_at IS NOT NULL AS has_received_hooks, h.overdue, h.lost, r.gap_found_at,
-               CASE WHEN r.failures >= 2 AND f.failures = 0 AND NOT f.paused THEN r.last_error END AS error,
-               CASE WHEN r.gap_found_at > now() - interval '1 day' THEN r.gap_since END AS gap_since
-          FROM forges AS f LEFT JOIN forge_recovery AS r USING (connection_id),
-               LATERAL (SELECT count(*) FILTER (WHERE state = 'missing' AND requests >= 3) AS overdue,
-                               count(*) FILTER (WHERE state = 'lost' AND changed_at > now() - interval '1 day') AS lost
-                          FROM forge_hooks WHERE connection_id = f.connection_id AND state <> 'stored') AS h
-         ORDER BY f.name";
+    let has_recovery_lasted = schedule::has_lasted(Work::Recovery, "r.failures");
+    let has_redelivery_lasted = schedule::has_lasted(Work::Redelivery, "requests");
+    let recovery_interval = schedule::interval(Work::Recovery, "f.interval_s");
+    let listing_late_max_s = Work::Listing.rules().overdue_after.as_secs();
+    let sql = format!(
+        "SELECT f.connection_id, f.name, f.kind, f.last_hook_at IS NOT NULL AS has_received_hooks, h.overdue, h.lost, r.gap_found_at,
+                CASE WHEN {has_recovery_lasted} AND f.failures = 0 AND NOT f.paused THEN r.last_error END AS error,
+                CASE WHEN r.gap_found_at > now() - interval '1 day' THEN r.gap_since END AS gap_since,
+                coalesce(extract(epoch FROM served.now - c.next_run_at), 0)::bigint AS comparison_late_s,
+                coalesce(extract(epoch FROM served.now - r.started_at - {recovery_interval}), 0)::bigint AS recovery_late_s
+           FROM forges AS f LEFT JOIN forge_recovery AS r USING (connection_id) LEFT JOIN forge_comparisons AS c USING (connection_id),
+                LATERAL (SELECT count(*) FILTER (WHERE state = 'missing' AND {has_redelivery_lasted}) AS overdue,
+                                count(*) FILTER (WHERE state = 'lost' AND changed_at > now() - interval '1 day') AS lost
+                           FROM forge_hooks WHERE connection_id = f.connection_id AND state <> 'stored') AS h,
+                LATERAL (SELECT CASE WHEN NOT f.paused AND f.next_listing_at > now() - interval '{listing_late_max_s} seconds'
+                                      AND EXISTS (SELECT FROM storage_leases WHERE expires_at > now())
+                                     THEN now() END AS now) AS served
+          ORDER BY f.name"
+    );
     let read = |row: &tokio_postgres::Row| -> Result<RelayHealth, DatabaseError> {
-        Ok(
-            read_row!(row => RelayHealth { connection_id, name, kind, has_received_hooks, error, overdue, lost, gap_since, gap_found_at }),
-        )
+        Ok(read_row!(row => RelayHealth {
+            connection_id, name, kind, has_received_hooks, error, overdue, lost, gap_since, gap_found_at,
+            comparison_late_s, recovery_late_s
+        }))
     };
-    client.query(sql, &[]).await?.iter().map(read).collect()
+    client.query(&sql, &[]).await?.iter().map(read).collect()
 }
 
 pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::schedule::Work;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -18,8 +19,6 @@ const SAVED_READS_MAX: u32 = 300;
 const REQUESTED_MAX: u32 = 100;
 /// A request is served, and repeated after a failure, for this long.
 const REQUEST_AGE_MAX_S: u32 = 600;
-/// A read that has stored nothing after this long has failed, or its process has ended.
-const RETRY_AFTER_S: u32 = 60;
 
 /// A repository of a forge connection.
 #[derive(Clone, Debug)]
@@ -53,12 +52,14 @@ pub async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Resul
 /// The repositories and commits with a recent request and a build, on this storage's server. New requests come
 /// before repeated ones, so that a failing forge delays no other.
 pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+    // A read that has stored nothing after this long has failed, or its process has ended.
+    let retry_after_s = Work::StatusRead.rules().backoff_max.as_secs();
     let is_tried = "coalesce(q.started_at >= q.requested_at, false)";
     let sql = format!(
         "SELECT q.repository_id, q.sha FROM status_reads AS q JOIN repositories AS r USING (repository_id)
           WHERE q.changed_at > now() - interval '{REQUEST_AGE_MAX_S} seconds' AND {IS_CHECKED_HERE}
             AND q.requested_at > now() - interval '{REQUEST_AGE_MAX_S} seconds'
-            AND (NOT {is_tried} OR q.started_at < now() - interval '{RETRY_AFTER_S} seconds')
+            AND (NOT {is_tried} OR q.started_at < now() - interval '{retry_after_s} seconds')
             AND (EXISTS (SELECT FROM expected_builds AS b
                           WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha)
                  OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha))

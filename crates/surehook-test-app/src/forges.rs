@@ -78,8 +78,14 @@ impl TestApp {
         self.run_triggered_polls().await;
     }
 
-    /// Compares the pull requests of each connection, as if its interval had passed.
+    /// Compares the pull requests of each connection, as if its interval and every backoff had passed.
     pub async fn compare_pull_requests(&self) {
+        self.execute("UPDATE forge_pull_reads SET due_at = now() WHERE due_at > now()").await;
+        self.run_next_comparisons().await;
+    }
+
+    /// Compares the pull requests of each connection now, and leaves out the reads that are not due.
+    pub async fn run_next_comparisons(&self) {
         self.execute("UPDATE forge_comparisons SET next_run_at = now()").await;
         for run in comparison::claim_due(&self.app, &[]).await.expect("the claim succeeds") {
             Box::pin(comparison::run(&self.app, run)).await.expect("the comparison is recorded");

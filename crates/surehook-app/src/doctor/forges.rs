@@ -13,14 +13,12 @@ use crate::AppError;
 use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice};
 use crate::wording::{count, when};
 
-/// A forge may fail for this long after a build's deadline before that is a problem.
-pub(super) const STATUS_GRACE_S: i32 = 60;
 const NAMED_MAX: usize = 3;
 const SILENT_NAMED_MAX: usize = 10;
 
 pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
     let deadlines = endpoints::build_deadlines(database).await?;
-    let undecided = forge_statuses::undecided(database, &deadlines, STATUS_GRACE_S).await?;
+    let undecided = forge_statuses::undecided(database, &deadlines).await?;
     let session = database.session().await?;
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {

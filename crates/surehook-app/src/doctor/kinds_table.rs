@@ -10,12 +10,12 @@ use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::problem::Kind;
 use surehook_core::model::remote::PollError;
-use surehook_core::model::schedule::{BACKOFF_MAX, PollSchedule};
+use surehook_core::model::schedule::{Schedule, Work};
 use surehook_core::model::self_check;
 
 use super::locks;
 use super::monitor::{ALERT_INTERVALS, FAILURES_MAX};
-use crate::remotes::{DEFAULT_INTERVAL_S, OVERDUE_AFTER_S};
+use crate::remotes::DEFAULT_INTERVAL_S;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/alerts.md");
 
@@ -77,9 +77,11 @@ impl Waits {
             }
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
             // Its retries have jitter, so the one that passes the threshold can come a whole backoff later.
-            Kind::RemoteUnreachable => (FORGE, poll + unreachable + BACKOFF_MAX.as_secs() + alert, ""),
+            Kind::RemoteUnreachable => {
+                (FORGE, poll + unreachable + Work::Poll.rules().backoff_max.as_secs() + alert, "")
+            }
             Kind::RemoteRejected => (FORGE, poll + retries_until(1) + alert, ""),
-            Kind::PollsOverdue => (FORGE, OVERDUE_AFTER_S.unsigned_abs() + health, "a poll is due"),
+            Kind::PollsOverdue => (FORGE, Work::Poll.rules().overdue_after.as_secs() + health, "a poll is due"),
             Kind::HooksRejected | Kind::ForgeHooksRejected => (FORGE, health, "the third rejection"),
             Kind::ForgeRejected => (FORGE, poll + retries_until(MINUTE_S) + health, ""),
             Kind::ForgeUnreachable => (FORGE, poll + retries_until(unreachable) + health, ""),
@@ -131,7 +133,7 @@ fn retries_until(threshold_s: u64) -> u64 {
     let mut elapsed_s = 0;
     let mut failures = 0;
     while elapsed_s < threshold_s {
-        elapsed_s += PollSchedule::new(DEFAULT_INTERVAL_S, failures).after_failed_listing(&error, None).as_secs();
+        elapsed_s += Schedule::new(Work::Listing, DEFAULT_INTERVAL_S, failures).after_refusal(&error, None).as_secs();
         failures += 1;
     }
     elapsed_s

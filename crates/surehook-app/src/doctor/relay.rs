@@ -2,7 +2,8 @@
 
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::{Kind, Member, Problem};
+use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::schedule::Work;
 use surehook_forge::Profile;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
@@ -11,9 +12,10 @@ use surehook_store::forges::pull_requests::{self, UnsentPull};
 use surehook_store::relay::{self, RelayHealth};
 
 use super::Finding;
+use super::overdue::allow_catching_up;
 use super::parts::{about, combine};
 use crate::AppError;
-use crate::wording::count;
+use crate::wording::{count, span_words};
 
 const NAMED_MAX: usize = 5;
 
@@ -32,7 +34,11 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let failure = failures.get(&connection.connection_id);
         let mut found = Vec::from_iter(failure.map(|error| comparison_failure(connection, error)));
         found.extend(unsent_pull_requests(connection, &unsent));
-        if connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks) {
+        let has_recovery = connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks);
+        if let Some(problem) = overdue_work(connection, has_recovery) {
+            found.push(allow_catching_up(&database.session().await?, problem).await?);
+        }
+        if has_recovery {
             found.extend(problems(connection));
         } else if connection.has_received_hooks {
             found.extend(outage(connection));
@@ -56,8 +62,24 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
 
 fn comparison_failure(connection: &RelayHealth, error: &Message) -> Problem {
     let RelayHealth { connection_id, name, .. } = connection;
-    let details = format!("forge {name}: missed pull requests cannot be found, because these cannot be read: {error}");
+    let details = format!("forge {name}: pull requests cannot be compared, so missed ones are not found: {error}");
     about(Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(error.cause()), "pull_requests")
+}
+
+fn overdue_work(connection: &RelayHealth, has_recovery: bool) -> Option<Problem> {
+    let RelayHealth { connection_id, name, comparison_late_s, recovery_late_s, .. } = connection;
+    let (work, late_s) = if Work::Comparison.is_overdue(*comparison_late_s) {
+        ("the comparison of pull requests", comparison_late_s)
+    } else if has_recovery && Work::Recovery.is_overdue(*recovery_late_s) {
+        ("the recovery of webhooks", recovery_late_s)
+    } else {
+        return None;
+    };
+    let details = format!("forge {name}: {work} is overdue by {}", span_words(late_s.unsigned_abs()));
+    Some(about(
+        Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(Cause::Overdue),
+        "schedule",
+    ))
 }
 
 fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<Problem> {

@@ -1,6 +1,7 @@
 //! Checks that followed repositories are polled on time and without errors, and that their inbound hooks are accepted.
 
 use surehook_core::model::problem::{Cause, Kind, Problem};
+use surehook_core::model::schedule::Work;
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::Database;
 use surehook_store::remotes::{self, Remote, polls};
@@ -8,7 +9,6 @@ use surehook_store::remotes::{self, Remote, polls};
 use super::Finding;
 use super::overdue::allow_catching_up;
 use crate::AppError;
-use crate::remotes::OVERDUE_AFTER_S;
 use crate::wording::{count, span_words};
 
 const FAILURES_LISTED_MAX: usize = 10;
@@ -26,11 +26,11 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         0 => Finding::ok("remotes", summary),
         _ => Finding::warn("remotes", summary, "List them with: surehook repo remotes"),
     }];
-    if lag_s > OVERDUE_AFTER_S {
+    if Work::Poll.is_overdue(lag_s) {
         let found = format!("a poll is overdue by {}", span_words(lag_s.unsigned_abs()));
         let problem = Problem::new(Kind::PollsOverdue, "remotes", "", found)
             .with_cause(Cause::Overdue)
-            .with_members(polls::overdue(&session, OVERDUE_AFTER_S).await?);
+            .with_members(polls::overdue(&session).await?);
         findings.push(Finding::problem(allow_catching_up(&session, problem).await?));
     }
     let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;

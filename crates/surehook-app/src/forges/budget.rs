@@ -38,11 +38,12 @@ impl ForgeBudget {
             Some(account) => Some(account.budget),
             None => budgets::compute(client, connection_id).await?,
         };
+        let backlog = account.map(|account| account.backlog).unwrap_or_default();
         Ok(budget.map_or_else(Self::default, |budget| Self {
             requests_per_hour: budget.requests_per_hour,
             sweep_s: budget.sweep_s,
             longest_delay_s: budget.longest_delay_s(),
-            first_fetches_s: budget.first_fetches(u32::try_from(pending).unwrap_or(u32::MAX)).as_secs(),
+            first_fetches_s: budget.first_fetches(u32::try_from(pending).unwrap_or(u32::MAX), backlog).as_secs(),
             held_until: account.and_then(|account| account.held_until),
         }))
     }

@@ -98,8 +98,7 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
             ForgeError::Unreachable(message) => (PollError::unreachable(message.clone()), None, listing_error(&error)),
         },
     };
-    let retry_after = forge.schedule().after_failed_listing(&recorded, wait);
-    claim.record_failure(database, &recorded, retry_after, alert_after).await?;
+    claim.record_failure(database, &recorded, wait, alert_after).await?;
     Err(reported)
 }
 

@@ -138,7 +138,7 @@ impl<'a> Reconciler<'a> {
     async fn schedule_polls(&self, listed: i32) -> Result<(), DatabaseError> {
         let session = self.app.database.session().await?;
         let Some(budget) = budgets::plan(&session, self.forge.connection_id).await? else { return Ok(()) };
-        let rechecks = budget.rechecks(self.forge.schedule().after_listing(listed));
+        let rechecks = budget.rechecks(self.forge.schedule().after_success(listed));
         let wanted = Vec::from_iter(self.wanted.values());
         hints::save(&session, self.forge, &wanted, rechecks).await
     }

@@ -73,7 +73,8 @@ async fn run_one(app: &App, run: Run) -> Result<(), AppError> {
     let has_hook = had_hook && recovery.can_be_repaired(outcome.as_ref().err()).await?;
     let error = match outcome {
         Ok(()) => None,
-        Err(Failure::Database(error)) => return Err(error.into()),
+        // The task would report only an error that its every iteration has.
+        Err(Failure::Database(error)) => Some(error.to_string()),
         // A connection needs no webhook of the organization.
         Err(_) if !has_hook => None,
         // If it lasts, the connection's listings report it.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
 use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::schedule::Work;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
@@ -17,8 +18,6 @@ use super::budget::ForgeBudget;
 use crate::OpenEnum;
 use crate::remotes::hook::HOOK_PATH;
 
-/// A listing that is later than this is reported as overdue.
-const OVERDUE_AFTER_S: i64 = 300;
 const PENDING_NAMES_MAX: usize = 4;
 
 /// The health of a forge connection.
@@ -160,7 +159,7 @@ impl ForgeView {
         let skipped = skipped(unfollowed.values(), members, invisible);
         let status = match &forge.last_error {
             _ if settings.paused => ForgeHealth::Paused,
-            _ if as_of.duration_since(next_listing_at).as_secs() > OVERDUE_AFTER_S => ForgeHealth::Overdue,
+            _ if Work::Listing.is_overdue(as_of.duration_since(next_listing_at).as_secs()) => ForgeHealth::Overdue,
             Some(error) if error.problem == RemoteProblem::Rejected => ForgeHealth::Rejected,
             Some(_) => ForgeHealth::Unreachable,
             None if forge.missing > 0 || !skipped.is_empty() => ForgeHealth::Incomplete,

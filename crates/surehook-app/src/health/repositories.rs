@@ -5,13 +5,13 @@ use std::collections::{BTreeSet, HashMap};
 use surehook_core::model::alert::Alert;
 use surehook_core::model::problem::{Kind, Problem, subject_id};
 use surehook_core::model::remote::RemoteProblem;
+use surehook_core::model::schedule::Work;
 use surehook_outbox::internal::stuck::aggregate_backlogs;
 use surehook_store::health::{self as stored, RepositorySource};
 use surehook_store::repositories::{Repository, RepositoryState};
 use uuid::Uuid;
 
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
-use crate::remotes::OVERDUE_AFTER_S;
 use crate::{App, AppError, time};
 
 /// The subject of the one alert about all overdue polls.
@@ -96,7 +96,7 @@ fn affects(alert: &Alert, source: &RepositorySource) -> bool {
         return false;
     }
     match Kind::parse(&alert.kind) {
-        Some(Kind::PollsOverdue) => !source.is_paused && source.poll_lag_s > OVERDUE_AFTER_S,
+        Some(Kind::PollsOverdue) => !source.is_paused && Work::Poll.is_overdue(source.poll_lag_s),
         Some(Kind::ForgeRejected) => !source.is_paused,
         kind => kind.is_some_and(Kind::covers_other_subjects),
     }

@@ -27,9 +27,6 @@ pub use self::views::{FetchedRemote, RemoteHealth, RemoteView, SavedRemote};
 use super::repositories::{self, RepositoryDetails, lifecycle};
 use super::{App, AppError, ErrorKind, Page, PageRequest, WithWarnings};
 
-/// A poll that is later than this is reported as overdue.
-pub(super) const OVERDUE_AFTER_S: i64 = 120;
-
 /// Creates a mirror of a remote. Returns after the first fetch, and creates nothing if that fails.
 pub async fn follow(app: &App, request: FollowRemote) -> Result<WithWarnings<SavedRemote>, AppError> {
     let (settings, credential) = request.resolve(app)?;

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::remote::RemoteProblem;
+use surehook_core::model::schedule::Work;
 use surehook_store::forges::members::Stopped;
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::RepositoryState;
@@ -63,9 +64,7 @@ impl RemoteHealth {
             Some(RemoteProblem::Unreachable) => Self::Unreachable,
             Some(RemoteProblem::Rejected) => Self::Rejected,
             Some(RemoteProblem::RefsMissing) => Self::RefsMissing,
-            None if remote.as_of.duration_since(remote.next_poll_at).as_secs() > super::OVERDUE_AFTER_S => {
-                Self::Overdue
-            }
+            None if Work::Poll.is_overdue(remote.as_of.duration_since(remote.next_poll_at).as_secs()) => Self::Overdue,
             None if !remote.has_server => Self::Unpolled,
             None if remote.set_aside.is_some() => Self::RefsSetAside,
             None if remote.hook_error.is_some() => Self::HooksRejected,

@@ -1,11 +1,14 @@
 //! The database's clock ran ahead, and was set back.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use serde_json::json;
 use surehook_app::migrations;
+use surehook_core::model::remote::PollError;
+use surehook_core::model::schedule::{Schedule, Work};
 use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
-use surehook_store::clock::{self, SERVER_TIMES};
+use surehook_store::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
 use surehook_store::postgres::Role;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
@@ -45,7 +48,8 @@ const HARMLESS: &[(&str, &str)] = &[
          forge_recovery.page_until forge_recovery.gap_since forges.listed_at forges.first_listed_at
          forge_comparisons.listed_until forge_pull_requests.updated_at forge_pull_requests.reconstructed_until
          forge_pull_requests.compared_until pull_request_changes.updated_at remote_hints.activity_at
-         remote_hints.blind_until forge_identities.created_at forge_access.token_expires_at",
+         remote_hints.blind_until forge_identities.created_at forge_access.token_expires_at
+         forge_pull_reads.changed_at",
     ),
     ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at alert_checks.due_at alert_checks.caught_up_at
          manifest_lock.expires_at"),
@@ -61,7 +65,7 @@ async fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
     let columns: BTreeSet<String> = test.sql.query(sql, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
     let mut declared =
         BTreeSet::from_iter(HARMLESS.iter().flat_map(|(_, all)| all.split_whitespace()).map(String::from));
-    for times in OUTBOX_TIMES.iter().chain(SERVER_TIMES) {
+    for times in OUTBOX_TIMES.iter().chain(SERVER_TIMES).chain(SCHEDULED_TIMES.iter()) {
         declared.extend(times.columns.iter().map(|(column, _)| format!("{}.{column}", times.table)));
     }
     let different = Vec::from_iter(columns.symmetric_difference(&declared));
@@ -177,6 +181,39 @@ async fn comparisons_and_status_reads_are_due_again() {
     correct(test).await;
     assert_eq!(minutes_until(test, "next_run_at", "forge_comparisons").await, 5);
     assert_eq!(minutes_until(test, "spent_until", "status_read_budgets").await, 30);
+}
+
+#[tokio::test]
+async fn no_wait_that_a_schedule_chooses_is_taken_for_a_wrong_clock() {
+    let site = ForgeSite::new(TestApp::new().await, Dialect::Gitlab).await;
+    for number in 0..16 {
+        site.mock.create(&format!("acme/{number}"));
+    }
+    site.connect(json!({})).await;
+    let test = &site.test;
+    test.execute("INSERT INTO forge_comparisons (connection_id) SELECT connection_id FROM forges").await;
+    let failing = "failures = 1, failing_since = now(), problem = 'unreachable', last_error = 'limit'";
+    test.execute(&format!("UPDATE forges SET listed = 1000, {failing}; UPDATE remotes SET {failing}")).await;
+    let limited = PollError { is_rate_limited: true, ..PollError::unreachable("429") };
+    for interval_s in [1, 60, 300, 86_400] {
+        test.execute(&format!(
+            "UPDATE forges SET interval_s = {interval_s}; UPDATE remotes SET interval_s = {interval_s}"
+        ))
+        .await;
+        // Release 0.4.0 waits two intervals after it has compared 16 projects one by one.
+        for (work, repositories, table, column) in [
+            (Work::Listing, 1000, "forges", "next_listing_at"),
+            (Work::Poll, 1, "remotes", "next_poll_at"),
+            (Work::Comparison, 16, "forge_comparisons", "next_run_at"),
+        ] {
+            let schedule = Schedule::new(work, interval_s, 99);
+            let wait = schedule.after_success(repositories).max(schedule.after_refusal(&limited, Some(Duration::MAX)));
+            test.execute(&format!("UPDATE {table} SET {column} = now() + interval '{} s'", wait.as_secs())).await;
+            correct(test).await;
+            let reset = test.count(&format!("SELECT count(*) FROM {table} WHERE {column} <= now()")).await;
+            assert_eq!(reset, 0, "{work:?} every {interval_s} s");
+        }
+    }
 }
 
 #[tokio::test]

@@ -95,6 +95,25 @@ pub enum HookVerdict {
     Superseded,
 }
 
+/// What an entry in a list of pull requests shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListedVerdict {
+    /// No event is missing.
+    Known,
+    /// It must be read.
+    Changed,
+    /// It must be read, although its time has not advanced. GitLab advances that at most once a minute.
+    Undated,
+}
+
+impl RecordedPull {
+    /// Whether `current` needs no event. A replica of the forge can return a state that is older than its webhook.
+    fn covers(&self, current: &PullState) -> bool {
+        let has_lost_branch = self.state.is_open && current.is_open && current.head.is_empty();
+        self.state.matches(current) || has_lost_branch || current.updated_at < self.state.updated_at
+    }
+}
+
 impl PullState {
     /// Whether a CI would see no difference.
     pub fn matches(&self, other: &Self) -> bool {
@@ -104,7 +123,7 @@ impl PullState {
 
 impl PullComparison<'_> {
     pub fn decide(&self) -> PullVerdict {
-        if self.recorded.is_some_and(|recorded| self.is_known(recorded)) {
+        if self.recorded.is_some_and(|recorded| recorded.covers(self.current)) {
             return PullVerdict::Unchanged;
         }
         let Some((action, happened_at)) = self.missing_event() else { return PullVerdict::Record };
@@ -114,12 +133,6 @@ impl PullComparison<'_> {
         let selections = self.selections.iter().filter(|selection| selection.since <= selected_by);
         let endpoint_ids = Vec::from_iter(selections.map(|selection| selection.endpoint_id));
         if endpoint_ids.is_empty() { PullVerdict::Record } else { PullVerdict::Send(action, endpoint_ids) }
-    }
-
-    /// A replica of the forge can return a state that is older than its webhook.
-    fn is_known(&self, recorded: &RecordedPull) -> bool {
-        let has_lost_branch = recorded.state.is_open && self.current.is_open && self.current.head.is_empty();
-        recorded.state.matches(self.current) || has_lost_branch || self.current.updated_at < recorded.state.updated_at
     }
 
     /// The baseline has every open pull request that is older than all endpoints.
@@ -148,6 +161,24 @@ impl PullComparison<'_> {
             (None, true) if self.was_closed_at_baseline() => Some((PullAction::Reopened, self.changed_at)),
             (None, true) => Some((PullAction::Opened, self.created_at)),
         }
+    }
+}
+
+/// Judges an entry in a list. `state` is `None` if the list omits the head.
+pub fn judge_listed(
+    recorded: Option<&RecordedPull>,
+    updated_at: Timestamp,
+    state: Option<&PullState>,
+) -> ListedVerdict {
+    let Some(recorded) = recorded else { return ListedVerdict::Changed };
+    let updated_at = updated_at.max(recorded.state.updated_at);
+    let is_compared = recorded.compared_until.is_some_and(|until| until >= updated_at);
+    match state {
+        Some(state) if recorded.covers(state) && recorded.compared_until.is_some() => ListedVerdict::Known,
+        Some(state) if recorded.covers(state) => ListedVerdict::Changed,
+        Some(_) if is_compared || updated_at == recorded.state.updated_at => ListedVerdict::Undated,
+        None if is_compared => ListedVerdict::Known,
+        Some(_) | None => ListedVerdict::Changed,
     }
 }
 

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_core::model::budget::{Backlog, Budget, FETCH_REQUESTS, Interval, Priority};
+use surehook_core::model::budget::{Backlog, Budget, FETCH_REQUESTS, GIT_SPEEDUP, Interval, Priority};
 use surehook_core::model::forge::ForgeError;
 use surehook_forge::{Meter, MeterFuture};
 use surehook_outbox::internal::read_row;
@@ -146,10 +146,10 @@ pub async fn charge_git(client: &impl Sql, id: Uuid, requests: i64) -> Result<()
         UPDATE forge_budgets
            SET spent_until = least(greatest(spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour),
                                    now() + interval '1 hour'),
-               git_spent_until = least(greatest(git_spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour),
+               git_spent_until = least(greatest(git_spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour / $3::float8),
                                        now() + interval '1 hour')
          WHERE connection_id = $1";
-    client.execute(sql, &[&id, &requests]).await.map(drop)
+    client.execute(sql, &[&id, &requests, &GIT_SPEEDUP]).await.map(drop)
 }
 
 /// Sends no request of the connection for this long, except for a poll that a command asks for.

@@ -6,11 +6,15 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::message::Message;
 use surehook_core::model::problem::Cause;
+use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::schedule::{Schedule, Streak};
 use surehook_forge::Profile;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
+
+use super::pull_reads;
 
 /// A comparison whose server has died is due again after this time.
 const CLAIM_DURATION: Duration = Duration::from_secs(60);
@@ -22,6 +26,9 @@ pub struct ComparisonRun {
     pub selections: BTreeMap<Uuid, Timestamp>,
     pub baseline_at: Option<Timestamp>,
     pub listed_until: Option<Timestamp>,
+    pub is_draining: bool,
+    pub swept_at: Timestamp,
+    pub swept_id: i64,
     pub started_at: Timestamp,
 }
 
@@ -65,10 +72,11 @@ pub async fn start_due(client: &impl Sql, running: &[Uuid]) -> Result<Vec<Compar
                        WHERE h.connection_id = c.connection_id AND h.state = 'missing'
                          AND h.changed_at > now() - interval '30 seconds' AND c.baseline_at IS NOT NULL)
                   FOR NO KEY UPDATE OF c SKIP LOCKED)
-        RETURNING connection_id, tracked_since, selections::text, baseline_at, listed_until, now() AS started_at";
+        RETURNING connection_id, tracked_since, selections::text, baseline_at, listed_until, is_draining, swept_at, swept_id,
+                  now() AS started_at";
     let read = |row: &Row| {
         Ok(read_row!(row => ComparisonRun {
-            connection_id, tracked_since, baseline_at, listed_until, started_at;
+            connection_id, tracked_since, baseline_at, listed_until, is_draining, swept_at, swept_id, started_at;
             selections: serde_json::from_str(row.try_get("selections")?).unwrap_or_default(),
         }))
     };
@@ -109,47 +117,83 @@ pub async fn save_selections(
     client.execute(sql, &[&connection_id, &json, &!selections.is_empty()]).await.map(drop)
 }
 
-/// Records that all changes before `listed_until` have been compared.
+/// Records that all changes before `listed_until` have been compared, or await their reads.
 pub async fn advance(client: &impl Sql, run: &ComparisonRun, listed_until: Timestamp) -> Result<(), DatabaseError> {
     let sql = "UPDATE forge_comparisons SET baseline_at = coalesce(baseline_at, $2), listed_until = $3
                 WHERE connection_id = $1";
     client.execute(sql, &[&run.connection_id, &run.started_at, &listed_until]).await.map(drop)
 }
 
+/// Records the turn of a repository in the sweep of open pull requests.
+pub async fn advance_sweep(
+    client: &impl Sql,
+    connection_id: Uuid,
+    swept_id: i64,
+    swept_at: Timestamp,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_comparisons SET swept_id = $2, swept_at = $3 WHERE connection_id = $1";
+    client.execute(sql, &[&connection_id, &swept_id, &swept_at]).await.map(drop)
+}
+
 /// Schedules the next comparison, and keeps any failure.
-pub async fn postpone(client: &impl Sql, connection_id: Uuid, wait: Duration) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_comparisons SET next_run_at = now() + make_interval(secs => $2) WHERE connection_id = $1";
-    client.execute(sql, &[&connection_id, &wait.as_secs_f64()]).await.map(drop)
+pub async fn postpone(
+    client: &impl Sql,
+    connection_id: Uuid,
+    wait: Duration,
+    is_draining: bool,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_comparisons SET next_run_at = now() + make_interval(secs => $2), is_draining = $3
+                WHERE connection_id = $1";
+    client.execute(sql, &[&connection_id, &wait.as_secs_f64(), &is_draining]).await.map(drop)
 }
 
 /// Records a failure, and returns whether it is the first in a row.
 ///
-/// It persists once it has lasted for `alert_after`, and the repositories were listed meanwhile. A failure of the whole
-/// forge or token thus has only the listing's alert.
+/// It persists once it has lasted, and the repositories were listed meanwhile. A failure of the whole forge or token
+/// thus has only the listing's alert.
 pub async fn record_failure(
     client: &impl Sql,
     connection_id: Uuid,
-    error: &Message,
-    alert_after: Duration,
+    error: &PollError,
+    schedule: Schedule,
 ) -> Result<bool, DatabaseError> {
     let sql = "
         UPDATE forge_comparisons AS c
-           SET last_error = $2, last_error_cause = $4,
-               failing_since = CASE WHEN f.failures = 0 THEN coalesce(c.failing_since, now()) ELSE now() END,
-               failure_persists = c.failure_persists OR coalesce(
-                   f.failures = 0 AND c.failing_since < least(f.last_success_at, now() - make_interval(secs => $3)), false)
+           SET last_error = $2, last_error_cause = $3,
+               failing_since = CASE WHEN f.failures = 0 THEN coalesce(c.failing_since, now()) ELSE now() END
           FROM forges AS f
          WHERE c.connection_id = $1 AND f.connection_id = $1
-        RETURNING c.failing_since = now() AND f.failures = 0";
+        RETURNING c.failing_since = now() AND f.failures = 0 AS is_first,
+                  c.failing_since < f.last_success_at AND f.failures = 0 AS is_listed_since,
+                  extract(epoch FROM now() - c.failing_since)::float8 AS failing_s";
     let cause = error.cause().to_string();
-    let row = client.query_opt(sql, &[&connection_id, &error.to_string(), &alert_after.as_secs_f64(), &cause]).await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?.unwrap_or(false))
+    let Some(row) = client.query_opt(sql, &[&connection_id, &error.to_string(), &cause]).await? else {
+        return Ok(false);
+    };
+    let is_first: bool = row.try_get("is_first")?;
+    let streak = Streak {
+        duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
+        is_rejected_again: !is_first && error.problem == RemoteProblem::Rejected,
+    };
+    if schedule.has_lasted(streak) && row.try_get::<_, bool>("is_listed_since")? {
+        let sql =
+            "UPDATE forge_comparisons SET failure_persists = true WHERE connection_id = $1 AND last_error IS NOT NULL";
+        client.execute(sql, &[&connection_id]).await?;
+    }
+    Ok(is_first)
 }
 
 pub async fn forget_failure(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_comparisons SET failing_since = NULL, failure_persists = false, last_error = NULL, next_run_at = now()
+    let sql = "UPDATE forge_comparisons SET failing_since = NULL, failure_persists = false, last_error = NULL
                 WHERE connection_id = $1 AND failing_since IS NOT NULL";
     client.execute(sql, &[&connection_id]).await.map(drop)
+}
+
+/// Makes the comparison of a changed connection due, and forgets its failures.
+pub(super) async fn restart(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    forget_failure(client, connection_id).await?;
+    postpone(client, connection_id, Duration::ZERO, false).await?;
+    pull_reads::retry_failed(client, connection_id).await
 }
 
 /// The error of each connection whose comparisons keep failing.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use surehook_core::model::budget::EXTRA_LISTING_BACKLOG_MAX;
-use surehook_core::model::remote::PollError;
+use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::schedule::Streak;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
-use super::{Forge, Unfollowed, from_row, members};
+use super::{Forge, Unfollowed, from_row, members, pull_reads};
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
 
@@ -68,7 +69,7 @@ impl Claim {
         Ok(database.session().await?.execute(sql, &[&self.claim_id, &CLAIM_DURATION.as_secs_f64()]).await? == 1)
     }
 
-    /// Ends the claim, and schedules the next listing. If the forge has recovered, its failed polls are retried at once.
+    /// Ends the claim, and schedules the next listing. If the forge has recovered, its failed polls and reads are retried at once.
     pub async fn record_success(&self, database: &Database, result: &Listed) -> Result<(), DatabaseError> {
         let sql = "
             UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
@@ -79,7 +80,7 @@ impl Claim {
         let Self { forge, claim_id } = self;
         let Listed { listed_at, listed, missing, unfollowed } = result;
         let unfollowed = serde_json::json!(unfollowed).to_string();
-        let wait_s = forge.schedule().after_listing(*listed).as_secs_f64();
+        let wait_s = forge.schedule().after_success(*listed).as_secs_f64();
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         transaction
@@ -87,39 +88,46 @@ impl Claim {
             .await?;
         if forge.failures > 0 {
             members::retry_failing(&transaction, forge.connection_id).await?;
+            pull_reads::retry_failed(&transaction, forge.connection_id).await?;
         }
         transaction.commit().await
     }
 
-    /// Ends the claim, and schedules a retry. The failure persists after `alert_after`. Rejections in a row persist after a
-    /// minute, which leaves time to replace a token that has just been revoked.
+    /// Ends the claim, and schedules a retry, after any wait that the forge has `requested`. A failure that may be
+    /// transient persists after `alert_after`.
     pub async fn record_failure(
         &self,
         database: &Database,
         error: &PollError,
-        retry_after: Duration,
+        requested: Option<Duration>,
         alert_after: Duration,
     ) -> Result<(), DatabaseError> {
         let sql = "
             UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
                    failures = failures + 1, failing_since = coalesce(failing_since, now()), problem = $3::text, last_error = $4,
-                   last_error_cause = $7,
-                   failure_persists = failure_persists
-                                      OR (problem IS NOT DISTINCT FROM $3 AND $3 = 'rejected' AND failing_since <= now() - interval '1 minute')
-                                      OR extract(epoch FROM now() - coalesce(failing_since, now()))::float8 >= $6,
-                   next_listing_at = now() + make_interval(secs => $5)
-             WHERE claim_id = $1";
+                   last_error_cause = $6, next_listing_at = now() + make_interval(secs => $5)
+             WHERE claim_id = $1
+            RETURNING extract(epoch FROM now() - failing_since)::float8 AS failing_s";
+        let Self { forge, claim_id } = self;
+        let schedule = forge.schedule().with_alert_after(alert_after);
         let problem = error.problem.as_str();
         let cause = error.cause().to_string();
-        let retry_s = retry_after.as_secs_f64();
-        let alert_s = alert_after.as_secs_f64();
-        let session = database.session().await?;
-        session
-            .execute(
-                sql,
-                &[&self.claim_id, &self.forge.signals, &problem, &error.to_string(), &retry_s, &alert_s, &cause],
-            )
-            .await
-            .map(drop)
+        let retry_s = schedule.after_refusal(error, requested).as_secs_f64();
+        let mut session = database.session().await?;
+        let transaction = session.transaction().await?;
+        let row = transaction
+            .query_opt(sql, &[claim_id, &forge.signals, &problem, &error.to_string(), &retry_s, &cause])
+            .await?;
+        let Some(row) = row else { return Ok(()) };
+        let is_rejected = |error: &PollError| error.problem == RemoteProblem::Rejected;
+        let streak = Streak {
+            duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
+            is_rejected_again: is_rejected(error) && forge.last_error.as_ref().is_some_and(is_rejected),
+        };
+        if schedule.has_lasted(streak) {
+            let sql = "UPDATE forges SET failure_persists = true WHERE connection_id = $1";
+            transaction.execute(sql, &[&forge.connection_id]).await?;
+        }
+        transaction.commit().await
     }
 }

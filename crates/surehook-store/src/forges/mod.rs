@@ -8,6 +8,7 @@ pub mod hints;
 pub mod identities;
 pub mod listings;
 pub mod members;
+pub mod pull_reads;
 pub mod pull_requests;
 pub mod pushers;
 pub mod silence;
@@ -23,7 +24,7 @@ use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
-use surehook_core::model::schedule::PollSchedule;
+use surehook_core::model::schedule::{Schedule, Work};
 use surehook_forge::Client;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
@@ -93,8 +94,8 @@ pub enum Unfollowed {
 
 impl Forge {
     /// The schedule of its listings.
-    pub fn schedule(&self) -> PollSchedule {
-        PollSchedule::new(self.settings.interval_s, self.failures)
+    pub fn schedule(&self) -> Schedule {
+        Schedule::new(Work::Listing, self.settings.interval_s, self.failures)
     }
 
     /// The API client with the stored credential, which the whole process shares. The inner error: there is none.
@@ -230,7 +231,8 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
     transaction
         .execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused, &clone_url_from])
         .await?;
-    comparisons::forget_failure(transaction, id).await?;
+    comparisons::restart(transaction, id).await?;
+    crate::relay::forget_delay(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
     crate::forge_statuses::retry_failed(transaction, id).await?;
     members::retry_failing(transaction, id).await

@@ -36,8 +36,8 @@ pub async fn lock(transaction: &Transaction<'_>, key: PullKey) -> Result<Option<
     transaction.query_opt(sql, &[&connection_id, &upstream_id, &number]).await?.as_ref().map(from_row).transpose()
 }
 
-/// Those of `listed` that are recorded, and the open ones that have not been compared since their last webhook.
-pub async fn to_compare(
+/// Those of `listed` that are recorded.
+pub async fn find(
     client: &impl Sql,
     connection_id: Uuid,
     listed: &[PullKey],
@@ -46,9 +46,7 @@ pub async fn to_compare(
         SELECT upstream_id, number, head, is_open, is_draft, updated_at, source, recorded_at, reconstructed_until,
                compared_until
           FROM forge_pull_requests
-         WHERE connection_id = $1
-           AND ((is_open AND compared_until IS NULL)
-                OR (upstream_id, number) IN (SELECT unnest($2::bigint[]), unnest($3::bigint[])))";
+         WHERE connection_id = $1 AND (upstream_id, number) IN (SELECT unnest($2::bigint[]), unnest($3::bigint[]))";
     let upstream_ids = Vec::from_iter(listed.iter().map(|key| key.upstream_id));
     let numbers = Vec::from_iter(listed.iter().map(|key| key.number));
     let read = |row: &Row| Ok((read_row!(row => PullKey { upstream_id, number; connection_id }), from_row(row)?));
@@ -69,7 +67,7 @@ pub async fn save(
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, CASE WHEN $7::text = 'reconstructed' THEN $6::timestamptz END)
             ON CONFLICT (connection_id, upstream_id, number) DO UPDATE
            SET head = $4, is_open = $5, updated_at = $6, source = $7, error = $8, is_draft = $9,
-               recorded_at = clock_timestamp(), compared_until = NULL,
+               recorded_at = clock_timestamp(), compared_until = NULL, is_absent = false,
                reconstructed_until = coalesce(excluded.reconstructed_until, p.reconstructed_until)";
     let PullKey { connection_id, upstream_id, number } = key;
     let PullState { head, is_open, is_draft, updated_at } = state;
@@ -88,6 +86,13 @@ pub async fn set_compared(
 ) -> Result<(), DatabaseError> {
     let sql = "UPDATE forge_pull_requests SET compared_until = $4 WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
     transaction.execute(sql, &[&key.connection_id, &key.upstream_id, &key.number, &until]).await.map(drop)
+}
+
+/// Records whether the forge has denied that a locked pull request exists. The sweep does not look for such a one.
+pub async fn set_absent(transaction: &Transaction<'_>, key: PullKey, is_absent: bool) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_pull_requests SET is_absent = $4
+                WHERE connection_id = $1 AND upstream_id = $2 AND number = $3 AND is_absent <> $4";
+    transaction.execute(sql, &[&key.connection_id, &key.upstream_id, &key.number, &is_absent]).await.map(drop)
 }
 
 /// The pull requests of followed repositories whose events could not be built in the last day, newest first.

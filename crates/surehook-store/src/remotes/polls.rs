@@ -5,7 +5,7 @@ use std::time::Duration;
 use surehook_core::model::budget::Priority;
 use surehook_core::model::problem::{Member, Problem};
 use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::{Jitter, PollSchedule};
+use surehook_core::model::schedule::{Jitter, Schedule, Streak, Work};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
@@ -167,8 +167,8 @@ pub async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), Databas
 /// Records a poll that started from the state `polled`, and schedules the next one. Does nothing unless the
 /// repository is in `storage_id`.
 ///
-/// An alert opens if a problem persists for `alert_after`, or if one that needs an operator occurs twice in a row.
-/// A forge connection has one alert for all its repositories instead, and a first failure makes its listing due.
+/// An alert opens once a failure has lasted. A forge connection has one alert for all its repositories instead, and a
+/// first failure makes its listing due.
 pub async fn record(
     database: &Database,
     storage_id: Uuid,
@@ -178,7 +178,7 @@ pub async fn record(
 ) -> Result<(), DatabaseError> {
     let id = polled.repository.repository_id;
     let name = &polled.repository.name;
-    let schedule = PollSchedule::new(polled.settings.interval_s, polled.failures);
+    let schedule = Schedule::new(Work::Poll, polled.settings.interval_s, polled.failures).with_alert_after(alert_after);
     // The first byte of a version 4 UUID is random.
     let backoff =
         error.and_then(|error| schedule.after_failure(error, Jitter::from_random(Uuid::new_v4().as_bytes()[0])));
@@ -206,9 +206,12 @@ pub async fn record(
             reason_codes::save(&transaction, id, code, &error.to_string()).await?;
         }
         let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
-        let is_persistent = row.try_get::<_, f64>("failing_s")? >= alert_after.as_secs_f64();
+        let streak = Streak {
+            duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
+            is_rejected_again: is_repeated && error.problem != RemoteProblem::Unreachable,
+        };
         let is_paused: bool = row.try_get("paused")?;
-        if !is_paused && (is_persistent || (is_repeated && error.problem != RemoteProblem::Unreachable)) {
+        if !is_paused && schedule.has_lasted(streak) {
             if polled.connection_id.is_some() && error.problem != RemoteProblem::RefsMissing {
                 transaction
                     .execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id])
@@ -259,12 +262,13 @@ pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
     Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
 }
 
-/// The repositories whose poll is late by more than `lag_s`, by name.
-pub async fn overdue(client: &impl Sql, lag_s: i64) -> Result<Vec<Member>, DatabaseError> {
+/// The repositories whose poll is overdue, by name.
+pub async fn overdue(client: &impl Sql) -> Result<Vec<Member>, DatabaseError> {
+    let lag_s = Work::Poll.rules().overdue_after.as_secs();
     let sql = format!(
         "SELECT repository_id, name FROM ({LATE_SINCE}) AS polled
-          WHERE late_since < now() - $1::bigint * interval '1 second' ORDER BY name"
+          WHERE late_since < now() - interval '{lag_s} seconds' ORDER BY name"
     );
     let read = |row: &Row| Ok(Member::new(row.try_get::<_, Uuid>(0)?, row.try_get::<_, String>(1)?));
-    client.query(&sql, &[&lag_s]).await?.iter().map(read).collect()
+    client.query(&sql, &[]).await?.iter().map(read).collect()
 }

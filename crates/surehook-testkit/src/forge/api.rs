@@ -247,8 +247,9 @@ fn search(state: &State, call: &Call<'_>, owner: &str, since: Option<&str>) -> R
     let since = since.map(|text| text.replace("%3A", ":").parse::<Timestamp>().expect("a time"));
     let mut found = Vec::new();
     for repository in visible(state).filter(|repository| name_below(repository, owner).is_some()) {
-        let matching =
-            repository.pulls.iter().filter(|pull| since.map_or(pull.is_open, |since| pull.updated_at >= since));
+        let matching = pulls::indexed(state, repository)
+            .iter()
+            .filter(|pull| since.map_or(pull.is_open, |since| pull.updated_at >= since));
         found.extend(matching.map(|pull| pulls::search_result(state, repository, pull)));
     }
     page(state, call, found, Value::clone)

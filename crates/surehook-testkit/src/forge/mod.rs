@@ -12,6 +12,7 @@ mod pulls;
 mod repositories;
 mod tokens;
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -106,6 +107,8 @@ struct State {
     repositories: Vec<Repository>,
     last_id: i64,
     page_size_max: usize,
+    /// The pull requests of each repository when the search stalled.
+    stalled_search: Option<BTreeMap<i64, Vec<PullRequest>>>,
     fault: Option<Fault>,
     recovered: CancellationToken,
     /// The requests that remain, and when the allowance is renewed.
@@ -161,6 +164,7 @@ impl MockForge {
             repositories: Vec::new(),
             last_id: 100,
             page_size_max: if dialect == Dialect::Gitea { 50 } else { 100 },
+            stalled_search: None,
             fault: None,
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),

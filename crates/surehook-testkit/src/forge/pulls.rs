@@ -59,6 +59,30 @@ impl MockForge {
         change(pull);
     }
 
+    /// Gives a pull request a new head, `age` ago.
+    ///
+    /// GitLab leaves `updated_at` as it is if that is less than a minute old. Source: `throttled_touch.rb` and
+    /// `merge_request.rb` in gitlabhq; apache/devlake#8959.
+    pub fn push_to_pull(&self, full_name: &str, number: usize, head: &str, age: SignedDuration) {
+        let mut state = self.state.lock();
+        let pushed_at = state.now() - age;
+        let is_throttled = state.dialect == Gitlab;
+        let pull = &mut state.named(full_name).pulls[number - 1];
+        pull.head = head.to_owned();
+        if !is_throttled || pushed_at.duration_since(pull.updated_at) > SignedDuration::from_mins(1) {
+            pull.updated_at = pushed_at;
+        }
+    }
+
+    /// While it is stalled, the organization's search shows the pull requests as they were before.
+    ///
+    /// GitHub's search index can be hours behind. Source: cli/cli#7764.
+    pub fn set_search_stalled(&self, is_stalled: bool) {
+        let mut state = self.state.lock();
+        let index = state.repositories.iter().map(|repository| (repository.id, repository.pulls.clone())).collect();
+        state.stalled_search = is_stalled.then_some(index);
+    }
+
     /// The body of a hook with the current state of a pull request. `action` has GitHub's spelling.
     pub fn pull_hook_body(&self, full_name: &str, number: usize, action: &str) -> String {
         let mut state = self.state.lock();
@@ -107,6 +131,14 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["user"] = json!({ "id": 1, "login": "ada" });
     }
     body
+}
+
+/// The pull requests of a repository that the organization's search knows.
+pub(super) fn indexed<'a>(state: &'a State, repository: &'a Repository) -> &'a [PullRequest] {
+    match &state.stalled_search {
+        Some(index) => index.get(&repository.id).map_or(&[], Vec::as_slice),
+        None => &repository.pulls,
+    }
 }
 
 /// An item in the list of a whole organization.

@@ -99,7 +99,7 @@ async fn a_short_budget_goes_to_webhooks_and_then_to_changed_repositories() {
     let all_due = "UPDATE remotes SET next_poll_at = now();
                    UPDATE remotes SET signals = 1, last_hook_at = now() WHERE url LIKE '%/hooked.git'";
     site.test.execute(all_due).await;
-    for (backlog_s, expected) in [(530, "hooked"), (400, "changed"), (0, "swept")] {
+    for (backlog_s, expected) in [(530, "hooked"), (470, "changed"), (0, "swept")] {
         site.test.execute(&format!("UPDATE forge_budgets SET spent_until = now() + interval '{backlog_s} s'")).await;
         site.test.run_due_polls().await;
         assert_eq!(site.events().await, [format!("acme/{expected} created topic")]);

@@ -11,6 +11,7 @@ mod hooks;
 mod poll_requests;
 mod pull_request_builds;
 mod pull_requests;
+mod pull_schedule;
 mod push_hooks;
 mod relay;
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::forges::{self, SyncForge, recovery};
+use surehook_app::forges::recovery;
 use surehook_test_app::{ForgeSite, TestListener};
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -12,11 +12,11 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use super::new_site;
 use crate::problems::{assert_cleared, assert_reported};
 
-const APP: &str = "acme/app";
+pub(super) const APP: &str = "acme/app";
 
 /// A connection with a webhook, and the endpoint `ci`. Both are an hour old.
-struct PullSite {
-    site: ForgeSite,
+pub(super) struct PullSite {
+    pub(super) site: ForgeSite,
     listener: TestListener,
     added: Value,
     receiver: Receiver,
@@ -25,7 +25,7 @@ struct PullSite {
 }
 
 impl PullSite {
-    async fn new(dialect: Dialect) -> Self {
+    pub(super) async fn new(dialect: Dialect) -> Self {
         let site = new_site(dialect).await;
         for name in [APP, "acme/secret"] {
             site.mock.create(name);
@@ -50,7 +50,7 @@ impl PullSite {
     }
 
     /// Runs a comparison, and returns the new requests as `ENDPOINT ACTION NUMBER HEAD`, with `*` if reconstructed.
-    async fn compare(&self) -> Vec<String> {
+    pub(super) async fn compare(&self) -> Vec<String> {
         self.site.test.compare_pull_requests().await;
         self.site.test.drained().await;
         let requests = self.receiver.requests();
@@ -79,29 +79,29 @@ impl PullSite {
         lines
     }
 
-    async fn assert_nothing_is_sent(&self) {
+    pub(super) async fn assert_nothing_is_sent(&self) {
         assert_eq!(self.compare().await, Vec::<String>::new(), "{:?}", self.dialect);
     }
 
-    fn open(&self, letter: &str, minutes_ago: i64) -> usize {
+    pub(super) fn open(&self, letter: &str, minutes_ago: i64) -> usize {
         self.site.mock.open_pull(APP, &letter.repeat(40), minutes(minutes_ago))
     }
 
-    fn push(&self, number: usize, letter: &str, minutes_ago: i64) {
+    pub(super) fn push(&self, number: usize, letter: &str, minutes_ago: i64) {
         self.site.mock.update_pull(APP, number, minutes(minutes_ago), |pull| pull.head = letter.repeat(40));
     }
 
-    fn set_open(&self, number: usize, is_open: bool, minutes_ago: i64) {
+    pub(super) fn set_open(&self, number: usize, is_open: bool, minutes_ago: i64) {
         self.site.mock.update_pull(APP, number, minutes(minutes_ago), |pull| pull.is_open = is_open);
     }
 
-    async fn send_hook(&self, number: usize, action: &str) {
+    pub(super) async fn send_hook(&self, number: usize, action: &str) {
         let mock = &self.site.mock;
         assert_eq!(mock.send_pull_hook(&mock.pull_hook_body(APP, number, action)).await.status, 202);
     }
 }
 
-fn minutes(count: i64) -> SignedDuration {
+pub(super) fn minutes(count: i64) -> SignedDuration {
     SignedDuration::from_mins(count)
 }
 
@@ -286,25 +286,4 @@ async fn missed_pull_requests_reveal_a_silent_webhook() {
         assert!(pulls.compare().await.len() >= 3);
         assert_eq!(pulls.site.show().await["status"], status);
     }
-}
-
-#[tokio::test]
-async fn unreadable_repositories_neither_stop_a_comparison_nor_repeat_its_requests_sooner() {
-    let pulls = PullSite::new(Dialect::Gitea).await;
-    let ForgeSite { test, mock, .. } = &pulls.site;
-    let _worker = test.start_worker();
-    for number in 0..50 {
-        let prefix = if number % 10 == 0 { "search" } else { "other" };
-        mock.create(&format!("acme/{prefix}-{number}"));
-    }
-    Box::pin(forges::sync(&test.app, "acme", SyncForge::default())).await.unwrap();
-    // This refuses the search of the organization, and five repositories.
-    mock.fail(Fault::Route("/search", MockResponse::status(403)));
-    pulls.open("a", 20);
-    pulls.open("b", 10);
-    assert_eq!(pulls.compare().await, ["ci opened 1 a*", "ci opened 2 b*"]);
-    // The requests for 51 repositories are worth two intervals.
-    let postponed = "SELECT count(*) FROM forge_comparisons
-                      WHERE last_error LIKE 'acme/search-%' AND next_run_at >= failing_since + interval '2 minutes'";
-    assert_eq!(test.count(postponed).await, 1);
 }

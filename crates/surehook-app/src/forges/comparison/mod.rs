@@ -1,55 +1,57 @@
 //! Compares a connection's pull requests with what was relayed, and sends the events that are missing.
 //!
-//! A run lists what has changed since the previous one, and `pull` compares each of those. The first run records all
-//! open pull requests as a baseline. Every step can be repeated, also by two servers at once.
+//! `find` decides what to read, and stores that before the position advances. `reads` makes the reads that are due,
+//! and `pull` compares each pull request. The first run records all open ones as a baseline. Every step can be repeated,
+//! also by two servers at once.
 
+mod find;
 mod pull;
+mod reads;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::forge::ForgeError;
-use surehook_core::model::message::Message;
-use surehook_forge::{Client, ListedPull, Profile};
+use surehook_core::model::problem::Cause;
+use surehook_core::model::remote::PollError;
+use surehook_core::model::schedule::{Schedule, Work};
+use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons::{self, ComparedRepository, ComparisonRun};
-use surehook_store::forges::pull_requests::{self, PullKey};
-use surehook_store::forges::{self, Forge, pushers};
+use surehook_store::forges::{self, Forge, pull_reads, pull_requests, pushers};
 use uuid::Uuid;
 
-use self::pull::{Candidate, Compared};
+use self::reads::Progress;
 use super::listing::CLOCK_ERROR;
 use crate::App;
 
 /// A change is left to the forge's own webhook for this long.
 const GRACE: Duration = Duration::from_secs(10);
-/// Each listing goes this far behind the position, because GitHub's search index lags and pages can shift.
-const OVERLAP_S: i64 = 900;
-/// A listing starts at a multiple of this, so that most requests are conditional.
-const ROUNDING_S: i64 = 300;
-/// GitHub allows 30 searches a minute.
-const INTERVAL_MIN: Duration = Duration::from_secs(5);
-const INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// The wait for an endpoint that selects pull requests. Its baseline should follow soon.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
-/// With [`GRACE`] between runs, this stays below GitHub's 900 requests a minute.
-const READS_PER_RUN_MAX: usize = 100;
-const FAILED_READS_PER_RUN_MAX: usize = 5;
-/// A failure that may be transient gets an alert after this time.
-const ALERT_AFTER: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
 enum ComparisonError {
-    /// With the repository or pull request that could not be read.
-    #[error("{0}: {1}")]
-    Forge(String, ForgeError),
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
     #[error(transparent)]
     Database(#[from] DatabaseError),
+}
+
+/// What a run has left for the next one.
+enum Remaining {
+    /// No endpoint selects pull requests.
+    Idle,
+    /// Nothing that cannot wait for the interval.
+    Nothing,
+    /// Changes whose webhooks may be in flight.
+    RecentChanges,
+    /// More reads than one run makes.
+    Reads,
 }
 
 /// Makes all comparisons due, because webhooks may have been missed.
@@ -69,42 +71,56 @@ pub async fn remove_expired(app: &App) -> Result<(), DatabaseError> {
     pushers::remove_expired(&session).await
 }
 
-/// Runs a claimed comparison, and schedules the next one. A failure of the forge is recorded in the connection.
-pub async fn run(app: &App, mut run: ComparisonRun) -> Result<(), DatabaseError> {
+/// Runs a claimed comparison, and schedules the next one. A failure is recorded in the connection, also one of the
+/// database. An error means that it could not be.
+pub async fn run(app: &App, run: ComparisonRun) -> Result<(), DatabaseError> {
     let id = run.connection_id;
     let Some(forge) = forges::find(&app.database.session().await?, id).await? else { return Ok(()) };
-    let repositories = update_selections(app, &forge, &mut run).await?;
-    let interval = forge.schedule().after_listing(1).clamp(INTERVAL_MIN, INTERVAL_MAX);
-    let mut intervals = 1;
-    let outcome = if run.selections.is_empty() {
-        Ok(IDLE_INTERVAL)
-    } else {
-        let client = forge.client(&app.database).await?;
-        match client {
-            Ok(client) => {
-                Comparer { app, forge: &forge, client, run, repositories, interval }.run(&mut intervals).await
-            }
-            Err(error) => Err(ComparisonError::Forge(forge.settings.org.clone(), error)),
+    let schedule = Schedule::new(Work::Comparison, forge.settings.interval_s, 0);
+    let outcome = Box::pin(compare(app, &forge, run)).await;
+    let is_draining = matches!(outcome, Ok(Remaining::Reads));
+    let session = app.database.session().await?;
+    let (wait, failure) = match outcome {
+        Ok(remaining) => {
+            let wait = match remaining {
+                Remaining::Idle => IDLE_INTERVAL,
+                Remaining::Nothing => schedule.after_success(1),
+                Remaining::RecentChanges | Remaining::Reads => schedule.after_success(1).min(GRACE),
+            };
+            (wait, pull_reads::worst_failure(&session, id).await?)
+        }
+        Err(error) => {
+            let failure = error.about(&forge.settings.org);
+            tracing::warn!(forge = forge.name, error = %failure, "cannot compare pull requests; will retry");
+            (schedule.after_refusal(&failure, error.requested_wait()), Some(failure))
         }
     };
-    let session = app.database.session().await?;
-    let wait = match outcome {
-        Ok(wait) => comparisons::forget_failure(&session, id).await.map(|()| wait)?,
-        Err(ComparisonError::Database(error)) => return Err(error),
-        // If it lasts, the connection's listings report it. The client makes no request before a longer wait has ended.
-        Err(ComparisonError::Forge(_, ForgeError::RateLimited(wait))) => wait.clamp(INTERVAL_MIN, INTERVAL_MAX),
-        Err(ref failure @ ComparisonError::Forge(_, ref cause)) => {
-            tracing::warn!(forge = forge.name, error = %failure, "cannot compare pull requests; will retry");
-            let alert_after = if matches!(cause, ForgeError::Rejected(_)) { Duration::ZERO } else { ALERT_AFTER };
-            let error = Message::from(failure.to_string()).because(cause.cause());
-            if comparisons::record_failure(&session, id, &error, alert_after).await? {
+    match failure {
+        None => comparisons::forget_failure(&session, id).await?,
+        Some(failure) => {
+            if comparisons::record_failure(&session, id, &failure, schedule).await? {
                 // A listing shows whether the whole forge or token has failed.
                 forges::signal(&session, id).await?;
             }
-            interval.min(RETRY_AFTER_MAX) * intervals
         }
-    };
-    comparisons::postpone(&session, id, wait).await
+    }
+    comparisons::postpone(&session, id, wait, is_draining).await
+}
+
+async fn compare(app: &App, forge: &Forge, mut run: ComparisonRun) -> Result<Remaining, ComparisonError> {
+    let started = Instant::now();
+    let repositories = update_selections(app, forge, &mut run).await?;
+    let repositories = BTreeMap::from_iter(repositories.into_iter().map(|found| (found.upstream_id, found)));
+    let mut upstream_ids = Vec::from_iter(repositories.keys().copied());
+    if run.selections.is_empty() {
+        upstream_ids.clear();
+    }
+    pull_reads::retain(&app.database.session().await?, run.connection_id, &upstream_ids).await?;
+    if upstream_ids.is_empty() {
+        return Ok(Remaining::Idle);
+    }
+    let client = forge.client(&app.database).await??;
+    Comparer { app, forge, client, run, started, repositories, upstream_ids }.run().await
 }
 
 /// Notes since when each endpoint selects the connection's pull requests. Returns its repositories if any may do so.
@@ -140,127 +156,65 @@ async fn update_selections(
     Ok(repositories)
 }
 
+impl ComparisonError {
+    /// The error to store. `subject` is the organization, repository or pull request that could not be compared.
+    fn about(&self, subject: &str) -> PollError {
+        let message = format!("{subject}: {self}");
+        match self {
+            Self::Forge(error @ ForgeError::Rejected(_)) => PollError::rejected(message).because(error.cause()),
+            Self::Forge(error) => PollError::unreachable(message).because(error.cause()),
+            Self::Database(error) => PollError::unreachable(message).because(Cause::of_error(error)),
+        }
+    }
+
+    fn requested_wait(&self) -> Option<Duration> {
+        match self {
+            Self::Forge(ForgeError::RateLimited(wait)) => Some(*wait),
+            Self::Forge(_) | Self::Database(_) => None,
+        }
+    }
+}
+
 struct Comparer<'a> {
     app: &'a App,
     forge: &'a Forge,
     client: Client,
     run: ComparisonRun,
-    repositories: Vec<ComparedRepository>,
-    interval: Duration,
+    /// The moment of `run.started_at`.
+    started: Instant,
+    /// By their ids in the forge.
+    repositories: BTreeMap<i64, ComparedRepository>,
+    upstream_ids: Vec<i64>,
 }
 
 impl Comparer<'_> {
-    /// Returns the wait until the next run. Sets `intervals` to the number that its requests are worth, even if it fails.
-    async fn run(&self, intervals: &mut u32) -> Result<Duration, ComparisonError> {
-        let started = std::time::Instant::now();
-        let mut errors = Vec::new();
-        let (listed, cost) = self.list(&mut errors).await?;
-        *intervals = cost;
-        let errors_max = errors.len() + FAILED_READS_PER_RUN_MAX;
-        let started_by_forge = self.client.clock().and_then(|clock| clock.checked_sub(started.elapsed()).ok());
+    async fn run(&self) -> Result<Remaining, ComparisonError> {
+        let mut searched = Ok(());
+        let mut lists = Progress::Finished;
+        if !self.run.is_draining || self.run.baseline_at.is_none() {
+            // Everything else works without the search, so its error comes last.
+            searched = self.search().await;
+            self.sweep().await?;
+            lists = self.read_lists().await?;
+            self.add_uncompared().await?;
+        }
+        let pulls = self.read_pulls().await?;
+        searched?;
+        let is_waiting =
+            pull_reads::has_waiting_pull(&self.app.database.session().await?, self.run.connection_id).await?;
+        Ok(match (pulls, lists) {
+            (Progress::Unfinished, _) => Remaining::Reads,
+            // An early run would also read further lists, faster than the budget allows.
+            (Progress::Finished, Progress::Finished) if is_waiting => Remaining::RecentChanges,
+            (Progress::Finished | Progress::Failing, _) => Remaining::Nothing,
+        })
+    }
+
+    /// How far the forge's clock is ahead of the database's.
+    fn skew(&self) -> SignedDuration {
+        let started_by_forge = self.client.clock().and_then(|clock| clock.checked_sub(self.started.elapsed()).ok());
         let skew = started_by_forge.map(|at| at.duration_since(self.run.started_at));
-        let skew = skew.filter(|skew| skew.abs() > CLOCK_ERROR).unwrap_or(SignedDuration::ZERO);
-        let mut is_waiting = false;
-        let mut candidates = self.candidates(listed).await?;
-        candidates.retain(|candidate| {
-            let must_wait = self.must_wait(candidate);
-            is_waiting |= must_wait;
-            !must_wait
-        });
-        let is_complete = candidates.len() <= READS_PER_RUN_MAX;
-        for candidate in candidates.iter().take(READS_PER_RUN_MAX) {
-            match self.compare(candidate, skew).await {
-                Ok(Compared::Done) => {}
-                Ok(Compared::Later) => is_waiting = true,
-                Err(error @ (ComparisonError::Database(_) | ComparisonError::Forge(_, ForgeError::RateLimited(_)))) => {
-                    return Err(error);
-                }
-                // One that cannot be read must not hold up the others.
-                Err(error) => errors.push(error),
-            }
-            if errors.len() >= errors_max {
-                break;
-            }
-        }
-        if let Some(error) = errors.into_iter().next() {
-            return Err(error);
-        }
-        if is_complete {
-            // The overlap covers those that wait. Those of a new repository stay ahead until a listing has found it.
-            let listed_until = (self.run.started_at + skew).min(self.forge.listed_at);
-            comparisons::advance(&self.app.database.session().await?, &self.run, listed_until).await?;
-        }
-        let wait = self.interval * cost;
-        // Without a search, waiting changes alone do not justify a request for every repository.
-        let is_urgent = !is_complete || (is_waiting && cost == 1);
-        Ok(if is_urgent { wait.min(GRACE) } else { wait })
-    }
-
-    /// Returns the pull requests that may have changed, and the number of intervals that the requests are worth.
-    /// The failures of single repositories are added to `errors`.
-    async fn list(&self, errors: &mut Vec<ComparisonError>) -> Result<(Vec<ListedPull>, u32), ComparisonError> {
-        let since = self.run.listed_until.and_then(|until| {
-            let second = until.as_second() - OVERLAP_S;
-            Timestamp::from_second(second - second.rem_euclid(ROUNDING_S)).ok()
-        });
-        let searched = self.client.pull_requests(since).await;
-        if let Some(listed) =
-            searched.map_err(|error| ComparisonError::Forge(self.forge.settings.org.clone(), error))?
-        {
-            return Ok((listed, 1));
-        }
-        let mut listed = Vec::new();
-        let mut failures_in_a_row = 0;
-        for ComparedRepository { upstream_id, name, .. } in &self.repositories {
-            match self.client.pull_requests_of(*upstream_id, name, since).await {
-                Ok(pulls) => {
-                    listed.extend(pulls);
-                    failures_in_a_row = 0;
-                }
-                Err(error @ ForgeError::RateLimited(_)) => return Err(ComparisonError::Forge(name.clone(), error)),
-                Err(error) => {
-                    errors.push(ComparisonError::Forge(name.clone(), error));
-                    failures_in_a_row += 1;
-                }
-            }
-            // So many failures concern the token or the forge.
-            if failures_in_a_row == FAILED_READS_PER_RUN_MAX {
-                return Err(errors.remove(0));
-            }
-        }
-        let per_interval = Profile::of(self.forge.settings.kind).compared_repositories_per_interval;
-        let intervals = self.repositories.len().div_ceil(per_interval).max(1);
-        Ok((listed, intervals.try_into().unwrap_or(1)))
-    }
-
-    /// The pull requests to read, oldest change first.
-    ///
-    /// They include those that only a webhook has shown, because GitHub's search omits what the token may not read.
-    async fn candidates(&self, listed: Vec<ListedPull>) -> Result<Vec<Candidate<'_>>, DatabaseError> {
-        let connection_id = self.run.connection_id;
-        let by_id = BTreeMap::from_iter(self.repositories.iter().map(|found| (found.upstream_id, found)));
-        let by_name = BTreeMap::from_iter(self.repositories.iter().map(|found| (found.name.to_lowercase(), found)));
-        let mut changed = BTreeMap::new();
-        for pull in listed {
-            let repository = match pull.repository_id {
-                Some(id) => by_id.get(&id),
-                None => pull.repository_name.as_ref().and_then(|name| by_name.get(&name.to_lowercase())),
-            };
-            if let Some(repository) = repository {
-                changed
-                    .insert(PullKey { connection_id, upstream_id: repository.upstream_id, number: pull.number }, pull);
-            }
-        }
-        let mut keys = Vec::from_iter(changed.keys().copied());
-        let mut recorded = pull_requests::to_compare(&self.app.database.session().await?, connection_id, &keys).await?;
-        keys.extend(recorded.keys().filter(|key| !changed.contains_key(key)));
-        let candidates = keys.into_iter().filter_map(|key| {
-            let repository = *by_id.get(&key.upstream_id)?;
-            Candidate::new(key, repository, changed.get(&key), recorded.remove(&key))
-        });
-        let mut candidates = Vec::from_iter(candidates);
-        candidates.sort_by_key(|candidate| candidate.updated_at);
-        Ok(candidates)
+        skew.filter(|skew| skew.abs() > CLOCK_ERROR).unwrap_or(SignedDuration::ZERO)
     }
 
     /// Whether a change at this time, by the forge's clock, is too recent to be sure that its webhook is missing.
@@ -268,10 +222,5 @@ impl Comparer<'_> {
         let age = self.client.clock().unwrap_or(self.run.started_at).duration_since(updated_at);
         // A date in the future would otherwise never be compared.
         age.unsigned_abs() < GRACE
-    }
-
-    /// The baseline cannot wait, because it would miss a push that follows.
-    fn must_wait(&self, candidate: &Candidate<'_>) -> bool {
-        self.is_recent(candidate.updated_at) && (candidate.recorded.is_some() || self.run.baseline_at.is_some())
     }
 }

@@ -6,7 +6,7 @@ use surehook_capture::routing::EventRouter;
 use surehook_core::model::comparison::{
     PullAction, PullComparison, PullSelection, PullSource, PullVerdict, RecordedPull,
 };
-use surehook_forge::{ListedPull, PullDetails, parse_outline};
+use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Transaction};
@@ -20,11 +20,13 @@ use crate::forges::relay::{RelayedEvent, Target};
 
 /// A pull request that may differ from what was relayed.
 pub(super) struct Candidate<'a> {
-    key: PullKey,
-    repository: &'a ComparedRepository,
+    pub(super) key: PullKey,
+    pub(super) repository: &'a ComparedRepository,
     /// The time of its last known change, by the forge's clock.
     pub(super) updated_at: Timestamp,
     pub(super) recorded: Option<RecordedPull>,
+    /// It belongs to the first record of the open pull requests.
+    pub(super) is_baseline: bool,
 }
 
 pub(super) enum Compared {
@@ -40,26 +42,6 @@ enum MissingEvent {
     Unbuildable(&'static str),
 }
 
-impl<'a> Candidate<'a> {
-    /// `None` if the listing already shows that no event is missing.
-    pub(super) fn new(
-        key: PullKey,
-        repository: &'a ComparedRepository,
-        listed: Option<&ListedPull>,
-        recorded: Option<RecordedPull>,
-    ) -> Option<Self> {
-        let updated_at = listed.map(|pull| pull.updated_at).max(recorded.as_ref().map(|pull| pull.state.updated_at))?;
-        let is_known = recorded.as_ref().is_some_and(|recorded| match recorded.compared_until {
-            Some(until) => {
-                let state = listed.and_then(|pull| pull.state.as_ref());
-                until >= updated_at || state.is_some_and(|state| state.matches(&recorded.state))
-            }
-            None => false,
-        });
-        (!is_known).then_some(Self { key, repository, updated_at, recorded })
-    }
-}
-
 impl Comparer<'_> {
     pub(super) async fn compare(
         &self,
@@ -67,8 +49,7 @@ impl Comparer<'_> {
         skew: SignedDuration,
     ) -> Result<Compared, ComparisonError> {
         let Candidate { key, repository, recorded, .. } = candidate;
-        let failed = |error| ComparisonError::Forge(format!("{}#{}", repository.name, key.number), error);
-        let pull = self.client.pull_request(key.upstream_id, &repository.name, key.number).await.map_err(failed)?;
+        let pull = self.client.pull_request(key.upstream_id, &repository.name, key.number).await?;
         let verdict = pull.as_ref().map_or(PullVerdict::Unchanged, |pull| self.decide(candidate, pull, skew));
         let updated_at = pull.as_ref().map_or(candidate.updated_at, |pull| pull.state.updated_at);
         let is_recent = self.is_recent(updated_at);
@@ -76,7 +57,7 @@ impl Comparer<'_> {
             (PullVerdict::Send(..), _) if is_recent => return Ok(Compared::Later),
             (PullVerdict::Send(action, endpoint_ids), Some(pull)) => {
                 let previous_head = recorded.as_ref().map(|recorded| recorded.state.head.as_str());
-                match self.client.pull_request_event(pull, *action, previous_head).await.map_err(failed)? {
+                match self.client.pull_request_event(pull, *action, previous_head).await? {
                     Ok(body) => MissingEvent::Built {
                         action: *action,
                         endpoint_ids: endpoint_ids.clone(),
@@ -96,6 +77,7 @@ impl Comparer<'_> {
         if let Some(pull) = pull.as_ref().filter(|_| verdict != PullVerdict::Unchanged) {
             self.record(&transaction, candidate, pull, &event, skew).await?;
         }
+        pull_requests::set_absent(&transaction, *key, pull.is_none()).await?;
         // Times are in whole seconds, so a recent one may yet cover another change.
         pull_requests::set_compared(&transaction, *key, (!is_recent).then_some(updated_at)).await?;
         transaction.commit().await?;
@@ -117,7 +99,7 @@ impl Comparer<'_> {
             current: &pull.state,
             created_at: pull.created_at.saturating_sub(skew).unwrap_or(pull.created_at),
             changed_at: changed_at(pull, skew),
-            baseline_at: self.run.baseline_at.filter(|baseline_at| repository.created_at < *baseline_at),
+            baseline_at: self.run.baseline_at.filter(|at| !candidate.is_baseline && repository.created_at < *at),
             selections: &Vec::from_iter(selections),
         };
         comparison.decide()

@@ -17,7 +17,7 @@ pub const FETCH_REQUESTS: u32 = 9;
 /// Git does not show `Retry-After`, so its 429 holds the connection for this long.
 pub const GIT_REFUSAL_HOLD: Duration = Duration::from_secs(60);
 /// A webhook or a failure triggers a listing only below this backlog.
-pub const EXTRA_LISTING_BACKLOG_MAX: Duration = Duration::from_secs(360);
+pub const EXTRA_LISTING_BACKLOG_MAX: Duration = Duration::from_secs(460);
 /// Requests to the API are slowed down above this backlog, which leaves the rest to the polls of webhooks.
 const API_BACKLOG_MAX: Duration = Duration::from_secs(540);
 /// A request to the API then waits at most this long, because its caller has a deadline.
@@ -26,6 +26,13 @@ const API_WAIT_MAX: Duration = Duration::from_secs(8);
 const SWEEP_WAIT_S: u32 = 60;
 /// The requests an hour for repositories whose pushes a listing cannot show.
 const RECHECK_REQUESTS_PER_HOUR: u32 = 1200;
+/// Git's backlog shrinks this much faster than the total one, because a forge allows more in a minute than a sixtieth
+/// of its hourly limit. On gitlab.com that is 100 requests a minute, which with a full backlog is 100 operations.
+pub const GIT_SPEEDUP: f64 = 1.5;
+/// The part of the budget that the sweeps and listings of a new connection take from its first fetches.
+const OTHER_WORK_SHARE: f64 = 0.3;
+/// The open pull requests of a repository are listed at most this often, while the search works.
+const PULL_SWEEP_MIN: Duration = Duration::from_secs(600);
 const HOUR_S: u32 = 3600;
 
 /// What a connection may request, through the API and Git together.
@@ -75,24 +82,50 @@ struct Allowance {
     small_max: u32,
     /// The cost of sweeping more of them.
     sweep_requests_per_hour: u32,
+    /// The cost of sweeping their pull requests.
+    pull_sweep_requests_per_hour: u32,
+}
+
+/// The progress of the sweep of open pull requests, which finds what the forge's search has missed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PullSweep {
+    /// How many repositories have their turn.
+    pub repositories: usize,
+    /// The time that already counts towards the next turn.
+    pub remainder: Duration,
 }
 
 impl Allowance {
     fn of(kind: ForgeKind) -> Self {
         match kind {
             // The Free plan of gitlab.com allows 5,000 requests an hour, and 100 Git operations a minute.
-            ForgeKind::Gitlab => Self { requests_per_hour: 4000, small_max: 20, sweep_requests_per_hour: 1000 },
+            ForgeKind::Gitlab => Self {
+                requests_per_hour: 4000,
+                small_max: 20,
+                sweep_requests_per_hour: 1000,
+                pull_sweep_requests_per_hour: 250,
+            },
             // Its 5,000 an hour apply only to the API, whose responses say when they are used up.
-            ForgeKind::Github => Self { requests_per_hour: 18_000, small_max: 50, sweep_requests_per_hour: 1000 },
+            ForgeKind::Github => Self {
+                requests_per_hour: 18_000,
+                small_max: 50,
+                sweep_requests_per_hour: 1000,
+                pull_sweep_requests_per_hour: 500,
+            },
             // It has no limit, so this only protects the server.
-            ForgeKind::Gitea => Self { requests_per_hour: 72_000, small_max: 200, sweep_requests_per_hour: 24_000 },
+            ForgeKind::Gitea => Self {
+                requests_per_hour: 72_000,
+                small_max: 200,
+                sweep_requests_per_hour: 24_000,
+                pull_sweep_requests_per_hour: 500,
+            },
         }
     }
 }
 
 impl Budget {
     pub fn plan(kind: ForgeKind, interval: Interval, repositories: u32) -> Self {
-        let Allowance { requests_per_hour, small_max, sweep_requests_per_hour } = Allowance::of(kind);
+        let Allowance { requests_per_hour, small_max, sweep_requests_per_hour, .. } = Allowance::of(kind);
         // The requests of one sweep, multiplied by an hour.
         let sweep_cost = repositories.saturating_mul(CHECK_REQUESTS * HOUR_S);
         match interval {
@@ -122,9 +155,16 @@ impl Budget {
         Duration::from_secs(u64::from(requests) * u64::from(HOUR_S)) / self.requests_per_hour.max(1)
     }
 
-    /// How long this many first fetches take, if the budget is their only limit.
-    pub fn first_fetches(self, pending: u32) -> Duration {
-        self.cost(pending.saturating_mul(FETCH_REQUESTS)) / 3 * 4
+    /// How long this many first fetches take, if the budget is their only limit. They use what is free at once.
+    pub fn first_fetches(self, pending: u32, backlog: Backlog) -> Duration {
+        if pending == 0 {
+            return Duration::ZERO;
+        }
+        let cost = self.cost(pending.saturating_mul(FETCH_REQUESTS));
+        let free = Backlog::limit(Priority::FirstFetch);
+        let total = (backlog.total + cost).saturating_sub(free.total);
+        let git = (backlog.git + cost.div_f64(GIT_SPEEDUP)).saturating_sub(free.git);
+        total.div_f64(1.0 - OTHER_WORK_SHARE).max(git.div_f64(1.0 - OTHER_WORK_SHARE / GIT_SPEEDUP))
     }
 
     /// The longest wait of a push that neither a webhook nor a listing shows.
@@ -139,16 +179,36 @@ impl Budget {
     }
 }
 
-impl Backlog {
-    /// Whether a poll may start. The limits add at most a fifth to the requests of an hour.
-    pub fn admits(self, priority: Priority) -> bool {
-        let [total_max_s, git_max_s] = match priority {
-            Priority::Hook => [720, 100],
-            Priority::Changed => [450, 80],
-            Priority::Sweep => [270, 65],
-            Priority::FirstFetch => [180, 50],
+impl PullSweep {
+    /// The turns that have come in `elapsed`. Those of an outage are not made up for.
+    pub fn after(elapsed: Duration, kind: ForgeKind, repositories: usize) -> Self {
+        let Ok(count @ 1..) = u32::try_from(repositories) else {
+            return Self { repositories: 0, remainder: Duration::ZERO };
         };
-        self.total <= Duration::from_secs(total_max_s) && self.git <= Duration::from_secs(git_max_s)
+        let request = Duration::from_secs(HOUR_S.into()) / Allowance::of(kind).pull_sweep_requests_per_hour;
+        let turn = request.max(PULL_SWEEP_MIN / count);
+        let elapsed = elapsed.min(PULL_SWEEP_MIN);
+        let turns = u32::try_from(elapsed.as_nanos() / turn.as_nanos()).unwrap_or(count);
+        Self { repositories: turns as usize, remainder: elapsed.saturating_sub(turn * turns) }
+    }
+}
+
+impl Backlog {
+    /// The largest backlog at which a poll may start. The limits add at most a fifth to the requests of an hour.
+    fn limit(priority: Priority) -> Self {
+        let [total_s, git_s] = match priority {
+            Priority::Hook => [720, 54],
+            Priority::Changed => [500, 46],
+            Priority::Sweep => [420, 38],
+            Priority::FirstFetch => [360, 30],
+        };
+        Self { total: Duration::from_secs(total_s), git: Duration::from_secs(git_s) }
+    }
+
+    /// Whether a poll may start.
+    pub fn admits(self, priority: Priority) -> bool {
+        let limit = Self::limit(priority);
+        self.total <= limit.total && self.git <= limit.git
     }
 
     /// How long a request to the API waits before it is sent.

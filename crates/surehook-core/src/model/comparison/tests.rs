@@ -107,3 +107,25 @@ fn a_late_webhook_neither_repeats_an_event_nor_brings_back_an_older_head() {
         assert_eq!(judge_hook(recorded.as_ref(), action, &hook), expected, "{case}");
     }
 }
+
+#[test]
+fn a_listed_head_that_differs_counts_whatever_its_time() {
+    use ListedVerdict::{Changed, Known, Undated};
+    let relayed = stored(Hook, open("a", 20));
+    let compared = relayed.clone().map(|pull| RecordedPull { compared_until: Some(at(30)), ..pull });
+    for (case, recorded, listed, has_head, expected) in [
+        ("never seen", &None, open("a", 20), true, Changed),
+        ("not confirmed", &relayed, open("a", 20), true, Changed),
+        ("a comment", &compared, open("a", 40), true, Known),
+        ("a push", &compared, open("b", 40), true, Changed),
+        ("a push soon after a comment", &compared, open("b", 30), true, Undated),
+        ("a push soon after its webhook", &relayed, open("b", 20), true, Undated),
+        ("a stale list", &compared, open("b", 10), true, Known),
+        ("a deleted fork", &compared, open("", 40), true, Known),
+        ("the same time", &compared, open("", 30), false, Known),
+        ("a later time", &compared, open("", 40), false, Changed),
+    ] {
+        let state = has_head.then_some(&listed);
+        assert_eq!(judge_listed(recorded.as_ref(), listed.updated_at, state), expected, "{case}");
+    }
+}

@@ -1,0 +1,179 @@
+//! The table `forge_pull_reads`: the reads that a connection's comparisons have yet to make, each with its own backoff.
+//!
+//! A read is of one pull request, or of a repository's list of them. Adding one that already waits keeps its due time.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use surehook_core::model::problem::Cause;
+use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{DatabaseError, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::pull_requests::PullKey;
+
+/// A read that is due.
+pub struct PullRead {
+    /// Its number is 0 for a list.
+    pub key: PullKey,
+    /// By the forge's clock: the last known change of a pull request, or the oldest change to list. A list without one
+    /// is of the open pull requests.
+    pub changed_at: Option<Timestamp>,
+    /// It belongs to the first record of the open pull requests.
+    pub is_baseline: bool,
+    /// The consecutive failed attempts.
+    pub failures: i32,
+}
+
+/// A pull request that a list shows as changed.
+pub struct ChangedPull {
+    pub key: PullKey,
+    /// By the forge's clock.
+    pub changed_at: Timestamp,
+    /// The time until its read is due.
+    pub wait: Duration,
+}
+
+/// Adds the lists of these repositories. `since` becomes [`PullRead::changed_at`].
+pub async fn add_lists(
+    client: &impl Sql,
+    connection_id: Uuid,
+    upstream_ids: &[i64],
+    since: Option<Timestamp>,
+    is_baseline: bool,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_pull_reads (connection_id, upstream_id, number, changed_at, is_baseline)
+        SELECT $1::uuid, upstream_id, 0, $3::timestamptz, $4::boolean FROM unnest($2::bigint[]) AS upstream_id
+         ORDER BY upstream_id
+            ON CONFLICT DO NOTHING";
+    client.execute(sql, &[&connection_id, &upstream_ids, &since, &is_baseline]).await.map(drop)
+}
+
+/// Adds pull requests, whose keys must differ. They also belong to the baseline if the list of their repository does.
+pub async fn add_changed(
+    client: &impl Sql,
+    connection_id: Uuid,
+    pulls: &[ChangedPull],
+    is_baseline: bool,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_pull_reads AS q (connection_id, upstream_id, number, changed_at, due_at, is_baseline)
+        SELECT $1::uuid, n.upstream_id, n.number, n.changed_at, now() + make_interval(secs => n.wait_s),
+               $6::boolean OR EXISTS (
+                   SELECT FROM forge_pull_reads AS l
+                    WHERE l.connection_id = $1 AND l.upstream_id = n.upstream_id AND l.number = 0 AND l.is_baseline)
+          FROM unnest($2::bigint[], $3::bigint[], $4::timestamptz[], $5::float8[]) AS n (upstream_id, number, changed_at, wait_s)
+         WHERE n.number > 0
+         ORDER BY n.upstream_id, n.number
+            ON CONFLICT (connection_id, upstream_id, number) DO UPDATE SET changed_at = excluded.changed_at";
+    let upstream_ids = Vec::from_iter(pulls.iter().map(|pull| pull.key.upstream_id));
+    let numbers = Vec::from_iter(pulls.iter().map(|pull| pull.key.number));
+    let times = Vec::from_iter(pulls.iter().map(|pull| pull.changed_at));
+    let waits_s = Vec::from_iter(pulls.iter().map(|pull| pull.wait.as_secs_f64()));
+    client.execute(sql, &[&connection_id, &upstream_ids, &numbers, &times, &waits_s, &is_baseline]).await.map(drop)
+}
+
+/// Adds the open pull requests of these repositories that have not been compared since their last webhook.
+pub async fn add_uncompared(client: &impl Sql, connection_id: Uuid, upstream_ids: &[i64]) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_pull_reads (connection_id, upstream_id, number, changed_at)
+        SELECT connection_id, upstream_id, number, updated_at FROM forge_pull_requests
+         WHERE connection_id = $1 AND upstream_id = ANY ($2) AND number > 0 AND is_open AND compared_until IS NULL
+         ORDER BY upstream_id, number
+            ON CONFLICT DO NOTHING";
+    client.execute(sql, &[&connection_id, &upstream_ids]).await.map(drop)
+}
+
+/// Adds the pull requests that are recorded as open, and that the repository's list of open ones lacks.
+pub async fn add_unlisted(client: &impl Sql, list: PullKey, open_numbers: &[i64]) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO forge_pull_reads (connection_id, upstream_id, number, changed_at)
+        SELECT connection_id, upstream_id, number, updated_at FROM forge_pull_requests
+         WHERE connection_id = $1 AND upstream_id = $2 AND number > 0 AND is_open AND NOT is_absent AND number <> ALL ($3)
+         ORDER BY number
+            ON CONFLICT DO NOTHING";
+    client.execute(sql, &[&list.connection_id, &list.upstream_id, &open_numbers]).await.map(drop)
+}
+
+/// The lists that are due, the longest first.
+pub async fn due_lists(client: &impl Sql, connection_id: Uuid) -> Result<Vec<PullRead>, DatabaseError> {
+    let sql = "SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures FROM forge_pull_reads
+                WHERE connection_id = $1 AND number = 0 AND due_at <= now() ORDER BY due_at, upstream_id";
+    client.query(sql, &[&connection_id]).await?.iter().map(from_row).collect()
+}
+
+/// Up to `limit` pull requests that are due. Retries come last, and the repositories take turns, so that neither a
+/// failing pull request nor a failing repository holds up the others.
+pub async fn due_pulls(client: &impl Sql, connection_id: Uuid, limit: usize) -> Result<Vec<PullRead>, DatabaseError> {
+    let sql = "
+        SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures FROM forge_pull_reads
+         WHERE connection_id = $1 AND number > 0 AND due_at <= now()
+         ORDER BY failures, row_number() OVER (PARTITION BY upstream_id, failures ORDER BY changed_at, number), changed_at
+         LIMIT $2";
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    client.query(sql, &[&connection_id, &limit]).await?.iter().map(from_row).collect()
+}
+
+/// Whether a pull request waits for another reason than a failure.
+pub async fn has_waiting_pull(client: &impl Sql, connection_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM forge_pull_reads WHERE connection_id = $1 AND number > 0 AND failures = 0)";
+    Ok(client.query_one(sql, &[&connection_id]).await?.try_get(0)?)
+}
+
+/// The error of the read that has failed most often.
+pub async fn worst_failure(client: &impl Sql, connection_id: Uuid) -> Result<Option<PollError>, DatabaseError> {
+    let sql = "SELECT problem, last_error, last_error_cause FROM forge_pull_reads
+                WHERE connection_id = $1 AND failures > 0 ORDER BY failures DESC, upstream_id, number LIMIT 1";
+    let Some(row) = client.query_opt(sql, &[&connection_id]).await? else { return Ok(None) };
+    let problem = row.try_get::<_, &str>("problem")?.parse().unwrap_or(RemoteProblem::Unreachable);
+    let cause = Cause::parse(row.try_get("last_error_cause")?);
+    Ok(Some(PollError::recorded(problem, row.try_get("last_error")?).because(cause)))
+}
+
+/// Deletes a read that has been made.
+pub async fn finish(client: &impl Sql, key: PullKey) -> Result<(), DatabaseError> {
+    let sql = "DELETE FROM forge_pull_reads WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
+    client.execute(sql, &[&key.connection_id, &key.upstream_id, &key.number]).await.map(drop)
+}
+
+/// Schedules another attempt. `error` is `None` if this one succeeded, but must be repeated.
+pub async fn repeat(
+    client: &impl Sql,
+    key: PullKey,
+    error: Option<&PollError>,
+    wait: Duration,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        UPDATE forge_pull_reads
+           SET due_at = now() + make_interval(secs => $4), failures = CASE WHEN $5::text IS NULL THEN 0 ELSE failures + 1 END,
+               problem = $5, last_error = $6, last_error_cause = $7
+         WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
+    let PullKey { connection_id, upstream_id, number } = key;
+    let problem = error.map(|error| error.problem.as_str());
+    let message = error.map(PollError::to_string);
+    let cause = error.map(|error| error.cause().to_string());
+    let wait_s = wait.as_secs_f64();
+    client.execute(sql, &[&connection_id, &upstream_id, &number, &wait_s, &problem, &message, &cause]).await.map(drop)
+}
+
+/// Deletes the reads of all other repositories.
+pub async fn retain(client: &impl Sql, connection_id: Uuid, upstream_ids: &[i64]) -> Result<(), DatabaseError> {
+    let sql = "DELETE FROM forge_pull_reads WHERE connection_id = $1 AND upstream_id <> ALL ($2)";
+    client.execute(sql, &[&connection_id, &upstream_ids]).await.map(drop)
+}
+
+/// Makes the failed reads of a connection due, and forgets their failures.
+pub(super) async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_pull_reads
+                  SET due_at = now(), failures = 0, problem = NULL, last_error = NULL, last_error_cause = NULL
+                WHERE connection_id = $1 AND failures > 0";
+    client.execute(sql, &[&connection_id]).await.map(drop)
+}
+
+fn from_row(row: &Row) -> Result<PullRead, DatabaseError> {
+    let key = read_row!(row => PullKey { connection_id, upstream_id, number });
+    Ok(read_row!(row => PullRead { changed_at, is_baseline, failures; key }))
+}
