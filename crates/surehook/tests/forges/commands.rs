@@ -1,6 +1,10 @@
 //! The options and exit codes of `surehook forge`, and the server's settings for connections.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+
 use jiff::SignedDuration;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::Receiver;
@@ -73,4 +77,30 @@ async fn adding_prints_the_next_steps_and_the_repository_that_it_waits_for() {
         assert!(steps.contains(text), "{text}: {steps}{progress}");
     }
     assert!(progress.contains("0 of 1, waiting for acme/app") && progress.contains("1 of 1"), "{progress}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_wait_is_announced_and_can_be_interrupted_or_skipped() {
+    let site = Site::new(Dialect::Gitlab).await;
+    for number in 0..90 {
+        site.mock.create(&format!("acme/{number}"));
+    }
+    let mut command = site.command("forge add acme {forge} --org acme");
+    let mut adding = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut progress = BufReader::new(adding.stderr.take().unwrap()).lines().map(Result::unwrap);
+    let notice = progress.find(|line| line.starts_with("Fetching")).unwrap();
+    assert!(notice.contains("90 repositories takes about 9 min") && notice.contains("can interrupt"), "{notice}");
+    kill_process(Pid::from_child(&adding), Signal::INT).unwrap();
+    let output = adding.wait_with_output().unwrap();
+    let steps = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(output.status.code(), Some(130));
+    let secret = site.world.sql.query_one("SELECT secret FROM forge_secrets WHERE kind = 'hook'", &[]).await.unwrap();
+    assert!(steps.contains(secret.get::<_, &str>(0)), "{steps}");
+
+    let pending = site.run("forge show acme")["pending"].clone();
+    for line in ["forge sync acme --no-wait", "forge set acme --exclude none --no-wait"] {
+        assert_eq!(site.run(line)["pending"], pending, "{line}");
+    }
+    site.mock.create("other/app");
+    assert_eq!(site.run("forge add other {forge} --org other --no-wait")["pending"], 1);
 }

@@ -1,28 +1,22 @@
 //! `surehook forge`: connections that follow all repositories of an organization.
 
+mod fetches;
 mod text;
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
-use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, ForgeView, RemoveForge, SavedForge, SyncForge, UpdateForge};
-use surehook_app::{AppError, WithWarnings};
+use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, RemoveForge, SyncForge, UpdateForge};
 use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
 
+use self::fetches::WaitArgs;
+pub(super) use self::fetches::wait_for_fetches;
 use super::client::{Client, with_client};
 use super::follow::read_file;
-use super::output::{Out, span_words, tabulate, warn};
+use super::output::{Out, tabulate};
 use super::values::{parse_s, read_secret_file};
 use super::{CliError, Globals};
-
-/// The time between lines of progress, if they cannot overwrite each other.
-const LOG_EVERY: Duration = Duration::from_secs(5);
-/// A command does not wait for first fetches that the budget makes take longer than this.
-const FETCH_WAIT_MAX_S: u64 = 20 * 60;
-const WARNINGS_MAX: usize = 10;
 
 /// Forge connections.
 #[derive(Debug, Subcommand)]
@@ -33,8 +27,8 @@ pub enum ForgeCommand {
         surehook forge add acme --kind github --org acme --token-file token.txt\n  \
         surehook forge add acme --kind github --org acme --app-id 123456 --app-key-file app.pem\n  \
         surehook forge add acme --kind gitea --url https://git.example.com --org acme --token-file token.txt --exclude 'old-*'\n\n\
-        Existing branches and tags send no webhooks. The command returns once each repository is fetched. If it is \
-        interrupted, or the request budget makes that take over 20 minutes, the server fetches the rest.")]
+        Existing branches and tags send no webhooks. The command returns once each repository is fetched. With \
+        --no-wait, if it is interrupted, or if that would take over 20 minutes, the server fetches the rest.")]
     Add(AddArgs),
     /// List forge connections
     #[command(after_help = "Example:\n  surehook forge list")]
@@ -60,6 +54,8 @@ pub enum ForgeCommand {
         /// Confirm that all repositories which the token no longer sees were deleted or transferred
         #[arg(long)]
         prune: bool,
+        #[command(flatten)]
+        wait: WaitArgs,
     },
     /// Remove a connection and its token; its mirrors remain and are no longer polled
     #[command(after_help = "Example:\n  surehook forge remove acme\n\n\
@@ -93,6 +89,8 @@ pub struct AddArgs {
     token_file: Option<PathBuf>,
     #[command(flatten)]
     settings: SettingsArgs,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 /// Options of `forge set`.
@@ -114,6 +112,8 @@ pub struct SetArgs {
     rotate_hook_secret: bool,
     #[command(flatten)]
     settings: SettingsArgs,
+    #[command(flatten)]
+    wait: WaitArgs,
 }
 
 #[derive(Debug, Args)]
@@ -144,7 +144,7 @@ struct SettingsArgs {
 
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings }) => {
+        ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings, wait }) => {
             let SettingsArgs {
                 app_id,
                 app_key_file,
@@ -173,7 +173,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 clone_url_from,
                 paused: false,
             };
-            out.with_warnings(&fetched(client, client.add_forge(request).await?).await, text::added)
+            wait.wait_and_print(client, client.add_forge(request).await?, out, text::added).await
         }
         ForgeCommand::List => {
             let all = client.list_forges().await?;
@@ -183,7 +183,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
             let forge = client.show_forge(&name).await?;
             out.one(&forge, || text::details(&forge))
         }
-        ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings }) => {
+        ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings, wait }) => {
             let SettingsArgs {
                 app_id,
                 app_key_file,
@@ -209,10 +209,10 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 paused,
                 rotate_hook_secret,
             };
-            out.with_warnings(&fetched(client, client.update_forge(&name, request).await?).await, text::updated)
+            wait.wait_and_print(client, client.update_forge(&name, request).await?, out, text::updated).await
         }
-        ForgeCommand::Sync { name, prune } => {
-            let forge = wait_for_fetches(client, client.sync_forge(&name, SyncForge { prune }).await?).await?;
+        ForgeCommand::Sync { name, prune, wait } => {
+            let forge = wait.wait(client, client.sync_forge(&name, SyncForge { prune }).await?).await?;
             out.one(&forge, || text::details(&forge))
         }
         ForgeCommand::Remove { name, delete_mirrors } => {
@@ -220,66 +220,6 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
         }
     })
     .await
-}
-
-/// Waits until a fetch of each new repository has succeeded or failed, and shows the progress on standard error.
-pub(super) async fn wait_for_fetches(client: Client<'_>, mut forge: ForgeView) -> Result<ForgeView, AppError> {
-    if forge.pending == 0 {
-        return Ok(forge);
-    }
-    if forge.budget.first_fetches_s > FETCH_WAIT_MAX_S {
-        warn(&format!(
-            "the server will fetch {} repositories within the request budget, which takes about {}; see: surehook forge show {}",
-            forge.pending,
-            span_words(forge.budget.first_fetches_s),
-            forge.name
-        ));
-        return Ok(forge);
-    }
-    let is_terminal = std::io::stderr().is_terminal();
-    let print = |forge: &ForgeView| match (is_terminal, forge.pending) {
-        // The escape sequence erases the rest of a longer line.
-        (true, 0) => eprintln!("{}\x1b[K", text::progress(forge)),
-        (true, _) => eprint!("{}\x1b[K\r", text::progress(forge)),
-        (false, _) => eprintln!("{}", text::progress(forge)),
-    };
-    print(&forge);
-    let name = forge.name.clone();
-    let fetch = async {
-        while forge.pending > 0 {
-            forge = client.advance_forge(&name).await?;
-            if is_terminal || forge.pending == 0 {
-                print(&forge);
-            }
-        }
-        Ok::<_, AppError>(())
-    };
-    // One step can take as long as the largest repository, which is the one to name.
-    let report = async {
-        loop {
-            tokio::time::sleep(LOG_EVERY).await;
-            if let Ok(current) = client.show_forge(&name).await {
-                print(&current);
-            }
-        }
-    };
-    tokio::select! {
-        fetched = Box::pin(fetch) => fetched?,
-        () = Box::pin(report) => {}
-    }
-    for skipped in forge.skipped.iter().filter(|skipped| !skipped.is_persistent).take(WARNINGS_MAX) {
-        warn(&format!("{} will be retried: {}", skipped.name, skipped.reason));
-    }
-    Ok(forge)
-}
-
-/// A failure is only a warning, because the change is saved and the hook's secret is shown once.
-async fn fetched(client: Client<'_>, mut saved: WithWarnings<SavedForge>) -> WithWarnings<SavedForge> {
-    match wait_for_fetches(client, saved.value.forge.clone()).await {
-        Ok(forge) => saved.value.forge = forge,
-        Err(error) => saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into()),
-    }
-    saved
 }
 
 async fn read_credential(file: Option<PathBuf>) -> Result<Option<String>, CliError> {

@@ -89,7 +89,8 @@ pub(super) fn details(forge: &ForgeView) -> String {
     rows.extend(forge.budget.excess(forge.kind).map(|excess| ("warning", excess)));
     rows.extend(forge.budget.held_until.map(|until| ("rate limit ends", when(until, now))));
     rows.extend(
-        (forge.pending > 0).then(|| ("first fetches", format!("about {}", span_words(forge.budget.first_fetches_s)))),
+        (forge.budget.first_fetches_s > 0)
+            .then(|| ("first fetches", format!("about {}", span_words(forge.budget.first_fetches_s)))),
     );
     rows.extend(forge.token_expires_at.map(|at| ("token expires", when(at, now))));
     rows.extend(forge.hook_error.clone().map(|error| ("inbound webhooks rejected", error)));
