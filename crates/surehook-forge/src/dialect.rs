@@ -9,7 +9,7 @@ use surehook_core::model::comparison::PullAction;
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
 
 use crate::api::Paging;
-use crate::hooks::{NamedRepositories, PusherFields, Subject};
+use crate::hooks::{NamedRepositories, PusherFields, SiteHeaders, Subject};
 use crate::pull_requests::MissedChange;
 use crate::{Client, Profile, gitea, github, gitlab};
 
@@ -72,6 +72,11 @@ pub(crate) trait HookDialect {
     /// Whether the webhook belongs to an app.
     fn is_from_app(&self, _headers: &HeaderMap) -> bool {
         false
+    }
+
+    /// The headers that name the forge's installation. `None` if this webhook does not show whether it has any.
+    fn site_headers(&self, _headers: &HeaderMap, _subject: &Subject) -> Option<SiteHeaders> {
+        None
     }
 
     /// The subtype of the event for this change of a pull request, if it differs from the event's name.

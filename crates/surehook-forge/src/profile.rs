@@ -48,6 +48,8 @@ pub struct HookProfile {
     pub replays_with_new_id: bool,
     /// Whether it is common for each repository to have its own webhook, so that they fail one by one.
     pub is_often_per_repository: bool,
+    /// Whether they can have headers that name the installation, which their bodies do not determine.
+    pub has_site_headers: bool,
     /// Where to add the webhook of an organization.
     pub place: fn(org: &str) -> String,
     /// The values to enter besides the URL and the secret, one a line.

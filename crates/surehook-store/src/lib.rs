@@ -125,6 +125,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270103_manifest_references",
     "20270103_github_apps",
     "20270103_pull_reads",
+    "20270103_site_headers",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

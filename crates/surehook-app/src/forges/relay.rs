@@ -121,7 +121,7 @@ impl ConnectionHook {
             }
         };
         // These precede the transaction, which would otherwise lock the connection's row against its other webhooks.
-        forges::record_hook(&session, id).await?;
+        forges::record_hook(&session, id, request.site_headers.as_ref()).await?;
         let upstream_id = request.subject.as_ref().and_then(|subject| subject.id);
         let mirror = mirror_of(&session, id, request.subject.as_ref()).await?;
         if let Some(upstream_id) = upstream_id {

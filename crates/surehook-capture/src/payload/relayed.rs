@@ -1,6 +1,7 @@
 //! The webhooks that surehook relays from a forge: their names, their event types and their headers. Pure.
 //!
-//! An event's payload is the forge's body. Its headers follow from that and its type, so a backfill sends the same request.
+//! An event's payload is the forge's body. Its headers follow from that, its type and its connection, so a backfill
+//! sends the same request.
 
 use bytes::Bytes;
 use surehook_core::model::comparison::PullAction;

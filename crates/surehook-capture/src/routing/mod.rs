@@ -8,6 +8,7 @@ pub mod explain;
 pub mod preview;
 mod rule;
 mod settings;
+mod site_headers;
 mod source;
 pub mod warnings;
 
@@ -20,6 +21,7 @@ use surehook_outbox::store::routing::{Decisions, Router};
 
 use self::rule::Rule;
 pub use self::settings::Routing;
+use self::site_headers::SiteHeaderCache;
 use self::source::{Identities, Source};
 use crate::payload::formats::Format;
 
@@ -57,6 +59,7 @@ impl Router for EventRouter {
         Box::pin(async move {
             let rules: Vec<Rule> = subscriptions.iter().map(Rule::new).collect();
             let mut identities = Identities::new();
+            let mut site_headers = SiteHeaderCache::default();
             let started = Instant::now();
             let mut routed = Vec::<Vec<Decision>>::new();
             let mut bytes = 0;
@@ -68,7 +71,8 @@ impl Router for EventRouter {
                     if size.bytes >= EVENT_BYTES_MAX && subscription.routing.is_some() {
                         break;
                     }
-                    let decision = rule.decide(&mut source);
+                    let mut decision = rule.decide(&mut source);
+                    site_headers.add_to(transaction, event, subscription, &mut decision).await?;
                     size.add(&decision);
                     decisions.push(decision);
                 }

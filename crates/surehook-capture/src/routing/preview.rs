@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::configure::is_for_alerts;
 use super::rule::Rule;
+use super::site_headers::SiteHeaderCache;
 use super::source::{Identities, Source};
 use crate::payload::alert;
 use crate::payload::formats::template::Context;
@@ -76,7 +77,8 @@ pub async fn decide(
     let subscription = subscription(&session, endpoint_id).await?;
     let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload.bytes, stored.created_at);
     let mut source = Source::load(&session, event, &mut Identities::new()).await?;
-    let decision = Rule::new(&subscription).decide(&mut source);
+    let mut decision = Rule::new(&subscription).decide(&mut source);
     drop(source);
+    SiteHeaderCache::default().add_to(&session, &event, &subscription, &mut decision).await?;
     Ok(Some((decision, payload.memory)))
 }

@@ -18,6 +18,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     pull_request_event: "pull_request",
     replays_with_new_id: true,
     is_often_per_repository: false,
+    has_site_headers: false,
     place: |org| format!("{org}, with the type Gitea"),
     form_fields: &["Content type: application/json", "Events: All Events"],
     private_host_step: Some(private_host_step),

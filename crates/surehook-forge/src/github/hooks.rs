@@ -2,11 +2,17 @@
 
 use http::HeaderMap;
 use serde_json::Value;
+use url::Url;
 
 use super::Github;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{NamedRepositories, PusherFields, Subject};
+use crate::hooks::{NamedRepositories, PusherFields, SiteHeaders, Subject};
+
+const ENTERPRISE_HOST: &str = "X-GitHub-Enterprise-Host";
+const ENTERPRISE_VERSION: &str = "X-GitHub-Enterprise-Version";
+const VERSION_BYTES_MAX: usize = 64;
+const HOST_BYTES_MAX: usize = 255;
 
 pub(super) const PROFILE: HookProfile = HookProfile {
     event_headers: &["x-github-event"],
@@ -23,6 +29,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     pull_request_event: "pull_request",
     replays_with_new_id: false,
     is_often_per_repository: false,
+    has_site_headers: true,
     place: |org| format!("the organization {org}. A user's account needs one in each repository"),
     form_fields: &[
         "Content type: application/json",
@@ -47,6 +54,22 @@ impl HookDialect for Github {
 
     fn is_from_app(&self, headers: &HeaderMap) -> bool {
         headers.get("x-github-hook-installation-target-type").is_some_and(|source| source == "integration")
+    }
+
+    /// Receivers send their credentials to this host, and no header is signed. Its value therefore comes from the body.
+    fn site_headers(&self, headers: &HeaderMap, subject: &Subject) -> Option<SiteHeaders> {
+        let html_url: String = serde_json::from_str(subject.html_url.as_ref()?.get()).ok()?;
+        let html_url = Url::parse(&html_url).ok()?;
+        let host = html_url.host_str().filter(|host| host.len() <= HOST_BYTES_MAX)?;
+        let mut found = SiteHeaders::new();
+        if headers.contains_key(ENTERPRISE_HOST) {
+            found.insert(ENTERPRISE_HOST.to_owned(), host.to_owned());
+        }
+        let version = headers.get(ENTERPRISE_VERSION).and_then(|value| value.to_str().ok());
+        if let Some(version) = version.filter(|version| version.len() <= VERSION_BYTES_MAX) {
+            found.insert(ENTERPRISE_VERSION.to_owned(), version.to_owned());
+        }
+        Some(found)
     }
 }
 

@@ -21,6 +21,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     replays_with_new_id: false,
     // The webhook of a group needs a paid plan.
     is_often_per_repository: true,
+    has_site_headers: false,
     place: |org| format!("the group {org}. On GitLab Free, and for a user, add it to each project"),
     form_fields: &["Events: Push (all branches), Tag push, Merge request and Pipeline; in a group, also Project"],
     private_host_step: None,

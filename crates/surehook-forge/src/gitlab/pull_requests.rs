@@ -11,6 +11,8 @@ use crate::dialect::{EventFuture, PullDialect};
 use crate::hooks::builds::{branch, head, is_marked, time};
 use crate::pull_requests::{MissedChange, whole_seconds};
 
+/// The prefixes of a draft's title. GitLab itself adds the first.
+const DRAFT_PREFIXES: &[&str] = &["Draft:", "[Draft]", "(Draft)"];
 /// The fields that GitLab's API and its webhook have in common.
 const ATTRIBUTES: &str = "id iid title description state source_branch source_project_id target_branch \
     target_project_id merge_status detailed_merge_status merge_commit_sha merge_when_pipeline_succeeds draft \
@@ -115,11 +117,13 @@ async fn missed_event(client: &Client, change: MissedChange<'_>) -> Result<Resul
     if action != PullAction::Closed && (source.is_none() || commit.is_none()) {
         return Ok(Err("the token cannot read its source project or its head commit"));
     }
-    let changes = match action {
-        PullAction::ConvertedToDraft | PullAction::ReadyForReview => {
-            json!({ "draft": { "previous": !pull.state.is_draft, "current": pull.state.is_draft } })
-        }
-        _ => json!({}),
+    // Atlantis and Jenkins recognize the end of a draft only by the title.
+    let changes = match change.previous_title(DRAFT_PREFIXES) {
+        Some(title) => json!({
+            "draft": { "previous": !pull.state.is_draft, "current": pull.state.is_draft },
+            "title": { "previous": title, "current": fields["title"] },
+        }),
+        None => json!({}),
     };
     let project = hook_project(&target);
     let mut attributes = hook_attributes(fields, action, previous_head);

@@ -5,6 +5,7 @@ mod push;
 mod subject;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use http::HeaderMap;
 use percent_encoding::percent_decode;
@@ -29,6 +30,9 @@ pub const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "syst
 const LISTING_EVENTS: [&str; 6] =
     ["repository", "fork", "project", "subgroup", "installation", "installation_repositories"];
 
+/// The headers by which a forge names its installation in each webhook, such as `X-GitHub-Enterprise-Host`.
+pub type SiteHeaders = BTreeMap<String, String>;
+
 /// What a request says about its event.
 pub struct ReceivedHook<'a> {
     /// As [`event_name`] spells it.
@@ -43,6 +47,8 @@ pub struct ReceivedHook<'a> {
     pub is_from_organization: Option<bool>,
     /// Whether the webhook belongs to an app.
     pub is_from_app: bool,
+    /// `None` if this webhook does not show whether the forge has any.
+    pub site_headers: Option<SiteHeaders>,
     /// `None` for an event of the organization.
     pub subject: Option<Subject>,
     /// The ref update that it reports.
@@ -91,6 +97,7 @@ impl<'a> ReceivedHook<'a> {
             event_id: first_header(headers, profile.event_id_headers),
             is_from_organization: dialect.is_from_organization(headers),
             is_from_app: dialect.is_from_app(headers),
+            site_headers: subject.as_ref().and_then(|subject| dialect.site_headers(headers, subject)),
             push: is_ref_update.then(|| PushHook::read(dialect, &name, &outline)),
             pull: if is_pull_request { PullHook::read(dialect, &outline) } else { None },
             name,

@@ -17,6 +17,7 @@ pub struct Subject {
     #[serde(alias = "path_with_namespace")]
     pub full_name: Option<String>,
     pub(crate) web_url: Option<String>,
+    pub(crate) html_url: Option<Box<RawValue>>,
     pub(crate) created_at: Option<Box<RawValue>>,
     /// `None` for the events that change none of these.
     #[serde(skip)]

@@ -12,6 +12,7 @@ pub mod pull_reads;
 pub mod pull_requests;
 pub mod pushers;
 pub mod silence;
+pub mod site_headers;
 pub mod unselected_hooks;
 
 use std::collections::BTreeMap;
@@ -311,10 +312,18 @@ pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Opt
 }
 
 /// Records a valid inbound webhook.
-pub async fn record_hook(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    let sql =
-        "UPDATE forges SET last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL WHERE connection_id = $1";
-    client.execute(sql, &[&id]).await.map(drop)
+///
+/// `site_headers` replace the stored ones.
+pub async fn record_hook(
+    client: &impl Sql,
+    id: Uuid,
+    site_headers: Option<&surehook_forge::hooks::SiteHeaders>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forges SET last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL,
+                                 site_headers = coalesce($2::text::jsonb, site_headers)
+                WHERE connection_id = $1";
+    let site_headers = site_headers.map(|headers| serde_json::json!(headers).to_string());
+    client.execute(sql, &[&id, &site_headers]).await.map(drop)
 }
 
 /// Counts a rejected inbound webhook. Anyone can send one, so nothing is written once the count has reached its limit.

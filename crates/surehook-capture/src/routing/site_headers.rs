@@ -1,0 +1,46 @@
+//! Adds the headers by which a forge names its installation to the webhooks of its repositories, in its own format.
+//!
+//! Receivers choose their API address and their secret by them, so pushes get them like relayed events.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+
+use surehook_core::model::forge::ForgeKind;
+use surehook_forge::Profile;
+use surehook_forge::hooks::SiteHeaders;
+use surehook_outbox::model::routing::{Decision, Event, Subscription};
+use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::forges::site_headers;
+use uuid::Uuid;
+
+use crate::payload::formats::Format;
+
+/// The headers that have been looked up so far.
+#[derive(Default)]
+pub(super) struct SiteHeaderCache(HashMap<(ForgeKind, Uuid), SiteHeaders>);
+
+impl SiteHeaderCache {
+    pub(super) async fn add_to(
+        &mut self,
+        client: &impl Sql,
+        event: &Event<'_>,
+        subscription: &Subscription,
+        decision: &mut Decision,
+    ) -> Result<(), DatabaseError> {
+        let Decision::Send(webhooks) = decision else { return Ok(()) };
+        let Some(Format::Forge(kind)) = Format::parse(&subscription.format) else { return Ok(()) };
+        if !Profile::of(kind).hooks.has_site_headers {
+            return Ok(());
+        }
+        // The aggregate is a repository, or `CONNECTION/NUMBER` while that has no mirror.
+        let id = event.aggregate_id.split_once('/').map_or(event.aggregate_id, |(connection, _)| connection);
+        let Ok(id) = id.parse::<Uuid>() else { return Ok(()) };
+        if let Entry::Vacant(entry) = self.0.entry((kind, id)) {
+            entry.insert(site_headers::find(client, kind, id).await?);
+        }
+        for webhook in webhooks {
+            webhook.headers.extend(self.0[&(kind, id)].clone());
+        }
+        Ok(())
+    }
+}
