@@ -306,6 +306,15 @@ mod tests {
         assert_eq!("Forgejo".parse::<ForgeKind>().map(ForgeKind::as_str), Ok("gitea"));
     }
 
+    /// The public crate has its own enum, which is open to new variants and has no stored form.
+    #[test]
+    fn the_format_of_every_kind_is_signed_like_its_forge() {
+        for kind in ForgeKind::ALL {
+            let signer = surehook_webhook::Forge::from_format(kind.as_str());
+            assert_eq!(format!("{signer:?}"), format!("{:?}", Some(kind)));
+        }
+    }
+
     #[test]
     fn only_a_whole_advisory_id_marks_its_fork() {
         assert!(is_advisory_fork("acme/api-ghsa-2c4f-xq9r-77vw"));

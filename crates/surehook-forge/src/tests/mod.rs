@@ -1,13 +1,15 @@
 //! The conformance suite: every dialect against its mock. GitHub's own parts are at the end.
 
 mod apps;
+mod hooks;
+mod pull_requests;
 
 use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeSettings, ForgeUrl};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl};
 use surehook_core::model::status::StatusState;
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -68,6 +70,25 @@ async fn names(client: &Client) -> String {
 fn response(code: u16, headers: &[(&str, &str)], body: &str) -> MockResponse {
     let headers = headers.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     MockResponse::Status { code, headers, body: body.into() }
+}
+
+#[test]
+fn every_kind_of_forge_has_a_mock() {
+    assert_eq!(ForgeKind::ALL.map(ForgeKind::as_str), Dialect::ALL.map(Dialect::name));
+}
+
+#[test]
+fn each_api_is_found_from_the_address_of_the_forge() {
+    use ForgeKind::{Gitea, Github, Gitlab};
+    for (kind, url, api) in [
+        (Github, "github.com", "https://api.github.com"),
+        (Github, "acme.ghe.com", "https://api.acme.ghe.com"),
+        (Github, "api.example.com", "https://api.example.com/api/v3"),
+        (Gitea, "http://[::1]:3000/git", "http://[::1]:3000/git/api/v1"),
+        (Gitlab, "example.com:8443/lab", "https://example.com:8443/lab/api/v4"),
+    ] {
+        assert_eq!(crate::dialect::of(kind).api_url(&ForgeUrl::parse(url).unwrap()), api);
+    }
 }
 
 #[tokio::test]

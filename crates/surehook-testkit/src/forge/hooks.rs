@@ -10,6 +10,9 @@ use tokio::net::TcpStream;
 use super::{Dialect, State};
 use crate::DEADLINE;
 
+/// GitHub Enterprise Server sends them with every hook: "Delivery headers" in github/docs, `webhook-events-and-payloads.md`.
+const ENTERPRISE_HEADERS: &str = "X-GitHub-Enterprise-Host: 127.0.0.1\r\nX-GitHub-Enterprise-Version: 3.19.0";
+
 /// One attempt to deliver a hook.
 #[derive(Clone, Debug)]
 pub struct Delivery {
@@ -46,7 +49,10 @@ pub(super) async fn send(
     let github =
         format!("X-GitHub-Event: {event}\r\nX-GitHub-Delivery: {guid}\r\nX-Hub-Signature-256: sha256={signature}");
     let headers = match dialect {
-        Dialect::Github => format!("{github}\r\nX-GitHub-Hook-Installation-Target-Type: {}", state.lock().hook_source),
+        Dialect::Github => format!(
+            "{github}\r\n{ENTERPRISE_HEADERS}\r\nX-GitHub-Hook-Installation-Target-Type: {}",
+            state.lock().hook_source
+        ),
         Dialect::Gitea => format!(
             "{github}\r\nX-Gitea-Event: {event}\r\nX-Gitea-Event-Type: {event}\r\nX-Gitea-Delivery: {guid}\r\nX-Gitea-Signature: {signature}"
         ),

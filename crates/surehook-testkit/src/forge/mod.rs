@@ -10,6 +10,7 @@ mod hooks;
 mod limits;
 mod pulls;
 mod repositories;
+mod repository_hooks;
 mod tokens;
 
 use std::collections::BTreeMap;

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::Dialect::{Gitea, Github, Gitlab};
-use super::{Delivery, MockForge, Repository, State, bodies};
+use super::{Delivery, Dialect, MockForge, Repository, State, bodies};
 
 /// A pull request of the mock.
 #[derive(Clone, Debug)]
@@ -89,7 +89,9 @@ impl MockForge {
         let repository = state.named(full_name).clone();
         let mut pull = details(&state, &repository, &repository.pulls[number - 1]);
         let repository = bodies::repository(&state, &repository);
+        let changes = changes(state.dialect, action);
         let action = match (state.dialect, action) {
+            (Gitea, "converted_to_draft" | "ready_for_review") => "edited",
             (Gitea, "synchronize") => "synchronized",
             (Gitlab, "synchronize") => {
                 pull["oldrev"] = "0".repeat(40).into();
@@ -101,13 +103,17 @@ impl MockForge {
             (Gitlab, _) => "update",
             _ => action,
         };
-        if state.dialect != Gitlab {
-            return json!({ "action": action, "number": number, "pull_request": pull, "repository": repository })
-                .to_string();
+        let mut body = if state.dialect == Gitlab {
+            pull["action"] = action.into();
+            pull["last_commit"] = json!({ "id": pull.as_object_mut().and_then(|fields| fields.remove("sha")) });
+            json!({ "object_kind": "merge_request", "project": repository, "object_attributes": pull })
+        } else {
+            json!({ "action": action, "number": number, "pull_request": pull, "repository": repository })
+        };
+        if let Some(changes) = changes {
+            body["changes"] = changes;
         }
-        pull["action"] = action.into();
-        pull["last_commit"] = json!({ "id": pull.as_object_mut().and_then(|fields| fields.remove("sha")) });
-        json!({ "object_kind": "merge_request", "project": repository, "object_attributes": pull }).to_string()
+        body.to_string()
     }
 
     /// Sends the result of [`Self::pull_hook_body`].
@@ -152,11 +158,40 @@ pub(super) fn search_result(state: &State, repository: &Repository, pull: &PullR
     body
 }
 
+/// On Gitea and GitLab, the draft mark is part of the title.
+fn title(dialect: Dialect, is_draft: bool) -> &'static str {
+    match dialect {
+        Gitea if is_draft => "WIP: Add a feature",
+        Gitlab if is_draft => "Draft: Add a feature",
+        _ => "Add a feature",
+    }
+}
+
+/// The field `changes` of a hook. Atlantis (`event_parser.go`) and Jenkins' GitLab plugin (`isChangedToNotDraft`)
+/// recognize the end of a draft only by its `title`.
+fn changes(dialect: Dialect, action: &str) -> Option<Value> {
+    let is_draft = match action {
+        "converted_to_draft" => true,
+        "ready_for_review" => false,
+        _ => return None,
+    };
+    let (previous, current) = (title(dialect, !is_draft), title(dialect, is_draft));
+    match dialect {
+        Github => None,
+        Gitea => Some(json!({ "title": { "from": previous } })),
+        Gitlab => Some(json!({
+            "title": { "previous": previous, "current": current },
+            "draft": { "previous": !is_draft, "current": is_draft },
+        })),
+    }
+}
+
 fn summary(state: &State, pull: &PullRequest) -> Value {
     let (number, open) = if state.dialect == Gitlab { ("iid", "opened") } else { ("number", "open") };
     json!({
         number: pull.number,
         "state": if pull.is_open { open } else { "closed" },
+        "title": title(state.dialect, pull.is_draft),
         "draft": pull.is_draft,
         "created_at": pull.created_at.to_string(),
         "updated_at": pull.updated_at.to_string(),

@@ -200,6 +200,50 @@ async fn an_event_reaches_only_the_endpoints_that_select_it_and_only_once() {
 }
 
 #[tokio::test]
+async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_event_of_the_connection() {
+    let site = RelaySite::new(Dialect::Github).await;
+    let RelaySite { test, forge, .. } = &site;
+    let _worker = test.start_worker();
+    site.set_hook(&site.secret);
+    test.create_repository("hosted").await;
+    site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
+    site.add("gitea", "acme/*", json!({ "format": "gitea" })).await;
+    site.add("hosted", "hosted", json!({ "format": "github" })).await;
+
+    // The second repository has no mirror yet.
+    forge.create("acme/new");
+    for name in ["acme/app", "acme/new"] {
+        forge.send_hook("pull_request", site.body(name, 1)).await;
+    }
+    let after = forge.commit("acme/app", "main");
+    forge.send_push_hook("acme/app", "refs/heads/main", &"0".repeat(40), &after).await;
+    test.run_triggered_polls().await;
+    forge.open_pull("acme/lib", &after, SignedDuration::from_mins(10));
+    let hour_ago = "now() - interval '1 hour'";
+    test.execute(&format!(
+        "UPDATE endpoints SET updated_at = {hour_ago}; UPDATE forges SET created_at = {hour_ago};
+         UPDATE repositories SET created_at = {hour_ago}"
+    ))
+    .await;
+    test.compare_pull_requests().await;
+    let work = test.checkout("hosted").await;
+    work.commit("file", "text").await;
+    test.push(&work, "HEAD:refs/heads/main").await;
+    test.drained().await;
+
+    for (name, count, expected) in
+        [("ci", 4, [Some("127.0.0.1"), Some("3.19.0")]), ("gitea", 1, [None; 2]), ("hosted", 1, [None; 2])]
+    {
+        let requests = site.received(name);
+        assert_eq!(requests.len(), count, "{name}");
+        for request in requests {
+            let headers = ["host", "version"].map(|part| request.header(&format!("x-github-enterprise-{part}")));
+            assert_eq!(headers, expected, "{name}: {}", request.text());
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_form_from_gitea_keeps_its_bytes_and_headers_in_a_replay_and_a_backfill() {
     let site = RelaySite::new(Dialect::Gitea).await;
     let test = &site.test;

@@ -1,6 +1,7 @@
 //! Enforces the rules in ARCHITECTURE.md that Cargo cannot: imports inside a crate point down, and only the outbox
 //! queries its own tables.
 
+mod forge_kinds;
 mod result_columns;
 mod source;
 mod stars;
