@@ -9,7 +9,7 @@ use surehook_core::model::comparison::PullAction;
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
 
 use crate::api::Paging;
-use crate::hooks::{NamedRepositories, PusherFields, SiteHeaders, Subject};
+use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use crate::pull_requests::MissedChange;
 use crate::{Client, Profile, gitea, github, gitlab};
 
@@ -50,7 +50,11 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
 /// Reads a forge's webhooks. An event's `name` is canonical: lowercase, with underscores.
 pub(crate) trait HookDialect {
     /// Chooses the repository that an event is about.
-    fn subject(&self, name: &str, named: NamedRepositories) -> Option<Subject>;
+    fn subject(&self, name: &str, fields: SubjectFields<'_>) -> Option<Subject>;
+    /// What has happened to that repository.
+    fn change(&self, name: &str, fields: &SubjectFields<'_>) -> Option<Change>;
+    /// For an event that reports on a build, the JSON pointer to its commit.
+    fn built_commit_pointer(&self, name: &str) -> Option<String>;
     /// The account that made a ref update.
     fn pusher<'a>(&self, body: &'a Value) -> PusherFields<'a>;
 

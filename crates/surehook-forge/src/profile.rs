@@ -40,6 +40,8 @@ pub struct HookProfile {
     pub(crate) subtype_headers: &'static [&'static str],
     pub(crate) delivery_id_headers: &'static [&'static str],
     pub(crate) event_id_headers: &'static [&'static str],
+    /// The events that can change the list of repositories.
+    pub(crate) listing_events: &'static [&'static str],
     /// Separated by whitespace.
     pub(crate) relayed_events: &'static str,
     /// The name of the event for pull requests.

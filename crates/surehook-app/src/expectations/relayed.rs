@@ -21,7 +21,7 @@ pub(crate) async fn note_relayed(
     let Some((event_id, repository_id)) = event.event_id.zip(event.aggregate_id.parse().ok()) else { return Ok(()) };
     if let Some(change) = build_change(kind, name, outline) {
         pull_request_changes::insert(client, event_id, repository_id, &change).await?;
-    } else if let Some(sha) = built_commit(name, outline) {
+    } else if let Some(sha) = built_commit(kind, name, outline) {
         status_reads::request(client, repository_id, &sha).await?;
     }
     Ok(())

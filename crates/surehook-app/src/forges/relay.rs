@@ -243,7 +243,7 @@ async fn locate(
     let name = subject.and_then(|subject| subject.full_name.as_deref());
     let is_storable = |name: &&str| name.len() <= NAME_BYTES_MAX && !name.contains(char::is_control);
     let name = name.filter(is_storable);
-    let mut needs_listing = request.can_change_listing() || (request.is_ref_update() && name.is_none());
+    let mut needs_listing = request.can_change_listing || (request.is_ref_update() && name.is_none());
     let mut target = None;
     if let Some((upstream_id, subject)) = subject.and_then(|subject| subject.id).zip(subject) {
         let (repository_id, mirror_name) = mirror.map(|mirror| (mirror.repository_id, mirror.name)).unzip();

@@ -4,15 +4,17 @@ use serde_json::Value;
 use surehook_core::model::comparison::PullAction;
 
 use super::Gitea;
+use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{NamedRepositories, PusherFields, Subject};
-use crate::{HookProfile, github};
+use crate::github::{self, Github};
+use crate::hooks::{Change, PusherFields, Subject, SubjectFields};
 
 pub(super) const PROFILE: HookProfile = HookProfile {
     event_headers: &["x-gitea-event", "x-forgejo-event"],
     subtype_headers: &["x-gitea-event-type", "x-forgejo-event-type"],
     delivery_id_headers: &["x-gitea-delivery", "x-forgejo-delivery"],
     event_id_headers: &[],
+    listing_events: &["repository", "fork"],
     relayed_events: "fork issue_comment issues package pull_request pull_request_approved pull_request_comment \
         pull_request_rejected release repository status wiki workflow_job workflow_run",
     pull_request_event: "pull_request",
@@ -26,8 +28,16 @@ pub(super) const PROFILE: HookProfile = HookProfile {
 
 impl HookDialect for Gitea {
     /// Gitea calls the original the forkee, and the new fork the repository.
-    fn subject(&self, name: &str, named: NamedRepositories) -> Option<Subject> {
-        if name == "fork" { named.forkee } else { named.repository }
+    fn subject(&self, name: &str, fields: SubjectFields<'_>) -> Option<Subject> {
+        if name == "fork" { fields.forkee } else { fields.repository }
+    }
+
+    fn change(&self, name: &str, fields: &SubjectFields<'_>) -> Option<Change> {
+        Github.change(name, fields)
+    }
+
+    fn built_commit_pointer(&self, name: &str) -> Option<String> {
+        Github.built_commit_pointer(name)
     }
 
     fn pusher<'a>(&self, body: &'a Value) -> PusherFields<'a> {

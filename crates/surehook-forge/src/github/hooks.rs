@@ -7,7 +7,7 @@ use url::Url;
 use super::Github;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{NamedRepositories, PusherFields, SiteHeaders, Subject};
+use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields, raw_text};
 
 const ENTERPRISE_HOST: &str = "X-GitHub-Enterprise-Host";
 const ENTERPRISE_VERSION: &str = "X-GitHub-Enterprise-Version";
@@ -19,6 +19,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     subtype_headers: &[],
     delivery_id_headers: &["x-github-delivery"],
     event_id_headers: &[],
+    listing_events: &["repository", "fork", "installation", "installation_repositories"],
     relayed_events: "branch_protection_configuration branch_protection_rule check_run check_suite \
         code_scanning_alert commit_comment custom_property_values dependabot_alert deploy_key deployment \
         deployment_status discussion discussion_comment fork gollum issue_comment issue_dependencies issues label \
@@ -39,8 +40,27 @@ pub(super) const PROFILE: HookProfile = HookProfile {
 };
 
 impl HookDialect for Github {
-    fn subject(&self, _name: &str, named: NamedRepositories) -> Option<Subject> {
-        named.repository
+    fn subject(&self, _name: &str, fields: SubjectFields<'_>) -> Option<Subject> {
+        fields.repository
+    }
+
+    fn change(&self, name: &str, fields: &SubjectFields<'_>) -> Option<Change> {
+        match (name, raw_text(fields.action).as_deref()) {
+            ("repository", Some("deleted")) => Some(Change::Deleted),
+            ("repository", Some("transferred")) => {
+                fields.repository.as_ref()?.full_name.clone().map(Change::Transferred)
+            }
+            ("push", _) => raw_text(fields.r#ref).map(Change::Pushed),
+            _ => None,
+        }
+    }
+
+    fn built_commit_pointer(&self, name: &str) -> Option<String> {
+        match name {
+            "status" => Some("/sha".to_owned()),
+            "check_run" | "check_suite" | "workflow_run" | "workflow_job" => Some(format!("/{name}/head_sha")),
+            _ => None,
+        }
     }
 
     fn pusher<'a>(&self, body: &'a Value) -> PusherFields<'a> {
@@ -58,8 +78,7 @@ impl HookDialect for Github {
 
     /// Receivers send their credentials to this host, and no header is signed. Its value therefore comes from the body.
     fn site_headers(&self, headers: &HeaderMap, subject: &Subject) -> Option<SiteHeaders> {
-        let html_url: String = serde_json::from_str(subject.html_url.as_ref()?.get()).ok()?;
-        let html_url = Url::parse(&html_url).ok()?;
+        let html_url = Url::parse(&raw_text(subject.html_url.as_deref())?).ok()?;
         let host = html_url.host_str().filter(|host| host.len() <= HOST_BYTES_MAX)?;
         let mut found = SiteHeaders::new();
         if headers.contains_key(ENTERPRISE_HOST) {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::Gitlab;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{NamedRepositories, PusherFields, Subject};
+use crate::hooks::{Change, PusherFields, Subject, SubjectFields, raw_text};
 
 const MERGE_REQUEST: &str = "merge_request";
 
@@ -15,6 +15,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     subtype_headers: &[],
     delivery_id_headers: &["idempotency-key"],
     event_id_headers: &["x-gitlab-event-uuid"],
+    listing_events: &["project", "subgroup"],
     relayed_events: "confidential_issue confidential_note deployment emoji feature_flag issue job merge_request \
         milestone note pipeline release resource_access_token wiki_page",
     pull_request_event: MERGE_REQUEST,
@@ -28,10 +29,29 @@ pub(super) const PROFILE: HookProfile = HookProfile {
 };
 
 impl HookDialect for Gitlab {
-    fn subject(&self, _name: &str, named: NamedRepositories) -> Option<Subject> {
-        match named.project {
-            Some(project) => Some(Subject { id: project.id.or(named.project_id), ..project }),
-            None => named.project_id.map(|id| Subject { id: Some(id), ..Subject::default() }),
+    fn subject(&self, _name: &str, fields: SubjectFields<'_>) -> Option<Subject> {
+        match fields.project {
+            Some(project) => Some(Subject { id: project.id.or(fields.project_id), ..project }),
+            None => fields.project_id.map(|id| Subject { id: Some(id), ..Subject::default() }),
+        }
+    }
+
+    fn change(&self, name: &str, fields: &SubjectFields<'_>) -> Option<Change> {
+        match (name, raw_text(fields.event_name).as_deref()) {
+            ("project" | "system", Some("project_destroy")) => Some(Change::Deleted),
+            ("project" | "system", Some("project_transfer")) => {
+                raw_text(fields.path_with_namespace).map(Change::Transferred)
+            }
+            ("push" | "tag_push" | "system", _) => raw_text(fields.r#ref).map(Change::Pushed),
+            _ => None,
+        }
+    }
+
+    fn built_commit_pointer(&self, name: &str) -> Option<String> {
+        match name {
+            "job" => Some("/sha".to_owned()),
+            "pipeline" => Some("/object_attributes/sha".to_owned()),
+            _ => None,
         }
     }
 

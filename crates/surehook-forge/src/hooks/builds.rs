@@ -18,18 +18,8 @@ pub fn build_change(kind: ForgeKind, name: &str, body: &Value) -> Option<PullReq
 }
 
 /// The commit on whose build the event `name` reports, in lowercase. `None` for other events.
-pub fn built_commit(name: &str, body: &Value) -> Option<String> {
-    commit(body.pointer(&built_commit_pointer(name)?)?)
-}
-
-/// For a webhook that reports on a build, the JSON pointer to its commit.
-pub(super) fn built_commit_pointer(name: &str) -> Option<String> {
-    match name {
-        "status" | "job" => Some("/sha".to_owned()),
-        "check_run" | "check_suite" | "workflow_run" | "workflow_job" => Some(format!("/{name}/head_sha")),
-        "pipeline" => Some("/object_attributes/sha".to_owned()),
-        _ => None,
-    }
+pub fn built_commit(kind: ForgeKind, name: &str, body: &Value) -> Option<String> {
+    commit(body.pointer(&dialect::of(kind).built_commit_pointer(name)?)?)
 }
 
 /// A pull request whose branch or fork was deleted can lack a head, and must still end its expectation.

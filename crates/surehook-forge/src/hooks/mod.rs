@@ -16,8 +16,8 @@ use surehook_core::model::forge::ForgeKind;
 pub use self::builds::{build_change, built_commit};
 pub(crate) use self::push::PusherFields;
 pub use self::push::{PushHook, PushedBranch, Pusher};
-pub(crate) use self::subject::NamedRepositories;
 pub use self::subject::{Change, Subject};
+pub(crate) use self::subject::{SubjectFields, raw_text};
 use crate::dialect::{self, Dialect};
 use crate::parse_outline;
 use crate::pull_requests::state_of;
@@ -26,9 +26,6 @@ use crate::pull_requests::state_of;
 pub const FORM_PREFIX: &[u8] = b"payload=";
 /// Capture sends these, from the mirror. GitLab's system hooks include pushes.
 pub const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
-/// These can change the list of repositories.
-const LISTING_EVENTS: [&str; 6] =
-    ["repository", "fork", "project", "subgroup", "installation", "installation_repositories"];
 
 /// The headers by which a forge names its installation in each webhook, such as `X-GitHub-Enterprise-Host`.
 pub type SiteHeaders = BTreeMap<String, String>;
@@ -51,6 +48,8 @@ pub struct ReceivedHook<'a> {
     pub site_headers: Option<SiteHeaders>,
     /// `None` for an event of the organization.
     pub subject: Option<Subject>,
+    /// Whether such an event can change the list of repositories.
+    pub can_change_listing: bool,
     /// The ref update that it reports.
     pub push: Option<PushHook>,
     /// The change of a pull request that it reports.
@@ -89,7 +88,7 @@ impl<'a> ReceivedHook<'a> {
         let subject = Subject::read(kind, &name, body).map_err(HookError::InvalidBody)?;
         let is_ref_update = REF_EVENTS.contains(&name.as_str());
         let is_pull_request = name == profile.pull_request_event;
-        let is_read = is_ref_update || is_pull_request || builds::built_commit_pointer(&name).is_some();
+        let is_read = is_ref_update || is_pull_request || dialect.built_commit_pointer(&name).is_some();
         let outline = if is_read { parse_outline(&json_of(body)) } else { Value::Null };
         Ok(Self {
             subtype: first_header(headers, profile.subtype_headers),
@@ -98,6 +97,7 @@ impl<'a> ReceivedHook<'a> {
             is_from_organization: dialect.is_from_organization(headers),
             is_from_app: dialect.is_from_app(headers),
             site_headers: subject.as_ref().and_then(|subject| dialect.site_headers(headers, subject)),
+            can_change_listing: profile.listing_events.contains(&name.as_str()),
             push: is_ref_update.then(|| PushHook::read(dialect, &name, &outline)),
             pull: if is_pull_request { PullHook::read(dialect, &outline) } else { None },
             name,
@@ -109,11 +109,6 @@ impl<'a> ReceivedHook<'a> {
     /// Whether a fetch finds what it reports.
     pub fn is_ref_update(&self) -> bool {
         self.push.is_some()
-    }
-
-    /// Whether such an event can change the list of repositories.
-    pub fn can_change_listing(&self) -> bool {
-        LISTING_EVENTS.contains(&self.name.as_str())
     }
 }
 

@@ -35,44 +35,29 @@ pub enum Change {
     Transferred(String),
 }
 
-/// The fields of a body that can name a repository.
-pub(crate) struct NamedRepositories {
+/// The fields of a body that can name a repository, or a change to it.
+#[derive(Deserialize)]
+pub(crate) struct SubjectFields<'a> {
     pub(crate) repository: Option<Subject>,
     pub(crate) forkee: Option<Subject>,
     pub(crate) project: Option<Subject>,
     pub(crate) project_id: Option<i64>,
+    // These can have any type and size, so they are decoded only if they are strings.
+    #[serde(borrow)]
+    pub(crate) action: Option<&'a RawValue>,
+    pub(crate) event_name: Option<&'a RawValue>,
+    pub(crate) path_with_namespace: Option<&'a RawValue>,
+    pub(crate) r#ref: Option<&'a RawValue>,
 }
 
 impl Subject {
     /// Reads the body of the event `name`, which is JSON or a form. `None` for an event of the organization.
     pub fn read(kind: ForgeKind, name: &str, body: &[u8]) -> serde_json::Result<Option<Self>> {
-        #[derive(Deserialize)]
-        struct Fields<'a> {
-            repository: Option<Subject>,
-            forkee: Option<Subject>,
-            project: Option<Subject>,
-            project_id: Option<i64>,
-            // These can have any type and size, so they are decoded only if they are strings.
-            #[serde(borrow)]
-            action: Option<&'a RawValue>,
-            event_name: Option<&'a RawValue>,
-            path_with_namespace: Option<&'a RawValue>,
-            r#ref: Option<&'a RawValue>,
-        }
         let json = json_of(body);
-        let Fields { repository, forkee, project, project_id, action, event_name, path_with_namespace, r#ref } =
-            serde_json::from_slice(&json)?;
-        let text = |value: Option<&RawValue>| serde_json::from_str::<String>(value?.get()).ok();
-        let change = match (name, text(event_name.or(action)).as_deref()) {
-            ("repository", Some("deleted")) | ("project" | "system", Some("project_destroy")) => Some(Change::Deleted),
-            ("repository", Some("transferred")) => {
-                repository.as_ref().and_then(|moved| moved.full_name.clone()).map(Change::Transferred)
-            }
-            ("project" | "system", Some("project_transfer")) => text(path_with_namespace).map(Change::Transferred),
-            ("push" | "tag_push" | "system", _) => text(r#ref).map(Change::Pushed),
-            _ => None,
-        };
-        let subject = dialect::of(kind).subject(name, NamedRepositories { repository, forkee, project, project_id });
+        let fields: SubjectFields<'_> = serde_json::from_slice(&json)?;
+        let dialect = dialect::of(kind);
+        let change = dialect.change(name, &fields);
+        let subject = dialect.subject(name, fields);
         Ok(subject.map(|subject| Self { change, ..subject }))
     }
 
@@ -90,4 +75,9 @@ impl Subject {
         let url = self.web_url.as_deref()?.strip_suffix(self.full_name.as_deref()?)?.strip_suffix('/')?;
         url.bytes().all(|byte| byte.is_ascii_graphic()).then_some(url)
     }
+}
+
+/// `None` unless the value is a string.
+pub(crate) fn raw_text(value: Option<&RawValue>) -> Option<String> {
+    serde_json::from_str(value?.get()).ok()
 }

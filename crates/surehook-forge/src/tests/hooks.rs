@@ -64,7 +64,7 @@ async fn a_push_names_its_repository_its_ref_and_its_account() {
             site.forge.send_push_hook(APP, ref_name, SHA, &after).await;
             let sent = site.last_hook();
             let hook = sent.read();
-            assert!(hook.is_ref_update() && !hook.can_change_listing() && hook.pull.is_none(), "{dialect:?}");
+            assert!(hook.is_ref_update() && !hook.can_change_listing && hook.pull.is_none(), "{dialect:?}");
             let expected = PushHook {
                 ref_name: Some(ref_name.into()),
                 before: Some(SHA.into()),
@@ -88,7 +88,7 @@ async fn a_deletion_names_its_repository_and_keeps_its_id_in_a_redelivery() {
         site.forge.resend(&delivery).await;
         let sent = site.last_hook();
         let hook = sent.read();
-        assert!(hook.can_change_listing() && !hook.is_ref_update(), "{dialect:?}");
+        assert!(hook.can_change_listing && !hook.is_ref_update(), "{dialect:?}");
         assert_eq!(hook.delivery_id, Some(delivery.guid.as_str()), "{dialect:?}");
         let subject = hook.subject.unwrap();
         assert_eq!((subject.id, subject.change), (Some(site.id), Some(Change::Deleted)), "{dialect:?}");
