@@ -64,7 +64,7 @@ impl WaitArgs {
         match waited {
             Ok(forge) => saved.value.forge = forge,
             Err(error) => {
-                saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into())
+                saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into());
             }
         }
         out.with_warnings(saved, text)

@@ -12,7 +12,7 @@ use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
 
 use self::fetches::WaitArgs;
 pub(super) use self::fetches::wait_for_fetches;
-use super::client::{Client, with_client};
+use super::client::with_client;
 use super::follow::read_file;
 use super::output::{Out, tabulate};
 use super::values::{parse_s, read_secret_file};
