@@ -145,19 +145,18 @@ struct SettingsArgs {
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
         ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings, wait }) => {
-            let SettingsArgs {
+            let UpdateForge {
+                token,
                 app_id,
-                app_key_file,
-                interval: interval_s,
-                exclude,
-                ca_file,
+                app_key,
+                interval_s,
+                excludes,
                 allow_private,
+                ca_certificates,
                 clone_url_from,
-            } = settings;
-            let token = read_credential(token_file).await?;
-            let app_key = read_credential(app_key_file).await?;
-            let ca_certificates = read_file(ca_file).await?;
-            let excludes = exclude.unwrap_or_default();
+                ..
+            } = settings.read(token_file).await?;
+            let excludes = excludes.unwrap_or_default();
             let request = AddForge {
                 name,
                 kind,
@@ -184,31 +183,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
             out.one(&forge, || text::details(&forge))
         }
         ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings, wait }) => {
-            let SettingsArgs {
-                app_id,
-                app_key_file,
-                interval: interval_s,
-                exclude: excludes,
-                ca_file,
-                allow_private,
-                clone_url_from,
-            } = settings;
-            let token = read_credential(token_file).await?;
-            let app_key = read_credential(app_key_file).await?;
-            let ca_certificates = read_file(ca_file).await?;
-            let request = UpdateForge {
-                org,
-                token,
-                app_id,
-                app_key,
-                interval_s,
-                excludes,
-                allow_private,
-                ca_certificates,
-                clone_url_from,
-                paused,
-                rotate_hook_secret,
-            };
+            let request = UpdateForge { org, paused, rotate_hook_secret, ..settings.read(token_file).await? };
             wait.wait_and_print(client, client.update_forge(&name, request).await?, out, text::updated).await
         }
         ForgeCommand::Sync { name, prune, wait } => {
@@ -220,6 +195,23 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
         }
     })
     .await
+}
+
+impl SettingsArgs {
+    /// Reads the files that the options name, and returns the changes that they ask for.
+    async fn read(self, token_file: Option<PathBuf>) -> Result<UpdateForge, CliError> {
+        Ok(UpdateForge {
+            token: read_credential(token_file).await?,
+            app_id: self.app_id,
+            app_key: read_credential(self.app_key_file).await?,
+            interval_s: self.interval,
+            excludes: self.exclude,
+            allow_private: self.allow_private,
+            ca_certificates: read_file(self.ca_file).await?,
+            clone_url_from: self.clone_url_from,
+            ..UpdateForge::default()
+        })
+    }
 }
 
 async fn read_credential(file: Option<PathBuf>) -> Result<Option<String>, CliError> {
