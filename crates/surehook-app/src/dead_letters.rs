@@ -1,13 +1,10 @@
 //! Lists, shows and dismisses dead letters. The `replay` module sends them again.
 
-use std::sync::Arc;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::json::Document;
 use surehook_outbox::internal::bodies::{find_dead_letter, load_letter_body};
-use surehook_outbox::internal::memory::Reservation;
 pub use surehook_outbox::store::operate::DeadLetterState;
 use surehook_outbox::store::operate::{
     self, DeadLetter, DeadLetterFilter, DeadLetterReason, DeadLetterSelection, Dismissed,
@@ -142,9 +139,6 @@ pub struct DeadLetterDetail {
     /// The latest 1,000 attempts, oldest first.
     pub attempt_list: Vec<AttemptView>,
     pub diagnosis: Diagnosis,
-    /// Covers the body and its copy in a response.
-    #[serde(skip)]
-    pub memory: Arc<Reservation>,
 }
 
 /// The result of dismissing dead letters.
@@ -174,10 +168,9 @@ pub async fn show(app: &App, id: Uuid) -> Result<DeadLetterDetail, AppError> {
     let body = load_letter_body(&app.database, &letter).await?;
     Ok(DeadLetterDetail {
         letter: DeadLetterView::new(letter, &pushes),
-        body: body.as_ref().map(|body| Document::or_base64(&body.bytes)),
+        body: body.as_deref().map(Document::or_base64),
         attempt_list,
         diagnosis,
-        memory: Arc::new(body.map(|body| body.memory).unwrap_or_default()),
     })
 }
 

@@ -7,8 +7,9 @@ use serde_json::json;
 use surehook_capture::routing::Routing;
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::finish_encryption;
+use surehook_outbox::internal::{admission, endpoints};
+use surehook_outbox::store::MasterKeys;
 use surehook_outbox::store::encryption::{self, IfUnreadable, Rekey};
-use surehook_outbox::store::{MasterKeys, endpoints};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::remotes::secrets::{self as remote_secrets, Table};
 use utoipa::ToSchema;
@@ -173,10 +174,16 @@ async fn rekey(
 
 /// Decrypts every secret, and returns a warning if some are not encrypted.
 async fn check_secrets(database: &Database) -> Result<Option<String>, DatabaseError> {
-    let ids: Vec<_> = endpoints::list(database, false).await?.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    for batch in endpoints::all_batches(database, false).await? {
+        let decrypt = async {
+            let found = batch.read(database, endpoints::EndpointColumns::WithoutAuthorities).await?;
+            let ids = Vec::from_iter(found.iter().map(|endpoint| endpoint.endpoint_id));
+            Routing::load_many(&database.session().await?, &ids).await
+        };
+        admission::transient(decrypt).await?;
+    }
     let session = database.session().await?;
     remote_secrets::verify(&session).await?;
-    Routing::load_many(&session, &ids).await?;
     let has_plain_templates = encryption::has_plain_templates(&session).await?;
     Ok(has_plain_templates.then(|| "URL templates are not encrypted yet. Run: surehook key encrypt".into()))
 }

@@ -3,6 +3,7 @@
 use surehook_core::message;
 use surehook_core::model::message::{Message, Setting};
 use surehook_core::model::problem::Cause;
+use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::{DatabaseError, error_chain};
 
@@ -181,6 +182,17 @@ pub(crate) fn similar_name<'a>(name: &str, names: &'a [String]) -> Option<&'a st
     let comparable = names.iter().filter(|known| name.len() <= 2 * known.len() + 2);
     let (edits, closest) = comparable.map(|known| (strsim::levenshtein(name, known), known)).min()?;
     (edits <= 1 + name.chars().count() / 3).then_some(closest)
+}
+
+impl From<MemoryRefusal> for AppError {
+    fn from(refusal: MemoryRefusal) -> Self {
+        let message = format!("Cannot complete the request: {refusal}.");
+        match refusal {
+            MemoryRefusal::Busy => Self::unavailable(message).hint("Try again in a moment."),
+            MemoryRefusal::TooLarge(_) => Self::invalid(message)
+                .hint("Ask for less at a time, run the command without --server, or give the server more memory."),
+        }
+    }
 }
 
 impl From<getrandom::Error> for AppError {

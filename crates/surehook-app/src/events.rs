@@ -1,14 +1,12 @@
 //! Lists and shows events.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain;
 use surehook_core::model::json::Document;
-use surehook_outbox::internal::bodies::{LoadedBody, find_event, load_payload};
-use surehook_outbox::internal::memory::Reservation;
+use surehook_outbox::internal::bodies::{find_event, load_payload};
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
 use surehook_outbox::store::operate::{DeliveryStatus, Event};
@@ -101,9 +99,6 @@ pub struct EventDetail {
     /// The payload, or a base64 string if it is not JSON.
     #[schema(value_type = Value)]
     pub payload: Document,
-    /// Covers the payload and its copy in a response. Drop it before reading another event.
-    #[serde(skip)]
-    pub memory: Arc<Reservation>,
 }
 
 /// The outcome of an event at one endpoint.
@@ -178,13 +173,11 @@ pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
         event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
     let statuses = StatusCounts::load(app, &[event_id]).await?;
-    // Last, because the outcomes may wait for the same memory.
-    let LoadedBody { bytes, memory } = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
+    let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
     Ok(EventDetail {
         event: EventView::new(event, &statuses, PushSummary::of(&bytes)),
         endpoints,
         payload: Document::or_base64(&bytes),
-        memory: Arc::new(memory),
     })
 }
 

@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::problem::Problem;
 use surehook_outbox::DatabaseError;
-use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{self, EndpointBatch, EndpointColumns, StoredEndpoint};
 use surehook_outbox::store::monitor::{self, Backlog};
 use surehook_outbox::store::{jobs, workers};
 use utoipa::ToSchema;
@@ -14,7 +15,7 @@ use uuid::Uuid;
 use super::alerts::{self, AlertView};
 use super::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use super::mask::Mask;
-use super::{App, AppError, Page, PageRequest};
+use super::{App, AppError, Page, PageRequest, time};
 
 const ALERTS_SHOWN: u32 = 100;
 
@@ -80,17 +81,15 @@ row_view! {
 }
 
 pub async fn show(app: &App) -> Result<Overview, AppError> {
-    let all = endpoints::list(&app.database, true).await?;
-    let ids: Vec<Uuid> = all.iter().map(|endpoint| endpoint.endpoint_id).collect();
-    let backlogs = monitor::backlogs(&app.database, &ids).await?;
-    let invalid = invalid_endpoints(app, &ids).await?;
-    let problems = EndpointProblems::read(app, &all).await?;
-    let as_of = problems.now;
     let mut endpoints = Vec::new();
-    for (endpoint, backlog) in all.into_iter().zip(&backlogs) {
-        let assessment = problems.assess(&endpoint, backlog, invalid.contains(&endpoint.endpoint_id));
-        endpoints.push(EndpointSummary::new(endpoint, backlog, assessment));
+    for batch in endpoints::all_batches(&app.database, true).await? {
+        endpoints.extend(admission::transient(summaries(app, &batch)).await?);
     }
+    let as_of = time::now(app).await?;
+    // The totals include removed endpoints.
+    let pending = endpoints.iter().map(|endpoint| endpoint.pending).sum();
+    let oldest_pending_at = endpoints.iter().filter_map(|endpoint| endpoint.oldest_pending_at).min();
+    let dead_letters = endpoints.iter().map(|endpoint| endpoint.dead_letters).sum();
     endpoints.retain(|endpoint| endpoint.health != HealthState::Removed);
     endpoints.sort_by_key(|endpoint| rank(endpoint.health));
     let alerts = alerts::list(app, alerts::AlertQuery::default(), PageRequest::first(ALERTS_SHOWN)).await?;
@@ -98,13 +97,27 @@ pub async fn show(app: &App) -> Result<Overview, AppError> {
         as_of,
         problems: without_alerts(app.problems.all(), &alerts.items),
         alerts,
-        pending: backlogs.iter().map(|backlog| backlog.pending).sum(),
-        oldest_pending_at: backlogs.iter().filter_map(|backlog| backlog.oldest_pending_at).min(),
-        dead_letters: backlogs.iter().map(|backlog| backlog.dead_letters).sum(),
+        pending,
+        oldest_pending_at,
+        dead_letters,
         workers: workers::count_alive(&app.database).await?,
         jobs_running: jobs::count_running(&app.database).await?,
         endpoints,
     })
+}
+
+async fn summaries(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointSummary>, AppError> {
+    let endpoints = batch.read(&app.database, EndpointColumns::Subscription).await?;
+    let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
+    let backlogs = monitor::backlogs(&app.database, &ids).await?;
+    let invalid = invalid_endpoints(app, &ids).await?;
+    let problems = EndpointProblems::read(app, &endpoints).await?;
+    let mut summaries = Vec::new();
+    for (endpoint, backlog) in endpoints.into_iter().zip(&backlogs) {
+        let assessment = problems.assess(&endpoint, backlog, invalid.contains(&endpoint.endpoint_id));
+        summaries.push(EndpointSummary::new(endpoint, backlog, assessment));
+    }
+    Ok(summaries)
 }
 
 /// One view per kind.

@@ -1,12 +1,9 @@
 //! A repository's events since a sequence number, for receivers that poll or catch up.
 
-use std::sync::Arc;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::cursor::HighWater;
 use surehook_core::model::json::Document;
-use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_store::push_search::{self, NumberedPush};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -17,9 +14,6 @@ const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 1_000;
 /// A page ends with the payload that reaches this total size.
 const BYTES_MAX: i64 = 8 * 1024 * 1024;
-
-/// The most copies of the payloads that exist while a response is encoded.
-const COPIES: usize = 8;
 
 /// A position in a repository's events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -47,9 +41,6 @@ pub struct PulledEvents {
     pub has_more: bool,
     /// Pass this as `epoch` to continue.
     pub epoch: Uuid,
-    /// Covers the payloads and their copies in a response.
-    #[serde(skip)]
-    pub memory: Arc<Reservation>,
 }
 
 /// An event with its native payload.
@@ -91,20 +82,8 @@ pub(crate) async fn events(app: &App, repository: &str, query: PullQuery) -> Res
     }
     let range = after + 1..=newest.sequence;
     let rows = i64::from(limit) + 1;
-    let sizes = push_search::in_sequence(&app.database, id, range.clone(), rows, 0).await?;
-    let memory = Share::Api.reserve_copies(page_bytes(&sizes), COPIES).await;
-    let memory = memory.map_err(|_| {
-        AppError::unavailable("The server is handling too many large bodies.").hint("Try again in a moment.")
-    })?;
     let pushes = push_search::in_sequence(&app.database, id, range, rows, BYTES_MAX).await?;
-    Ok(PulledEvents { memory: Arc::new(memory), ..page(pushes, after, limit as usize, newest) })
-}
-
-/// The size of those payloads that fit on a page.
-fn page_bytes(pushes: &[NumberedPush]) -> usize {
-    let add =
-        |bytes: i64, push: &NumberedPush| if bytes < BYTES_MAX { bytes + i64::from(push.payload_bytes) } else { bytes };
-    usize::try_from(pushes.iter().fold(0, add)).unwrap_or(usize::MAX)
+    Ok(page(pushes, after, limit as usize, newest))
 }
 
 fn page(pushes: Vec<NumberedPush>, after: i64, limit: usize, newest: HighWater) -> PulledEvents {
@@ -114,7 +93,6 @@ fn page(pushes: Vec<NumberedPush>, after: i64, limit: usize, newest: HighWater) 
         next_after: after,
         has_more: false,
         epoch: newest.epoch,
-        memory: Arc::default(),
     };
     for NumberedPush { sequence, event_id, created_at, payload, .. } in pushes {
         let Some(payload) = payload.filter(|_| page.items.len() < limit) else {

@@ -13,6 +13,8 @@ use super::{App, AppError};
 
 /// Longer commit subjects are cut, and end with an ellipsis.
 const SUBJECT_CHARS_MAX: usize = 200;
+/// No push has a longer ref or commit, but an application's payload can have any text under those names.
+const NAME_BYTES_MAX: usize = 1024;
 
 /// The summary of a push. Its fields are null for other events.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -151,9 +153,10 @@ impl Push {
         // For an annotated tag, `after` is the tag object.
         let commit = self.head_commit.as_ref().map(|commit| &commit.id).or(self.after.as_ref());
         let commit = commit.filter(|id| self.r#ref.is_some() && id.bytes().any(|digit| digit != b'0'));
+        let cut = |text: &String| text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
         PushSummary {
-            ref_name: self.r#ref.clone(),
-            commit: commit.cloned(),
+            ref_name: self.r#ref.as_ref().map(cut),
+            commit: commit.map(cut),
             subject: self.head_commit.as_ref().and_then(Commit::subject),
             sequence: self.sequence.filter(|_| self.r#ref.is_some()),
             alert: None,

@@ -1,19 +1,27 @@
 //! Records and reads commit statuses.
 
+use std::time::Duration;
+
 use serde::Deserialize;
 use surehook_capture::repository::commit;
 pub use surehook_capture::repository::commit::{CommitObject, CommitSignature};
 use surehook_core::blocking;
 pub use surehook_core::model::status::{CommitStatus, StatusState};
+use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::history::EventSelection;
 use surehook_store::push_search::{self, PushFilter};
 use surehook_store::repositories;
 pub use surehook_store::statuses::StatusRepository;
 use surehook_store::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
 use super::access::{Actor, authenticate_any};
 use super::{App, AppError};
+
+/// A commit object can have 32 MiB, and its size is not known before it is read.
+static COMMIT_READS: Semaphore = Semaphore::const_new(2);
+const COMMIT_WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub(super) const CONTEXT_CHARS_MAX: usize = 255;
 const URL_BYTES_MAX: usize = 2048;
@@ -134,10 +142,13 @@ impl Reporter {
         };
         let wanted = sha.clone().unwrap_or_else(|| name.to_owned());
         let stored = repositories::find_by_id(database, id).await?;
+        let turn = tokio::time::timeout(COMMIT_WAIT_MAX, COMMIT_READS.acquire()).await;
+        let turn = turn.map_err(|_| MemoryRefusal::Busy)?;
         let read = match stored.zip(self.app.storage_root().ok()) {
             Some((stored, root)) => blocking::run(move || commit::read(&stored.git_dir(&root), id, &wanted)).await.ok(),
             None => None,
         };
+        drop(turn);
         let is_absent = match read {
             Some(Ok(Some(commit))) if repository.can_read => return Ok(commit),
             Some(Ok(Some(CommitObject { sha, tree, parents, .. }))) => {

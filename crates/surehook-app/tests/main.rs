@@ -9,6 +9,7 @@ mod conditions;
 mod forges;
 mod history;
 mod manifest;
+mod many_endpoints;
 mod operations;
 mod pushed_deliveries;
 mod redeliveries;

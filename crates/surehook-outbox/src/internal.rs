@@ -102,6 +102,14 @@ pub mod stuck {
     pub use crate::store::stuck::{Stuck, StuckEvent, events};
 }
 
+/// The admission rule of HTTP requests.
+pub mod admission {
+    pub use crate::model::admission::{
+        Account, IfBusy, MemoryRefusal, charge, charge_patiently, cost, exempt, is_filling_up, make_room,
+        request_bytes_max, transient,
+    };
+}
+
 /// The memory budget for large bodies.
 pub mod memory {
     pub use crate::model::memory::{MemoryBusy, Reservation, Share};
@@ -110,7 +118,7 @@ pub mod memory {
 /// Reads of events and dead letters whose memory use is bounded.
 pub mod bodies {
     pub use crate::store::bodies::{
-        DeliveryExcerpt, LoadedBody, inspect_payloads, load_event, load_letter_body, load_payload, read_excerpt,
+        DeliveryExcerpt, inspect_payloads, load_event, load_letter_body, load_payload, read_excerpt,
     };
     pub use crate::store::operate::dead_letters::find_dead_letter;
     pub use crate::store::operate::events::find_event;
@@ -133,9 +141,11 @@ pub mod endpoints {
         with_filters,
     };
     pub use crate::store::endpoint_failures::{shared_failure, with_owner};
+    pub use crate::store::endpoint_lists::{
+        EndpointBatch, EndpointColumns, EndpointName, all_batches, batches, ca_subjects, names,
+    };
     pub use crate::store::endpoint_rows::{
-        EndpointError, SaveError, add, find, find_by_id, in_scope, list, list_of_owner, remove, resubscribe,
-        set_paused, update,
+        EndpointError, SaveError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
     };
 }
 

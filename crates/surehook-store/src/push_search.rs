@@ -36,7 +36,6 @@ pub struct NumberedPush {
     pub created_at: Timestamp,
     /// `None` beyond the size limit.
     pub payload: Option<Vec<u8>>,
-    pub payload_bytes: i32,
 }
 
 /// Lists the keys of matching pushes. The filter must have a condition.
@@ -104,7 +103,7 @@ pub async fn in_sequence(
     bytes_max: i64,
 ) -> Result<Vec<NumberedPush>, DatabaseError> {
     let sql = format!(
-        "SELECT padded_sequence::bigint AS sequence, event_id, created_at, octet_length(payload) AS payload_bytes,
+        "SELECT padded_sequence::bigint AS sequence, event_id, created_at,
                 CASE WHEN sum(octet_length(payload)) OVER (ORDER BY padded_sequence) - octet_length(payload) < $5 THEN payload END AS payload
            FROM (SELECT DISTINCT ON (padded_sequence) padded_sequence, event_id, created_at, payload FROM surehook_push_events
                   WHERE event_type = '{EVENT_TYPE}' AND aggregate_id = $1 AND padded_sequence BETWEEN $2 AND $3 AND padded_sequence !~ '[^0-9]'
@@ -115,9 +114,7 @@ pub async fn in_sequence(
     let last = padded(*sequences.end());
     let params: Params<'_> = &[&repository_id.to_string(), &first, &last, &limit, &bytes_max];
     let rows = Plan::Indexed.query(database, &sql, params).await?;
-    rows.iter()
-        .map(|row| Ok(read_row!(row => NumberedPush { sequence, event_id, created_at, payload, payload_bytes })))
-        .collect()
+    rows.iter().map(|row| Ok(read_row!(row => NumberedPush { sequence, event_id, created_at, payload }))).collect()
 }
 
 /// Sequence numbers are indexed as text, because casting a malformed payload's value would fail its insert.

@@ -32,11 +32,15 @@ pub async fn native_endpoints(
 
 /// A pull request ref of any repository whose pushes the endpoint subscribes to.
 pub async fn review_ref_in_scope(client: &impl Sql, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
-    let sql = r"SELECT f.ref FROM repositories AS r
+    // Few repositories have such a ref, and matching one takes as long as it has endpoints.
+    let sql = r"SELECT r.ref
+                  FROM (SELECT r.repository_id, r.name, f.ref FROM repositories AS r CROSS JOIN LATERAL (
+                               SELECT f.ref FROM unnest($3::bytea[]) AS prefix JOIN repository_refs AS f
+                                   ON f.repository_id = r.repository_id AND f.ref BETWEEN prefix AND prefix || '\xff'::bytea
+                                LIMIT 1) AS f
+                         WHERE r.state = 'active' OFFSET 0) AS r
                  CROSS JOIN LATERAL outbox_matching_endpoints($2, r.repository_id::text, r.name) AS m
-                 CROSS JOIN unnest($3::bytea[]) AS prefix
-                  JOIN repository_refs AS f ON f.repository_id = r.repository_id AND f.ref BETWEEN prefix AND prefix || '\xff'::bytea
-                 WHERE m.endpoint_id = $1 AND r.state = 'active' LIMIT 1";
+                 WHERE m.endpoint_id = $1 LIMIT 1";
     let prefixes = REVIEW_PREFIXES.map(str::as_bytes);
     let row = client.query_opt(sql, &[&endpoint_id, &EVENT_TYPE, &prefixes.as_slice()]).await?;
     row.map(|row| Ok(String::from_utf8_lossy(row.try_get(0)?).into_owned())).transpose()

@@ -5,7 +5,8 @@ use std::fmt;
 
 use serde_json::{Value, json};
 use surehook_outbox::Sql;
-use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint, recent_aggregates};
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{self, EndpointColumns, Selector, StoredEndpoint, recent_aggregates};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
@@ -56,6 +57,8 @@ pub struct UnmatchedEndpoint {
 /// An endpoint that followed a rename, and misses the pushes to a new repository with the old name.
 pub struct FormerName<'a> {
     pub endpoint: &'a StoredEndpoint,
+    /// The new repository.
+    pub successor_id: Uuid,
     pub former: String,
     pub current: String,
 }
@@ -78,8 +81,15 @@ impl fmt::Display for UnmatchedEndpoint {
 
 /// Lists the [`unmatched`] scopes of all endpoints.
 pub async fn unmatched_endpoints(database: &Database) -> Result<Vec<UnmatchedEndpoint>, DatabaseError> {
-    let endpoints = endpoints::list(database, false).await?;
-    unmatched(&database.session().await?, &endpoints).await
+    let mut found = Vec::new();
+    for batch in endpoints::all_batches(database, false).await? {
+        let examine = async {
+            let endpoints = batch.read(database, EndpointColumns::Subscription).await?;
+            unmatched(&database.session().await?, &endpoints).await
+        };
+        found.extend(admission::transient(examine).await?);
+    }
+    Ok(found)
 }
 
 /// Lists the scopes of these endpoints that are a glob without a match, or a deleted, detached or excluded repository.
@@ -173,7 +183,7 @@ async fn causes<'a>(
     Ok(causes)
 }
 
-/// Finds each [`FormerName`], unless the endpoint's scopes have been set since the rename, or some endpoint selects
+/// Finds each [`FormerName`], unless the endpoint's scopes have been set since the rename, or one of `all` selects
 /// the new repository by its id. Either shows that an operator has decided.
 pub async fn former_names<'a>(
     session: &impl Sql,
@@ -199,7 +209,12 @@ pub async fn former_names<'a>(
                 && takes_pushes(endpoint.settings.event_types.as_deref())
                 && !covering.iter().any(|(id, _)| *id == endpoint.endpoint_id)
             {
-                found.push(FormerName { endpoint, former: former.clone(), current: current.clone() });
+                found.push(FormerName {
+                    endpoint,
+                    successor_id: successor,
+                    former: former.clone(),
+                    current: current.clone(),
+                });
             }
         }
     }
@@ -271,24 +286,35 @@ pub async fn without_branches(
         let scope_ids = Vec::from_iter(inclusions(endpoint).filter_map(|scope| ids.get(&scope)));
         json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches, "changed_at": endpoint.updated_at.to_string() })
     }));
-    // `--ref` also selects the refs below a name, which come and go.
+    // `--ref` also selects the refs below a name, which come and go. Many endpoints share a scope and a branch, so each such
+    // pair is looked up once.
     let sql = format!(
         r"WITH {MATCHES},
              e AS (SELECT id, scope_ids, branches, changed_at
                      FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[], changed_at timestamptz)),
-             lost AS MATERIALIZED (
-                 SELECT e.id, array_agg(DISTINCT s.repository_id) AS repository_ids, coalesce(max(f.updated_at), e.changed_at) AS since
-                   FROM e CROSS JOIN unnest(e.scope_ids) AS scope_id JOIN matches AS s USING (scope_id)
-                  CROSS JOIN unnest(e.branches) AS branch CROSS JOIN convert_to(branch, 'UTF8') AS n
+             wanted AS MATERIALIZED (SELECT id, changed_at, scope_id, branch
+                                       FROM e, unnest(e.scope_ids) AS scope_id, unnest(e.branches) AS branch),
+             found AS MATERIALIZED (
+                 SELECT w.scope_id, w.branch, bool_or(f.is_present) AS is_present, max(f.updated_at) AS updated_at
+                   FROM (SELECT DISTINCT scope_id, branch FROM wanted) AS w JOIN matches AS s USING (scope_id)
+                  CROSS JOIN convert_to(w.branch, 'UTF8') AS n
                    LEFT JOIN LATERAL (SELECT f.updated_at, f.ref <> n OR btrim(f.value, '\x00'::bytea) <> ''::bytea AS is_present
                                         FROM repository_refs AS f
                                        WHERE f.repository_id = s.repository_id AND f.ref >= n AND f.ref < n || '0'::bytea
                                          AND (f.ref = n OR f.ref >= n || '/'::bytea) ORDER BY f.ref DESC LIMIT 1) AS f ON true
-                  GROUP BY e.id, e.changed_at HAVING bool_or(f.is_present) IS NOT TRUE)
-        SELECT id FROM lost WHERE EXISTS (
-            SELECT FROM repository_refs AS f
-             WHERE f.repository_id = ANY (lost.repository_ids) AND f.ref > 'refs/heads/'::bytea AND f.ref < 'refs/heads0'::bytea
-               AND f.updated_at >= lost.since AND btrim(f.value, '\x00'::bytea) <> ''::bytea)"
+                  GROUP BY w.scope_id, w.branch),
+             lost AS MATERIALIZED (
+                 SELECT id, array_agg(DISTINCT scope_id) AS scope_ids, coalesce(max(updated_at), changed_at) AS since
+                   FROM wanted JOIN found USING (scope_id, branch)
+                  GROUP BY id, changed_at HAVING bool_or(is_present) IS NOT TRUE),
+             latest AS MATERIALIZED (
+                 SELECT s.scope_id, max((SELECT max(f.updated_at) FROM repository_refs AS f
+                                          WHERE f.repository_id = s.repository_id
+                                            AND f.ref > 'refs/heads/'::bytea AND f.ref < 'refs/heads0'::bytea
+                                            AND btrim(f.value, '\x00'::bytea) <> ''::bytea)) AS updated_at
+                   FROM matches AS s WHERE s.scope_id IN (SELECT unnest(scope_ids) FROM lost) GROUP BY s.scope_id)
+        SELECT DISTINCT id FROM lost CROSS JOIN unnest(lost.scope_ids) AS scope_id JOIN latest USING (scope_id)
+         WHERE latest.updated_at >= lost.since"
     );
     let rows = session.query(&sql, &[&scopes, &wanted.to_string()]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()

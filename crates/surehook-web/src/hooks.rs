@@ -12,18 +12,16 @@ use surehook_app::forges::relay::ConnectionHook;
 use surehook_app::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::BodyLimit;
-use surehook_outbox::internal::memory::Share;
+use surehook_outbox::internal::admission;
 
 use super::WebState;
 use super::api::Problem;
-use super::large_bodies::{UploadError, UploadLimit};
+use super::large_bodies::{UploadError, read_hook};
 use super::state::too_many_anonymous;
 
 const MIB: usize = 1024 * 1024;
 /// GitHub's limit on a payload.
 const BODY_LIMIT: BodyLimit = BodyLimit { bytes_max: 25 * MIB, timeout: Duration::from_secs(10) };
-/// A connection keeps a body before it is verified. Large uploads cannot keep ordinary webhooks out.
-const UPLOAD_LIMIT: UploadLimit = UploadLimit { body: BODY_LIMIT, share: Share::Hooks, unreserved_bytes: MIB };
 /// GitHub, Gitea, Forgejo, Gogs and another surehook.
 const SIGNATURE_HEADERS: [&str; 5] =
     ["x-hub-signature-256", "x-gitea-signature", "x-forgejo-signature", "x-gogs-signature", "x-signature"];
@@ -37,23 +35,28 @@ pub(super) fn router() -> Router<WebState> {
     Router::new().route(&format!("{HOOK_PATH}/{{id}}"), post(receive))
 }
 
+/// Hooks have their own share of memory. Some forges never repeat one, so it must not wait for the API's clients.
 async fn receive(
     State(state): State<WebState>,
     Path(id): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Problem> {
+    admission::exempt(accept(state, id, headers, body)).await
+}
+
+async fn accept(state: WebState, id: String, headers: HeaderMap, body: Body) -> Result<Response, Problem> {
     let proof = proof(&headers).ok_or_else(hook::unsigned)?;
     let app = state.system();
     let slot = state.admit_hook()?;
     let id = id.parse().map_err(|_| hook::unknown())?;
     if let Some(hook) = ConnectionHook::open(app, id).await.map_err(for_sender)? {
-        let upload = match slot.wait_for_client(UPLOAD_LIMIT.read(body)).await.ok_or_else(too_many_anonymous)? {
+        let upload = match slot.wait_for_client(read_hook(BODY_LIMIT, body)).await.ok_or_else(too_many_anonymous)? {
             Ok(upload) => upload,
             Err(error) => {
                 let reason = match error {
                     UploadError::Body(_) => "the body is too large or incomplete",
-                    UploadError::Busy(_) => "too many large bodies arrived at once",
+                    UploadError::Memory(_) => "too many large bodies arrived at once",
                 };
                 hook.reject(app, reason).await.map_err(for_sender)?;
                 return Err(error.into());

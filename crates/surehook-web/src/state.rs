@@ -3,19 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::Response;
 use surehook_app::access::Channel;
 use surehook_app::{App, AppError};
 use surehook_core::listener::{Saturation, Share, Slot};
+use surehook_outbox::internal::admission::{Account, IfBusy, MemoryRefusal};
+use surehook_outbox::internal::memory::Reservation;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::api::Problem;
-use super::large_bodies::{RequestMemory, detach_body};
+use super::large_bodies::detach_body;
 
 /// A quarter of the listener's connections, so that waiting requests leave room for pushes.
 const REQUESTS_MAX: usize = 256;
@@ -75,13 +78,9 @@ pub(super) fn too_many_anonymous() -> AppError {
     AppError::unavailable("The server is handling too many anonymous requests.").hint("Try again in a moment.")
 }
 
-/// Limits concurrency, and runs each request in its own task. A disconnect would otherwise stop a change halfway, or
+/// Limits concurrency and memory, and runs each request in its own task. A disconnect would otherwise stop a change halfway, or
 /// return a connection to the pool while its query is still running.
-pub(super) async fn admit(
-    State(state): State<WebState>,
-    mut request: Request,
-    next: Next,
-) -> Result<Response, Problem> {
+pub(super) async fn admit(State(state): State<WebState>, request: Request, next: Next) -> Result<Response, Problem> {
     let WebState { closing, requests, saturation, tasks, .. } = state;
     if closing.is_cancelled() {
         return Err(AppError::unavailable("The server is shutting down.").hint("Try again in a moment.").into());
@@ -90,24 +89,21 @@ pub(super) async fn admit(
         saturation.log();
         AppError::unavailable("The server is handling too many requests.").hint("Try again in a moment.")
     })?;
-    let memory = RequestMemory::default();
-    request.extensions_mut().insert(memory.clone());
     let deadline = after_grace(closing.clone());
     let task = tasks.spawn(async move {
         let _permit = permit;
-        let _memory = memory;
         tokio::select! {
-            response = next.run(request) => Ok(response),
+            answered = run_metered(request, next) => answered,
             () = deadline => Err(AppError::unavailable("The server shut down during the request.")
                 .hint("Check whether it took effect before you repeat it.")
                 .into()),
         }
     });
-    let mut response = task.await.unwrap_or_else(|error| {
+    let (mut response, memory) = task.await.unwrap_or_else(|error| {
         tracing::error!(%error, "a request handler panicked");
         Err(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "The request failed unexpectedly. See the server's log."))
     })?;
-    if let Some(sending) = detach_body(&mut response) {
+    if let Some(sending) = detach_body(&mut response, memory) {
         tasks.spawn(async move {
             tokio::select! {
                 () = sending => {}
@@ -116,6 +112,40 @@ pub(super) async fn admit(
         });
     }
     Ok(response)
+}
+
+/// Returns the response, and the memory to hold while it is sent.
+async fn run_metered(request: Request, next: Next) -> Result<(Response, Reservation), Problem> {
+    let is_read = matches!(*request.method(), Method::GET | Method::HEAD) && request.body().is_end_stream();
+    let account = Account::new(if is_read { IfBusy::Repeat } else { IfBusy::Wait });
+    let response = if is_read {
+        run_read(&account, request, next).await
+    } else {
+        let response = account.meter(next.run(request)).await;
+        // A change that has succeeded all the same keeps its response.
+        match account.refusal() {
+            Some(refusal) if response.status().as_u16() >= 400 => Err(refusal),
+            _ => Ok(response),
+        }
+    };
+    let response = response.map_err(AppError::from)?;
+    let bytes = usize::try_from(response.body().size_hint().lower()).unwrap_or(usize::MAX);
+    Ok((response, account.into_slot(bytes)))
+}
+
+/// Runs a read until it has had all the memory that it needs. That takes at most one more run for each size of slot.
+async fn run_read(account: &Account, request: Request, next: Next) -> Result<Response, MemoryRefusal> {
+    let (head, _) = request.into_parts();
+    loop {
+        let request = Request::from_parts(head.clone(), Body::empty());
+        let response = account.meter(next.clone().run(request)).await;
+        match account.refusal() {
+            None => return Ok(response),
+            Some(MemoryRefusal::Busy) => drop(response),
+            Some(refusal) => return Err(refusal),
+        }
+        account.wait_for_slot().await?;
+    }
 }
 
 async fn after_grace(closing: CancellationToken) {

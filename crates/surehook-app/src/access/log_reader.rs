@@ -44,10 +44,10 @@ impl LogReader {
         time::now(self.app()).await
     }
 
-    pub async fn endpoints(&self, query: EndpointQuery) -> Result<Vec<EndpointView>, AppError> {
+    pub async fn endpoints(&self, query: EndpointQuery, page: PageRequest) -> Result<Page<EndpointView>, AppError> {
         match self {
-            Self::Caller(caller) => endpoints::list_matching(caller.admin()?, query).await,
-            Self::Owner(owner) => owner.endpoints(query).await,
+            Self::Caller(caller) => endpoints::list_page(caller.admin()?, query, page).await,
+            Self::Owner(owner) => owner.endpoints(query, page).await,
         }
     }
 
@@ -93,12 +93,12 @@ impl LogReader {
 }
 
 impl OwnerCaller {
-    async fn endpoints(&self, query: EndpointQuery) -> Result<Vec<EndpointView>, AppError> {
+    async fn endpoints(&self, query: EndpointQuery, page: PageRequest) -> Result<Page<EndpointView>, AppError> {
         if self.is_another_owner(query.owner.as_deref())? {
-            return Ok(Vec::new());
+            return Ok(Page { items: Vec::new(), next_cursor: None });
         }
         let query = EndpointQuery { owner: Some(self.owner.clone()), ..query };
-        Ok(endpoints::list_matching(&self.app, query).await?.into_iter().map(owner_views::endpoint).collect())
+        Ok(endpoints::list_page(&self.app, query, page).await?.map(owner_views::endpoint))
     }
 
     async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::admission;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStatus};
 use utoipa::ToSchema;
@@ -9,7 +10,7 @@ use uuid::Uuid;
 
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, not_found, view};
 use crate::diagnosis::{self, Action, Diagnosis};
-use crate::{App, AppError, Page, PageRequest};
+use crate::{App, AppError, Page, PageRequest, paging};
 
 /// An explanation takes several queries, and can hold 1,000 responses.
 const PAGE_SIZE_MAX: u32 = 50;
@@ -93,7 +94,8 @@ row_view! {
     }
 }
 
-/// Explains the deliveries that a list would show, such as those of a commit.
+/// Explains the deliveries that a list would show, such as those of a commit. The page ends early if their responses
+/// take too much memory.
 pub async fn explain_many(
     app: &App,
     query: DeliveryQuery,
@@ -101,8 +103,12 @@ pub async fn explain_many(
 ) -> Result<Page<DeliveryExplanation>, AppError> {
     let listed = list(app, query, PageRequest { limit: page.limit.min(PAGE_SIZE_MAX), ..page }).await?;
     let mut items = Vec::new();
-    for delivery in listed.items {
+    for (position, delivery) in listed.items.iter().enumerate() {
         items.push(explain(app, delivery.delivery_id).await?);
+        if admission::is_filling_up() && position + 1 < listed.items.len() {
+            let next_cursor = Some(paging::encode(&(delivery.created_at, delivery.lane_id, delivery.seq)));
+            return Ok(Page { items, next_cursor });
+        }
     }
     Ok(Page { items, next_cursor: listed.next_cursor })
 }

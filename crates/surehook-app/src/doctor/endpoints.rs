@@ -12,8 +12,11 @@ use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::filter::PushFilter;
 use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_outbox::internal::endpoints::{self, CertificateSummary, FailingEndpoint, StoredEndpoint};
+use surehook_outbox::internal::endpoints::{
+    self, CertificateSummary, EndpointBatch, EndpointColumns, FailingEndpoint, StoredEndpoint,
+};
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::departures::{self, Departure};
@@ -33,25 +36,38 @@ const DELIVERIES_SEARCHED: i64 = 100;
 /// Payloads read per query, to bound memory use.
 const PAYLOAD_BATCH: usize = 10;
 
+/// The results of examining the settings of all endpoints, a batch at a time.
+#[derive(Default)]
+struct Survey {
+    findings: Vec<Finding>,
+    unmatched: Vec<UnmatchedEndpoint>,
+    /// Each with the id of the new repository.
+    former_names: Vec<(Uuid, Finding)>,
+    /// The repositories that an endpoint selects by their id.
+    selected_repositories: BTreeSet<Uuid>,
+    owned: BTreeSet<Uuid>,
+    /// By the endpoint's name.
+    disabled_at: BTreeMap<String, Timestamp>,
+    /// Some filters could not be read.
+    is_incomplete: bool,
+}
+
 pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Finding>, AppError> {
-    let all = endpoints::list(database, false).await?;
-    let empty = scopes::unmatched(&database.session().await?, &all).await?;
-    let mut departed = departures::with_missed_pushes(&database.session().await?).await?;
-    // An endpoint that matches nothing at all has an alert already.
-    let is_reported =
-        |id| empty.iter().any(|scope| scope.endpoint_id == id && scope.expects_pushes && !scope.has_other_matches);
-    departed.retain(|departure| !is_reported(departure.endpoint_id));
+    let departed = departures::with_missed_pushes(&database.session().await?).await?;
+    let mut survey = Survey::default();
+    for batch in endpoints::all_batches(database, false).await? {
+        admission::transient(survey.add(database, &batch, &departed, health.now)).await?;
+    }
     let mut findings = Vec::from_iter(owners::shared_failure(database).await?);
-    findings.extend(unmatched(empty, &all));
-    findings.extend(departed.iter().filter_map(|departure| renamed(departure, &all)));
-    findings.extend(scopes::former_names(&database.session().await?, &all).await?.into_iter().map(former_name));
-    findings.extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, health.now)).map(Finding::problem));
-    match settings(database, &all).await {
-        // The check of secrets reports those that cannot be decrypted.
-        Err(DatabaseError::Unsuitable(_)) => {
-            findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
+    findings.extend(unmatched(survey.unmatched, &survey.owned));
+    for (successor_id, finding) in survey.former_names {
+        if !survey.selected_repositories.contains(&successor_id) {
+            findings.push(finding);
         }
-        found => findings.extend(found?),
+    }
+    findings.extend(survey.findings);
+    if survey.is_incomplete {
+        findings.push(Finding::unchecked(&[Kind::EndpointInvalid, Kind::EndpointUnmatched]));
     }
     let session = database.session().await?;
     let (owned, unowned): (Vec<_>, Vec<_>) =
@@ -62,8 +78,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     // These become notices, which need no members.
     problems.extend(owned.iter().map(failing));
     for name in &health.endpoints_paused {
-        let disabled_at = all.iter().find(|endpoint| endpoint.name == *name).and_then(|endpoint| endpoint.disabled_at);
-        let details = match disabled_at {
+        let details = match survey.disabled_at.get(name) {
             Some(at) => format!("{name} was disabled at {at:.0}, and needs a backfill when it is resumed"),
             None => format!("{name} is paused"),
         };
@@ -74,6 +89,44 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     }
     findings.extend(problems.into_iter().map(Finding::problem));
     Ok(findings)
+}
+
+impl Survey {
+    async fn add(
+        &mut self,
+        database: &Database,
+        batch: &EndpointBatch,
+        departed: &[Departure],
+        now: Timestamp,
+    ) -> Result<(), AppError> {
+        let all = batch.read(database, EndpointColumns::Subscription).await?;
+        for endpoint in &all {
+            if endpoint.settings.owner.is_some() {
+                self.owned.insert(endpoint.endpoint_id);
+            }
+            if let Some(at) = endpoint.disabled_at {
+                self.disabled_at.insert(endpoint.name.clone(), at);
+            }
+            self.selected_repositories.extend(scopes::repository_ids(endpoint));
+        }
+        let empty = scopes::unmatched(&database.session().await?, &all).await?;
+        // An endpoint that matches nothing at all has an alert already.
+        let is_reported =
+            |id| empty.iter().any(|scope| scope.endpoint_id == id && scope.expects_pushes && !scope.has_other_matches);
+        let departed = departed.iter().filter(|departure| !is_reported(departure.endpoint_id));
+        self.findings.extend(departed.filter_map(|departure| renamed(departure, &all)));
+        self.unmatched.extend(empty);
+        let former_names = scopes::former_names(&database.session().await?, &all).await?;
+        self.former_names.extend(former_names.into_iter().map(|found| (found.successor_id, former_name(found))));
+        self.findings
+            .extend(all.iter().filter_map(|endpoint| expiring_certificate(endpoint, now)).map(Finding::problem));
+        match settings(database, &all).await {
+            // The check of secrets reports those that cannot be decrypted.
+            Err(DatabaseError::Unsuitable(_)) => self.is_incomplete = true,
+            found => self.findings.extend(found?),
+        }
+        Ok(())
+    }
 }
 
 /// The problems of filters, and notices about the settings of other endpoints that match nothing.
@@ -109,7 +162,7 @@ fn unescaped_data(endpoint: &StoredEndpoint, routing: &Routing) -> Option<Findin
     Some(Finding::warn("endpoint", found, advice))
 }
 
-fn former_name(FormerName { endpoint, former, current }: FormerName<'_>) -> Finding {
+fn former_name(FormerName { endpoint, former, current, .. }: FormerName<'_>) -> Finding {
     let name = endpoint.name.as_str();
     let details = format!(
         "endpoint {name} receives no pushes to the new repository {former}: it follows the earlier one, now named {current}"
@@ -253,9 +306,7 @@ fn failing(endpoint: &FailingEndpoint) -> Problem {
 }
 
 /// The endpoints that lost the same repository or group share one alert, unless they have an owner.
-fn unmatched(endpoints: Vec<UnmatchedEndpoint>, all: &[StoredEndpoint]) -> Vec<Finding> {
-    let owned = all.iter().filter(|endpoint| endpoint.settings.owner.is_some());
-    let owned = BTreeSet::from_iter(owned.map(|endpoint| endpoint.endpoint_id));
+fn unmatched(endpoints: Vec<UnmatchedEndpoint>, owned: &BTreeSet<Uuid>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut by_scope = BTreeMap::new();
     for endpoint in endpoints {

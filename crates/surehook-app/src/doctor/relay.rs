@@ -6,6 +6,7 @@ use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::schedule::Work;
 use surehook_forge::Profile;
 use surehook_outbox::Database;
+use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons;
 use surehook_store::forges::pull_requests::{self, UnsentPull};
@@ -24,8 +25,11 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if connections.is_empty() {
         return Ok(Vec::new());
     }
-    let endpoints = endpoints::list(database, false).await?;
-    let kinds = Vec::from_iter(endpoints.iter().filter_map(relayed_events).map(|(forge, _)| forge.as_str()));
+    let mut kinds = Vec::new();
+    for batch in endpoints::all_batches(database, false).await? {
+        let endpoints = admission::transient(batch.read(database, endpoints::EndpointColumns::Subscription)).await?;
+        kinds.extend(endpoints.iter().filter_map(relayed_events).map(|(forge, _)| forge.as_str()));
+    }
     let failures = comparisons::failures(&database.session().await?).await?;
     let unsent = pull_requests::unsent(&database.session().await?).await?;
     let mut findings = Vec::new();

@@ -1,6 +1,6 @@
 //! The advice for missing builds in repositories that have never had a status, and so may have no CI.
 
-use surehook_outbox::internal::endpoints::{self, SCOPES_MAX, Selector};
+use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::expected_builds::ExpectedBuild;
 use surehook_store::{scopes, statuses};
@@ -15,8 +15,9 @@ pub(super) async fn advice(database: &Database, build: &ExpectedBuild) -> Result
     if statuses::has_had_any(database, repository_id).await? {
         return Ok(None);
     }
-    let all = endpoints::list(database, false).await?;
-    let Some(endpoint) = all.iter().find(|found| found.endpoint_id == build.endpoint_id) else { return Ok(None) };
+    let Some(batch) = endpoints::batches(database, &[build.endpoint_id], false).await?.pop() else { return Ok(None) };
+    let found = batch.read(database, EndpointColumns::Subscription).await?;
+    let Some(endpoint) = found.first() else { return Ok(None) };
     let names = scopes::repository_names(&database.session().await?, std::slice::from_ref(endpoint)).await?;
     // The command would reject the name of a deleted repository.
     let existing = |id: &str| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone());

@@ -27,7 +27,9 @@ use utoipa::ToSchema;
 pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
-pub use self::read::{EndpointDetail, EndpointQuery, EndpointView, list, list_matching, list_of, show};
+pub use self::read::{
+    EndpointDetail, EndpointQuery, EndpointView, for_each, list, list_matching, list_of, list_page, show,
+};
 pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;
 pub use self::record::{EndpointRecord, OptionsView};
@@ -104,11 +106,11 @@ pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppErr
     let found = endpoints::find(&app.database.session().await?, name).await;
     match found {
         Err(EndpointError::NotFound(_)) if app.actor.is_admin => {
-            let all = endpoints::list(&app.database, false).await?;
+            let all = endpoints::names(&app.database, None, false).await?;
             let names = Vec::from_iter(all.iter().map(|found| found.name.clone()));
             let error = AppError::unknown_name("endpoint", name, &names, "surehook endpoint list");
             // An application may show the error to one customer, so it must not name the endpoints of others.
-            let has_owners = all.iter().any(|found| found.settings.owner.is_some());
+            let has_owners = all.iter().any(|found| found.has_owner);
             Err(if has_owners { error.hint("List them with: surehook endpoint list") } else { error })
         }
         found => Ok(found?),

@@ -5,9 +5,9 @@ use serde_json::json;
 use surehook_capture::routing::preview;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
+use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::memory::Reservation;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::store::claim::target_of;
@@ -121,7 +121,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))
             .hint("Only HTTP endpoints can be tested.")
     })?;
-    let Rendered { event_id, webhooks, _memory } = render(database, endpoint, subject).await?;
+    let Rendered { event_id, webhooks } = render(database, endpoint, subject).await?;
     let event = match event_id {
         Some(event_id) => find_event(database, event_id).await?,
         None => None,
@@ -182,14 +182,13 @@ fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
 struct Rendered {
     event_id: Option<Uuid>,
     webhooks: Vec<Webhook>,
-    _memory: Reservation,
 }
 
 async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<Rendered, AppError> {
     let only = match subject {
         TestSubject::Ping => {
             let webhooks = vec![preview::ping(database, endpoint).await?];
-            return Ok(Rendered { event_id: None, webhooks, _memory: Reservation::default() });
+            return Ok(Rendered { event_id: None, webhooks });
         }
         TestSubject::Latest => None,
         TestSubject::Event(event_id) => Some(event_id),
@@ -199,11 +198,9 @@ async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSub
         surehook_outbox::store::operate::list_subscribed_events(database, &endpoint.clone().into(), only, SEARCHED_MAX)
             .await?
     {
-        match preview::decide(database, endpoint.endpoint_id, event_id).await? {
-            Some((Decision::Send(webhooks), _memory)) => {
-                return Ok(Rendered { event_id: Some(event_id), webhooks, _memory });
-            }
-            Some((Decision::Skip(reason), _)) if first_reason.is_none() => first_reason = Some(reason),
+        match admission::transient(preview::decide(database, endpoint.endpoint_id, event_id)).await? {
+            Some(Decision::Send(webhooks)) => return Ok(Rendered { event_id: Some(event_id), webhooks }),
+            Some(Decision::Skip(reason)) if first_reason.is_none() => first_reason = Some(reason),
             _ => {}
         }
     }

@@ -8,7 +8,11 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::message::Warning;
-use surehook_outbox::internal::endpoints::{self, MULTIPLE, Selector, StoredEndpoint};
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{
+    self, EndpointBatch, EndpointColumns, EndpointName, MULTIPLE, Selector, StoredEndpoint,
+};
+use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
@@ -23,7 +27,7 @@ use super::status::{BacklogView, ConcurrencyView};
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::mask::Mask;
 use crate::warnings::unmatched_scope;
-use crate::{App, AppError, alerts, filters};
+use crate::{App, AppError, Page, PageRequest, alerts, filters, paging};
 
 /// Selects endpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -122,40 +126,88 @@ impl EndpointView {
 
 /// Lists endpoints by name, with removed ones last.
 pub async fn list(app: &App, include_removed: bool) -> Result<Vec<EndpointView>, AppError> {
-    views(app, endpoints::list(&app.database, include_removed).await?).await
+    list_matching(app, EndpointQuery { removed: include_removed, owner: None }).await
 }
 
 /// Like [`list`], optionally for one owner.
 pub async fn list_matching(app: &App, query: EndpointQuery) -> Result<Vec<EndpointView>, AppError> {
-    filters::check_owner(query.owner.as_deref())?;
-    match &query.owner {
-        Some(owner) => views(app, endpoints::list_of_owner(&app.database, owner, query.removed).await?).await,
-        None => list(app, query.removed).await,
-    }
+    let names = matching_names(app, &query).await?;
+    list_by_id(app, &ids_of(&names), query.removed).await
 }
 
-/// The first `limit` endpoints whose scopes include a repository, and the number of all of them.
-pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
-    let session = app.database.session().await?;
-    let ids = surehook_store::routes::endpoints_of(&session, repository_id).await?;
-    let mut found = Vec::new();
-    for id in ids.iter().take(limit) {
-        found.push(endpoints::find(&session, &id.to_string()).await?);
+/// One page of [`list_matching`]. It ends early if the settings take too much memory.
+pub async fn list_page(app: &App, query: EndpointQuery, page: PageRequest) -> Result<Page<EndpointView>, AppError> {
+    let key = |endpoint: &EndpointName| (endpoint.is_removed, endpoint.name.clone(), endpoint.endpoint_id);
+    let Page { items: names, next_cursor } = page.slice(matching_names(app, &query).await?, key)?;
+    let mut items: Vec<EndpointView> = Vec::new();
+    for batch in endpoints::batches(&app.database, &ids_of(&names), query.removed).await? {
+        if let Some(EndpointView { record, .. }) = items.last().filter(|_| admission::is_filling_up()) {
+            let last = paging::encode(&(record.state == EndpointState::Removed, &record.name, record.endpoint_id));
+            return Ok(Page { items, next_cursor: Some(last) });
+        }
+        items.extend(complete_views(app, &batch).await?);
     }
-    drop(session);
-    Ok((views(app, found).await?, ids.len()))
+    Ok(Page { items, next_cursor })
+}
+
+/// Passes each endpoint that is not removed to `visit`, by name and without its `ca_subjects`. Holds only a batch of them
+/// at a time.
+pub async fn for_each(app: &App, mut visit: impl FnMut(EndpointView)) -> Result<(), AppError> {
+    for batch in endpoints::all_batches(&app.database, false).await? {
+        admission::transient(views(app, &batch)).await?.into_iter().for_each(&mut visit);
+    }
+    Ok(())
+}
+
+/// The first `limit` endpoints whose scopes include a repository, without their `ca_subjects`, and the number of all of them.
+pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
+    let ids = surehook_store::routes::endpoints_of(&app.database.session().await?, repository_id).await?;
+    let mut found = Vec::new();
+    for batch in endpoints::batches(&app.database, &ids[..ids.len().min(limit)], true).await? {
+        found.extend(views(app, &batch).await?);
+    }
+    Ok((found, ids.len()))
 }
 
 /// The first `limit` endpoints whose names contain `text` in any case.
 pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Vec<EndpointView>, AppError> {
     let text = text.to_lowercase();
-    let mut found = endpoints::list(&app.database, false).await?;
+    let mut found = endpoints::names(&app.database, None, false).await?;
     found.retain(|endpoint| endpoint.name.to_lowercase().contains(&text));
     found.truncate(limit);
-    if found.is_empty() { Ok(Vec::new()) } else { views(app, found).await }
+    if found.is_empty() { Ok(Vec::new()) } else { list_by_id(app, &ids_of(&found), false).await }
 }
 
-async fn views(app: &App, endpoints: Vec<StoredEndpoint>) -> Result<Vec<EndpointView>, AppError> {
+async fn matching_names(app: &App, query: &EndpointQuery) -> Result<Vec<EndpointName>, AppError> {
+    filters::check_owner(query.owner.as_deref())?;
+    Ok(endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?)
+}
+
+fn ids_of(names: &[EndpointName]) -> Vec<Uuid> {
+    names.iter().map(|endpoint| endpoint.endpoint_id).collect()
+}
+
+async fn list_by_id(app: &App, ids: &[Uuid], with_removed: bool) -> Result<Vec<EndpointView>, AppError> {
+    let mut found = Vec::new();
+    for batch in endpoints::batches(&app.database, ids, with_removed).await? {
+        found.extend(complete_views(app, &batch).await?);
+    }
+    Ok(found)
+}
+
+async fn complete_views(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointView>, AppError> {
+    let mut views = views(app, batch).await?;
+    let ids = Vec::from_iter(views.iter().map(|view| view.record.endpoint_id));
+    let mut subjects = endpoints::ca_subjects(&app.database, &ids).await?;
+    for EndpointView { record, .. } in &mut views {
+        record.options.ca_subjects = subjects.remove(&record.endpoint_id).unwrap_or_default();
+    }
+    Ok(views)
+}
+
+/// Leaves `ca_subjects` empty.
+async fn views(app: &App, batch: &EndpointBatch) -> Result<Vec<EndpointView>, AppError> {
+    let endpoints = batch.read(&app.database, EndpointColumns::WithoutAuthorities).await?;
     let ids: Vec<Uuid> = endpoints.iter().map(|endpoint| endpoint.endpoint_id).collect();
     let backlogs = backlogs(&app.database, &ids).await?;
     let reader = Reader::new(app, &endpoints).await?;

@@ -90,7 +90,7 @@ async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint,
     if !matches!(found, Err(EndpointError::NotFound(_))) {
         return Ok(found?);
     }
-    let mut removed = endpoints::list(&app.database, true).await?;
+    let mut removed = endpoints::names(&app.database, None, true).await?;
     removed.retain(|endpoint| endpoint.name == name);
     if removed.len() > 1 {
         let ids = Vec::from_iter(removed.iter().map(|endpoint| endpoint.endpoint_id.to_string()));
@@ -98,7 +98,7 @@ async fn find_including_removed(app: &App, name: &str) -> Result<StoredEndpoint,
             .hint(format!("Purge each by its id. Oldest first: {}", ids.join(", "))));
     }
     match removed.pop() {
-        Some(endpoint) => Ok(endpoint),
+        Some(endpoint) => Ok(endpoints::find_by_id(&app.database.session().await?, endpoint.endpoint_id).await?),
         None => find(app, name).await,
     }
 }

@@ -8,6 +8,7 @@ use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::admission;
 use surehook_store::forges::listings::{self, CLAIM_DURATION, Claim, Listed};
 use surehook_store::forges::{self, Forge, budgets};
 use tokio::time::sleep;
@@ -79,7 +80,8 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
         }
     };
     let outcome = tokio::select! {
-        outcome = Box::pin(list(app, forge, prune)) => outcome,
+        // A listing has its own limits, and the claim allows only one for each connection.
+        outcome = admission::exempt(list(app, forge, prune)) => outcome,
         lost = renew => {
             lost?;
             return Err(AppError::conflict("The connection was removed, or another process has taken over its listing."));

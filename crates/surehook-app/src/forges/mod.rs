@@ -28,6 +28,7 @@ use surehook_core::model::first_fetch::FirstFetch;
 use surehook_core::model::forge::{ForgeError, ForgeSettings};
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::{Client, Credential};
+use surehook_outbox::internal::admission;
 use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, silence};
 use surehook_store::storages::{self, StorageStatus};
 use surehook_store::{remotes, repositories};
@@ -186,9 +187,8 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
     let mut warnings = Vec::new();
     for id in released.iter().filter(|_| request.delete_mirrors) {
         let Some(mirror) = repositories::find_by_id(&app.database, *id).await? else { continue };
-        match lifecycle::delete(app, &mirror.name, DeleteRepository { expected_id: Some(*id), ..Default::default() })
-            .await
-        {
+        let request = DeleteRepository { expected_id: Some(*id), ..Default::default() };
+        match admission::transient(lifecycle::delete(app, &mirror.name, request)).await {
             Ok(_) => mirrors_deleted += 1,
             Err(error) => warnings.push(format!("{} was not deleted: {error}", mirror.name).into()),
         }

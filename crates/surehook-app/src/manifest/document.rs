@@ -7,7 +7,7 @@ use surehook_core::model::message::{Interface, Setting};
 use toml::de::{DeTable, DeValue};
 
 use super::values::{HEADER_PREFIX, SECRET_KEYS, Values, closest};
-use super::{Kind, MANIFEST_BYTES_MAX, Problems};
+use super::{Kind, MANIFEST_BYTES_MAX, Problems, size};
 use crate::mask::HIDDEN;
 use crate::{AppError, ErrorCode};
 
@@ -67,6 +67,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Entry>, AppError> {
         return Err(AppError::invalid(format!("The manifest is larger than {MANIFEST_BYTES_MAX} bytes."))
             .hint("Move its templates and certificates to files, or split it."));
     }
+    size::check(text)?;
     // Multi-line strings would otherwise keep the line endings of a Windows checkout.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
     // A command that failed may have left this. Even the export of an empty installation has comments.
@@ -201,7 +202,8 @@ impl Entry {
     }
 
     pub(super) fn subject(&self) -> String {
-        format!("{} {}", self.kind, self.name)
+        // No valid name is longer, and each problem repeats it.
+        format!("{} {:.200}", self.kind, self.name)
     }
 
     /// The line of a key, or else of the table.

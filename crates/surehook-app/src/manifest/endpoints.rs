@@ -8,7 +8,10 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::warnings::event_type_warning;
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::{Warning, WarningCode};
-use surehook_outbox::internal::endpoints::{self as rows, Selector, Settings, StoredEndpoint, endpoint_options};
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{
+    self as rows, EndpointBatch, EndpointColumns, Selector, Settings, StoredEndpoint, endpoint_options,
+};
 use surehook_store::scopes;
 use uuid::Uuid;
 
@@ -109,9 +112,34 @@ fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BT
     Some(values)
 }
 
-/// Leaves out the endpoints in an application's own format.
-pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
-    let all = rows::list(&app.database, false).await?;
+/// Leaves out the endpoints in an application's own format. Those that are not `declared` have only the settings that
+/// [`is_managed_by_application`] needs. `None` declares all.
+pub(super) async fn read(app: &App, declared: Option<&BTreeSet<String>>) -> Result<Vec<(String, Values)>, AppError> {
+    let mut declared_ids = Vec::new();
+    let mut other_ids = Vec::new();
+    for endpoint in rows::names(&app.database, None, false).await? {
+        if declared.is_none_or(|names| names.contains(&endpoint.name)) {
+            declared_ids.push(endpoint.endpoint_id);
+        } else {
+            other_ids.push(endpoint.endpoint_id);
+        }
+    }
+    let mut found = Vec::new();
+    for batch in rows::batches(&app.database, &declared_ids, false).await? {
+        found.extend(read_batch(app, &batch).await?);
+    }
+    for batch in rows::batches(&app.database, &other_ids, false).await? {
+        let mut others = admission::transient(batch.read(&app.database, EndpointColumns::Subscription)).await?;
+        others.retain(|endpoint| Format::parse(&endpoint.format).is_some());
+        for StoredEndpoint { name, settings, .. } in others {
+            found.push((name, members(json!({ "url": settings.url, "owner": settings.owner }))));
+        }
+    }
+    Ok(found)
+}
+
+async fn read_batch(app: &App, batch: &EndpointBatch) -> Result<Vec<(String, Values)>, AppError> {
+    let all = batch.read(&app.database, EndpointColumns::All).await?;
     let session = app.database.session().await?;
     let ids = Vec::from_iter(all.iter().map(|endpoint| endpoint.endpoint_id));
     let routings = Routing::load_many(&session, &ids).await?;

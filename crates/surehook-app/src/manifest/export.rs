@@ -31,7 +31,7 @@ pub struct Exported {
 
 /// The same settings always give the same text.
 pub async fn export(app: &App) -> Result<Exported, AppError> {
-    let installation = read_installation(app).await?;
+    let installation = read_installation(app, None).await?;
     let mut uses = BTreeMap::<String, usize>::new();
     for ((kind, name), values) in &installation {
         for (key, _) in values.iter().filter(|(key, value)| is_secret(*kind, key, value)) {

@@ -53,7 +53,8 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
 pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
     let session = app.database.session().await?;
     let mut all = Vec::new();
-    for forge in rows::list(&session).await? {
+    for listed in rows::list(&session).await? {
+        let Some(forge) = rows::find(&session, listed.connection_id).await? else { continue };
         let credential = credentials::read(&session, forge.connection_id).await?;
         let is_chosen = budgets::is_interval_chosen(&session, forge.connection_id).await?;
         all.push((forge.name, describe(&forge.settings, credential.as_ref(), is_chosen)));

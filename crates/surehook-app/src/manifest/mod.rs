@@ -18,6 +18,7 @@ mod repositories;
 mod retained;
 mod run;
 mod scopes;
+mod size;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,12 +146,13 @@ fn warning_text(kind: Kind, name: &str, warning: &Warning) -> String {
     format!("{kind} {name}: {}", warning.message.spell(Interface::Manifest))
 }
 
-async fn read_installation(app: &App) -> Result<Installation, AppError> {
+/// With `declared_endpoints`, the settings of the other endpoints are incomplete.
+async fn read_installation(app: &App, declared_endpoints: Option<&BTreeSet<String>>) -> Result<Installation, AppError> {
     let kinds = [
         (Kind::Repository, repositories::read(app).await?),
         (Kind::Remote, remotes::read(app).await?),
         (Kind::Forge, forges::read(app).await?),
-        (Kind::Endpoint, endpoints::read(app).await?),
+        (Kind::Endpoint, endpoints::read(app, declared_endpoints).await?),
     ];
     let mut installation = Installation::new();
     for (kind, resources) in kinds {
@@ -265,6 +267,9 @@ struct Problems {
 impl Problems {
     fn add(&mut self, line: usize, text: String) {
         self.found.insert((line, text));
+        if self.found.len() > PROBLEMS_SHOWN_MAX {
+            self.found.pop_last();
+        }
     }
 
     /// The error's message has one line for each problem.
@@ -272,7 +277,7 @@ impl Problems {
         if self.found.is_empty() {
             return Ok(value);
         }
-        let shown = self.found.iter().take(PROBLEMS_SHOWN_MAX);
+        let shown = self.found.iter();
         let message = Vec::from_iter(shown.map(|(line, text)| format!("line {line}: {}", text.replace('\n', " "))));
         let message = message.join("\n");
         let error = if self.is_transient { AppError::unavailable(message) } else { AppError::invalid(message) };

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use surehook_outbox::internal::admission;
 use surehook_store::former_names::{self, FormerNames};
 use uuid::Uuid;
 
@@ -115,12 +116,16 @@ impl Plan {
                 self.add_unlisted_org(&entry.values);
                 Ok(entry.kind.without_defaults(entry.values.clone()))
             } else {
-                Box::pin(self.check(app, &entry, stored)).await
+                admission::transient(self.check(app, &entry, stored)).await
             };
             match checked {
                 Ok(mut wanted) => {
                     wanted.append(&mut unvalidated.values);
                     if Some(&wanted) != stored {
+                        // Any number of tables can refer to the same large file.
+                        let referenced = entry.references.keys().filter_map(|key| entry.values.get(key)?.as_str());
+                        let bytes = referenced.map(str::len).sum();
+                        admission::charge_patiently(admission::cost(bytes, wanted.len())).await?;
                         self.steps.push(Step { entry, stored: stored.cloned(), wanted });
                     }
                 }

@@ -5,6 +5,7 @@ use serde_json::json;
 use surehook_core::message;
 use surehook_core::model::message::Warning;
 use surehook_core::model::remote::{RemoteSettings, Transport};
+use surehook_outbox::internal::admission;
 use surehook_store::manifest;
 use surehook_store::remotes::secrets::{self, SecretKind};
 use surehook_store::remotes::{self as rows, Remote};
@@ -37,11 +38,14 @@ pub(super) async fn read(app: &App) -> Result<Vec<(String, Values)>, AppError> {
     let session = app.database.session().await?;
     let mut all = Vec::new();
     let of_forges = manifest::mirrors_of_forges(&session).await?;
-    for Remote { repository, settings, .. } in rows::page(&session, false, "", i64::MAX).await? {
-        if !of_forges.contains(&repository.repository_id) {
-            let credential = secrets::read(&session, repository.repository_id, SecretKind::Credential).await?;
-            all.push((repository.name, describe(settings, credential)));
+    for listed in admission::transient(rows::page(&session, false, "", i64::MAX)).await? {
+        let id = listed.repository.repository_id;
+        if of_forges.contains(&id) {
+            continue;
         }
+        let Some(Remote { repository, settings, .. }) = rows::find(&session, id).await? else { continue };
+        let credential = secrets::read(&session, id, SecretKind::Credential).await?;
+        all.push((repository.name, describe(settings, credential)));
     }
     Ok(all)
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use surehook_core::model::message::{Interface, Warning};
+use surehook_outbox::internal::admission;
 use tokio_util::sync::CancellationToken;
 
 use super::document::{self, Entry};
@@ -12,7 +13,7 @@ use super::plan::{Plan, Step};
 use super::recipients::Recipients;
 use super::{
     Action, Applied, ApplyManifest, Installation, Kind, ResourceChange, endpoints, forges, read_installation, remotes,
-    renames, repositories, resource_id, warning_text,
+    renames, repositories, resource_id, size, warning_text,
 };
 use crate::forges::SyncForge;
 use crate::{App, AppError};
@@ -27,6 +28,7 @@ pub async fn apply(app: &App, request: ApplyManifest) -> Result<Applied, AppErro
 
 /// Like [`apply`], but ends early after `stop`. The result still has the changes so far, with their generated secrets.
 pub async fn apply_until(app: &App, request: ApplyManifest, stop: &CancellationToken) -> Result<Applied, AppError> {
+    admission::make_room(size::check(&request.manifest)?).await?;
     let entries = document::parse(&request.manifest)?;
     if request.prune && entries.is_empty() {
         return Err(AppError::invalid(
@@ -68,7 +70,9 @@ struct Validated {
 impl Validated {
     /// Changes nothing.
     async fn new(app: &App, mut entries: Vec<Entry>, request: &ApplyManifest) -> Result<Self, AppError> {
-        let mut installation = read_installation(app).await?;
+        let declared = entries.iter().filter(|entry| entry.kind == Kind::Endpoint);
+        let declared = BTreeSet::from_iter(declared.map(|entry| entry.name.clone()));
+        let mut installation = read_installation(app, Some(&declared)).await?;
         let mut plan = Plan::start(app, request, &installation).await?;
         plan.omissions = renames::follow(&mut entries, &installation, &plan.former_names);
         let connections = stored_connections(&entries, &installation);
@@ -171,7 +175,7 @@ impl Run<'_> {
             tokio::time::sleep(STOP_GRACE).await;
         };
         tokio::select! {
-            result = confirmed_change => result,
+            result = admission::transient(confirmed_change) => result,
             () = grace_ended => Err(AppError::conflict("Interrupted during this change, which may have been saved.")
                 .hint("If it generated a secret, rotate that.")),
         }

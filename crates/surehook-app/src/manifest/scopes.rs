@@ -116,6 +116,8 @@ async fn is_new_upstream(app: &App, name: &str, plan: &mut Plan) -> Result<bool,
             continue;
         }
         if plan.previewed_forges.insert(forge.connection_id) {
+            let found = surehook_store::forges::find(&app.database.session().await?, forge.connection_id).await?;
+            let Some(forge) = found else { continue };
             let credential = forges::stored_credential(app, forge.connection_id).await?;
             plan.new_repositories.extend(forges::preview(&forge.settings, &credential).await?);
             plan.forges_to_list.push(forge.name);

@@ -11,6 +11,7 @@ use surehook_core::model::cursor::HighWater;
 use surehook_core::model::message::ReasonCode;
 use surehook_core::model::problem::Cause;
 use surehook_git::owner::Owner;
+use surehook_outbox::internal::admission;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use surehook_store::alerts::{self, AlertKind};
 use surehook_store::cursors as store;
@@ -267,7 +268,8 @@ impl Capturer {
 
     async fn run(&self, repository_id: Uuid, confirmed: Confirmed) -> Result<Captured, CaptureError> {
         let _wait = self.waits.begin(repository_id);
-        let outcome = self.run_and_save_state(repository_id, confirmed).await;
+        // A capture has its own limits, and must not fail because a request happens to run it.
+        let outcome = admission::exempt(self.run_and_save_state(repository_id, confirmed)).await;
         if let Err(CaptureError::Database(_) | CaptureError::Broken(_)) = outcome {
             self.waits.note_failure();
         }

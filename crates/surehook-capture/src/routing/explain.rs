@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::load_payload;
 use surehook_outbox::model::routing::{self, Decision};
 use surehook_outbox::store::audience::EndpointMatch;
@@ -39,7 +40,7 @@ pub async fn absences(
     let absent = || endpoints.iter().filter(|endpoint| endpoint.deliveries.is_empty());
     let undecided = absent().filter(|endpoint| exclusion(event, endpoint).is_none());
     let undecided = Vec::from_iter(undecided.map(|endpoint| endpoint.endpoint_id));
-    let mut skipped = skipped(database, event, &undecided).await?;
+    let mut skipped = admission::transient(skipped(database, event, &undecided)).await?;
     let explain = |endpoint: &EndpointMatch| {
         let reason = exclusion(event, endpoint).or_else(|| skipped.remove(&endpoint.endpoint_id));
         (endpoint.endpoint_id, reason.map_or_else(|| unsent(event, endpoint), Absence::Filtered))
@@ -64,7 +65,7 @@ async fn skipped(database: &Database, stored: &Event, ids: &[Uuid]) -> Result<Ha
     let payload = if ids.is_empty() { None } else { load_payload(database, stored).await? };
     let Some(payload) = payload else { return Ok(reasons) };
     let session = database.session().await?;
-    let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload.bytes, stored.created_at);
+    let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
     let mut source = Source::load(&session, event, &mut Identities::new()).await?;
     let subscriptions = subscriptions(&session, ids).await?;
     drop(session);

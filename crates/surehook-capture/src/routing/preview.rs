@@ -5,7 +5,6 @@ use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::event::PING_EVENT;
 use surehook_outbox::internal::bodies::load_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::memory::Reservation;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::routing::subscription;
@@ -65,20 +64,15 @@ pub(crate) fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -
     }
 }
 
-/// Applies the endpoint's current filter and format to a stored event. Returns `None` if there is no such event. The
-/// reservation covers the bodies of the decision.
-pub async fn decide(
-    database: &Database,
-    endpoint_id: Uuid,
-    event_id: Uuid,
-) -> Result<Option<(Decision, Reservation)>, DatabaseError> {
+/// Applies the endpoint's current filter and format to a stored event. Returns `None` if there is no such event.
+pub async fn decide(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<Option<Decision>, DatabaseError> {
     let Some((stored, payload)) = load_event(database, event_id).await? else { return Ok(None) };
     let session = database.session().await?;
     let subscription = subscription(&session, endpoint_id).await?;
-    let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload.bytes, stored.created_at);
+    let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
     let mut source = Source::load(&session, event, &mut Identities::new()).await?;
     let mut decision = Rule::new(&subscription).decide(&mut source);
     drop(source);
     SiteHeaderCache::default().add_to(&session, &event, &subscription, &mut decision).await?;
-    Ok(Some((decision, payload.memory)))
+    Ok(Some(decision))
 }

@@ -3,14 +3,14 @@
 use std::fmt;
 
 use base64::Engine as _;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
 
 /// The deepest nesting that serde_json reads.
 const DEPTH_MAX: usize = 127;
 
 /// A JSON value that keeps the spelling of its numbers and the order of its fields. `{:#}` indents it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Document(Box<RawValue>);
 
@@ -47,6 +47,12 @@ impl Document {
     }
 }
 
+impl Serialize for Document {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        super::outline::serialize_document(&self.0, serializer)
+    }
+}
+
 impl fmt::Display for Document {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if f.alternate() { f.write_str(&indent(self.as_str())) } else { f.write_str(self.as_str()) }
@@ -67,30 +73,6 @@ pub fn indent(json: &str) -> String {
         }
         text.push_str(if token == ":" { ": " } else { token });
         depth = depth_after(depth, token);
-        previous = token;
-    }
-    text
-}
-
-/// Replaces the value of each field of compact JSON that has one of these names, at any depth.
-pub fn replace_fields(json: &str, names: &[&str], mut replace: impl FnMut(&str) -> String) -> String {
-    let mut text = String::with_capacity(json.len());
-    let mut previous = "";
-    let mut rest = tokens(json);
-    while let Some(token) = rest.next() {
-        text.push_str(token);
-        if token == ":" && names.contains(&previous.trim_matches('"')) {
-            let mut value = String::new();
-            let mut depth = 0;
-            for token in rest.by_ref() {
-                value.push_str(token);
-                depth = depth_after(depth, token);
-                if depth == 0 {
-                    break;
-                }
-            }
-            text.push_str(&replace(&value));
-        }
         previous = token;
     }
     text

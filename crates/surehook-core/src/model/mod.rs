@@ -13,6 +13,7 @@ pub mod forge_identity;
 pub mod json;
 pub mod maintenance;
 pub mod message;
+pub mod outline;
 pub mod problem;
 pub mod push;
 pub mod remote;

@@ -40,7 +40,7 @@ impl Content {
         let mut memory = Reservation::default();
         while let Some(chunk) = body.next_chunk().await.map_err(request_failed)? {
             if shortened.json.len() > UNRESERVED_BYTES_MAX && memory.is_empty() {
-                let reserved = Share::Api.reserve_in_time(KEPT_BYTES_MAX * COPIES).await;
+                let reserved = Share::Forges.reserve_in_time(KEPT_BYTES_MAX * COPIES).await;
                 memory = reserved.map_err(|busy| ForgeError::Unreachable(busy.to_string().into()))?;
                 shortened.json.reserve_exact(KEPT_BYTES_MAX + STEP_BYTES - shortened.json.len());
             }

@@ -10,7 +10,7 @@ use super::Error;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
-use crate::store::{Database, encryption, endpoints, worker_records};
+use crate::store::{Database, encryption, endpoint_lists, worker_records};
 use crate::supervision::liveness;
 use crate::supervision::loops::{LoopProgress, Loops};
 use crate::worker::notifications::ListenerObserver;
@@ -148,9 +148,9 @@ impl WorkerBuilder {
             ));
         }
         encryption::require_key(&self.database.session().await?).await?;
-        let endpoints = endpoints::list(&self.database, false).await?;
+        let urls = endpoint_lists::subscriber_urls(&self.database).await?;
         for name in self.settings.subscribers.names() {
-            if !endpoints.iter().any(|endpoint| subscriber_name(&endpoint.url) == Some(name)) {
+            if !urls.iter().any(|url| subscriber_name(url) == Some(name)) {
                 let problem = format!("there is no subscriber {name:?}; create it with Outbox::subscriber first");
                 return Err(Error::invalid("handler", problem));
             }

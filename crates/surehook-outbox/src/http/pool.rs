@@ -25,6 +25,7 @@ use tower::{BoxError, Service};
 
 use super::connect;
 use super::traffic::{Observed, Traffic};
+use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
 use crate::model::target::route::{Origin, TlsSettings};
 use crate::tls;
 
@@ -113,6 +114,10 @@ impl Pool {
             return;
         }
         let mut idle = self.idle.lock();
+        let is_large = origin.tls.bytes() > SMALL_SETTINGS_BYTES_MAX;
+        if is_large && !idle.contains_key(origin) && is_full(idle.keys().map(|origin| &origin.tls)) {
+            return;
+        }
         match idle.get_mut(origin) {
             Some(kept) if kept.len() >= IDLE_PER_ORIGIN_MAX => {}
             Some(kept) => kept.push(Idle { connection, since: Instant::now() }),
@@ -163,7 +168,7 @@ impl Pool {
         if let Some(config) = configs.get(settings) {
             return Ok(Arc::clone(config));
         }
-        if configs.len() >= TLS_CONFIGS_MAX {
+        if configs.len() >= TLS_CONFIGS_MAX || is_full(configs.keys()) {
             configs.clear();
         }
         let trusted = settings.ca_certificates.as_deref().map(tls::parse_certificates).transpose()?;
@@ -172,6 +177,11 @@ impl Pool {
         configs.insert(settings.clone(), Arc::clone(&config));
         Ok(config)
     }
+}
+
+/// Whether these certificates take all the memory that is allowed for large settings.
+fn is_full<'a>(kept: impl Iterator<Item = &'a TlsSettings>) -> bool {
+    kept.map(TlsSettings::bytes).sum::<usize>() >= settings_bytes_max()
 }
 
 /// A connection, which makes progress only while one of its methods runs. It is boxed because it takes a few kilobytes

@@ -1,4 +1,5 @@
 //! The process's memory budget for large bodies. Reserve a body's size, times its copies, before loading it.
+//! The requests of the API and the dashboard have their own rule, in [`super::admission`].
 //!
 //! The budget is divided into shares, because the holders wait for different parties. A receiver that hangs must not
 //! make the server refuse a forge's webhook, and a client that stops reading must not delay a delivery.
@@ -10,19 +11,23 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-const MIB: usize = 1024 * 1024;
+use super::memory_limit::process_bytes_max;
+
+pub(super) const MIB: usize = 1024 * 1024;
 /// The largest body that is delivered from [`Share::SmallDeliveries`]: a rendered template.
 const SMALL_DELIVERY_BYTES_MAX: usize = 2 * MIB;
-/// A stored body of up to this size is read without a reservation. The limits on concurrency bound their total.
-const UNRESERVED_BYTES_MAX: usize = 256 * 1024;
+/// The settings of an endpoint are large beyond this size. The statement that polls for work has the same number.
+pub(crate) const SMALL_SETTINGS_BYTES_MAX: usize = 16 * 1024;
+/// Large settings may take this fraction of the process's memory. Sending makes about six copies of them.
+const SETTINGS_FRACTION: usize = 64;
 /// How long a request waits for its turn.
-const WAIT_MAX: Duration = Duration::from_secs(60);
+pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 // The largest body is a forge's webhook of 25 MiB.
 static HOOKS: Pool = Pool::new(76 * MIB);
 static SMALL_DELIVERIES: Pool = Pool::new(40 * MIB);
 static LARGE_DELIVERIES: Pool = Pool::new(76 * MIB);
-static API: Pool = Pool::new(76 * MIB);
+static FORGES: Pool = Pool::new(64 * MIB);
 static ROUTING: Pool = Pool::new(52 * MIB);
 
 /// A part of the budget. Each serves its reservations in the order of their arrival.
@@ -34,8 +39,8 @@ pub enum Share {
     SmallDeliveries,
     /// Larger bodies, while they are sent.
     LargeDeliveries,
-    /// The requests and responses of the API and the dashboard, and the responses of forges.
-    Api,
+    /// The responses of forges.
+    Forges,
     /// Stored events that a job routes. A holder needs no further connection or lock, so a transaction may wait for it.
     Routing,
 }
@@ -48,6 +53,11 @@ pub struct Reservation(Option<Held>);
 #[derive(Debug, thiserror::Error)]
 #[error("the server is handling too many large bodies at once")]
 pub struct MemoryBusy;
+
+/// The most bytes of large endpoint settings that a worker holds at a time.
+pub(crate) fn settings_bytes_max() -> usize {
+    process_bytes_max() / SETTINGS_FRACTION
+}
 
 impl Share {
     /// The share for sending a body of this size.
@@ -65,20 +75,12 @@ impl Share {
         tokio::time::timeout(WAIT_MAX, self.reserve(bytes)).await.map_err(|_| MemoryBusy)
     }
 
-    /// Like [`Self::reserve_in_time`], for `copies` of a stored body. A small body never waits.
-    pub async fn reserve_copies(self, body_bytes: usize, copies: usize) -> Result<Reservation, MemoryBusy> {
-        if body_bytes <= UNRESERVED_BYTES_MAX {
-            return Ok(Reservation::default());
-        }
-        self.reserve_in_time(body_bytes.saturating_mul(copies)).await
-    }
-
     fn pool(self) -> &'static Pool {
         match self {
             Self::Hooks => &HOOKS,
             Self::SmallDeliveries => &SMALL_DELIVERIES,
             Self::LargeDeliveries => &LARGE_DELIVERIES,
-            Self::Api => &API,
+            Self::Forges => &FORGES,
             Self::Routing => &ROUTING,
         }
     }
@@ -104,7 +106,7 @@ impl Reservation {
 }
 
 #[derive(Debug)]
-struct Pool {
+pub(super) struct Pool {
     bytes_max: usize,
     /// One permit per byte.
     free: Semaphore,
@@ -121,11 +123,17 @@ struct Held {
 struct Waiting(&'static Pool);
 
 impl Pool {
-    const fn new(bytes_max: usize) -> Self {
+    pub(super) const fn new(bytes_max: usize) -> Self {
         Self { bytes_max, free: Semaphore::const_new(bytes_max), waiting: AtomicUsize::new(0) }
     }
 
-    async fn reserve(&'static self, bytes: usize) -> Reservation {
+    /// `None` if it would have to wait.
+    pub(super) fn try_reserve(&'static self, permits: u32) -> Option<Reservation> {
+        let permit = self.free.try_acquire_many(permits).ok()?;
+        Some(Reservation(Some(Held { pool: self, permit })))
+    }
+
+    pub(super) async fn reserve(&'static self, bytes: usize) -> Reservation {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let _waiting = Waiting(self);
         let permits = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);

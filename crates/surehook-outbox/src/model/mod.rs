@@ -1,6 +1,8 @@
-//! Types and rules that several layers share. Nothing here performs I/O.
+//! Types and rules that several layers share. Nothing here performs I/O, except that `memory_limit` reads the
+//! limits of the process.
 
 pub mod address;
+pub(crate) mod admission;
 pub(crate) mod aead;
 pub(crate) mod client_identity;
 pub mod clock;
@@ -10,6 +12,7 @@ pub mod endpoint;
 pub(crate) mod failure;
 pub mod mask;
 pub(crate) mod memory;
+mod memory_limit;
 pub(crate) mod owner;
 pub mod pace;
 pub(crate) mod path_keys;

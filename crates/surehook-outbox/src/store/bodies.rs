@@ -1,19 +1,18 @@
-//! Reads stored bodies that may be large: within the memory budget, in pages, or only their start.
+//! Reads stored bodies that may be large: within the memory of a request, in pages, or only their start.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::claim::{self, Range};
+use super::metered::refused;
 use super::operate::events::{Event, find_event, show_event};
 use super::operate::{DeadLetter, show_dead_letter};
 use super::session::{LARGE_MESSAGE_BYTES, expect_large_message};
 use super::{Database, DatabaseError, Plan, Session, Sql};
+use crate::model::admission;
 use crate::model::delivery::Delivery;
-use crate::model::memory::{Reservation, Share};
 use crate::model::routing;
 
-/// The most copies of a body that exist while it is read, and then routed or encoded for a response.
-const COPIES: usize = 3;
 /// A page of payloads has at most this many events, and ends with the one that reaches [`PAGE_BYTES`].
 const PAGE_EVENTS: usize = 64;
 const PAGE_BYTES: i64 = 2 * 1024 * 1024;
@@ -129,15 +128,6 @@ impl BodyKey {
     }
 }
 
-/// A body with the memory for its copies. Keep `memory` until they are all freed.
-#[derive(Debug)]
-pub struct LoadedBody {
-    /// The exact bytes.
-    pub bytes: Vec<u8>,
-    /// From [`Share::Api`].
-    pub memory: Reservation,
-}
-
 /// A delivery whose body may be cut.
 #[derive(Debug)]
 pub struct DeliveryExcerpt {
@@ -147,24 +137,22 @@ pub struct DeliveryExcerpt {
     pub body_bytes: usize,
 }
 
-/// Waits for memory and reads an event's payload; `None` if it has expired. The caller must hold no connection, and no
-/// other [`LoadedBody`].
-pub async fn load_payload(database: &Database, event: &Event) -> Result<Option<LoadedBody>, DatabaseError> {
-    let memory = reserve(event.payload_bytes).await?;
-    Ok(show_event(database, event.event_id).await?.map(|(_, bytes)| LoadedBody { bytes, memory }))
+/// Waits for memory and reads an event's payload; `None` if it has expired. The caller must hold no connection.
+pub async fn load_payload(database: &Database, event: &Event) -> Result<Option<Vec<u8>>, DatabaseError> {
+    make_room(event.payload_bytes).await?;
+    Ok(show_event(database, event.event_id).await?.map(|(_, bytes)| bytes))
 }
 
 /// Like [`load_payload`], for an event that is known only by its id.
-pub async fn load_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, LoadedBody)>, DatabaseError> {
+pub async fn load_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
     let Some(event) = find_event(database, event_id).await? else { return Ok(None) };
     Ok(load_payload(database, &event).await?.map(|payload| (event, payload)))
 }
 
 /// Like [`load_payload`], for the body of a dead letter.
-pub async fn load_letter_body(database: &Database, letter: &DeadLetter) -> Result<Option<LoadedBody>, DatabaseError> {
-    let memory = reserve(letter.body_bytes.unwrap_or(0)).await?;
-    let body = show_dead_letter(database, letter.delivery_id).await?.and_then(|(_, body)| body);
-    Ok(body.map(|bytes| LoadedBody { bytes, memory }))
+pub async fn load_letter_body(database: &Database, letter: &DeadLetter) -> Result<Option<Vec<u8>>, DatabaseError> {
+    make_room(letter.body_bytes.unwrap_or(0)).await?;
+    Ok(show_dead_letter(database, letter.delivery_id).await?.and_then(|(_, body)| body))
 }
 
 /// Reads the first delivery of a range, with at most `bytes_max` bytes of its body. `None` if either has expired.
@@ -191,7 +179,7 @@ pub async fn inspect_payloads(
     for page in event_ids.chunks(PAGE_EVENTS) {
         let mut unread = page.to_vec();
         while !unread.is_empty() {
-            let rows = Plan::Indexed.query(database, PAYLOADS, &[&unread, &PAGE_BYTES]).await?;
+            let rows = admission::transient(Plan::Indexed.query(database, PAYLOADS, &[&unread, &PAGE_BYTES])).await?;
             unread.clear();
             for row in &rows {
                 let event_id = row.try_get("event_id")?;
@@ -208,9 +196,8 @@ pub async fn inspect_payloads(
     Ok(())
 }
 
-async fn reserve(body_bytes: i32) -> Result<Reservation, DatabaseError> {
-    let reserved = Share::Api.reserve_copies(length(body_bytes), COPIES).await;
-    reserved.map_err(|busy| DatabaseError::Unsuitable(busy.to_string()))
+async fn make_room(body_bytes: i32) -> Result<(), DatabaseError> {
+    admission::make_room(admission::cost(length(body_bytes), 0)).await.map_err(refused)
 }
 
 /// Converts the result of `octet_length`.

@@ -81,20 +81,34 @@ pub struct ActiveEndpoint {
 
 /// Returns the active endpoints that have work or are listed in `known`.
 pub async fn poll_endpoints(session: &Session, known: &[Uuid]) -> Result<DueEndpoints, DatabaseError> {
-    let (poll_endpoints, decrypted) = poll_readable_endpoints(session, POLL_ENDPOINTS, known).await?;
-    decrypted.map(|()| poll_endpoints)
+    let Polled { due, decrypted, .. } = poll_readable_endpoints(session, POLL_ENDPOINTS, known).await?;
+    decrypted.map(|()| due)
 }
 
-/// Runs a polling statement. Omits the endpoints that cannot be decrypted, and returns one of their errors separately.
+/// The result of a polling statement.
+pub(crate) struct Polled {
+    /// Without the endpoints that cannot be decrypted.
+    pub(crate) due: DueEndpoints,
+    /// The error of one of those.
+    pub(crate) decrypted: Result<(), DatabaseError>,
+    /// The size of the settings of each endpoint whose settings are large.
+    pub(crate) large_bytes: HashMap<Uuid, usize>,
+}
+
+/// Runs a polling statement.
 pub(crate) async fn poll_readable_endpoints(
     session: &Session,
     statement: &str,
     known: &[Uuid],
-) -> Result<(DueEndpoints, Result<(), DatabaseError>), DatabaseError> {
+) -> Result<Polled, DatabaseError> {
     let rows = session.query(statement, &[&known]).await?;
     let mut endpoints = Vec::with_capacity(rows.len());
     let mut decrypted = Ok(());
+    let mut large_bytes = HashMap::new();
     for row in &rows {
+        if let Some(bytes) = row.get::<_, Option<i32>>("large_bytes") {
+            large_bytes.insert(row.get("endpoint_id"), super::bodies::length(bytes));
+        }
         match target(session, row) {
             Ok(target) => endpoints.push(ActiveEndpoint {
                 target,
@@ -105,7 +119,7 @@ pub(crate) async fn poll_readable_endpoints(
             Err(error) => decrypted = Err(error),
         }
     }
-    Ok((DueEndpoints { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted))
+    Ok(Polled { due: DueEndpoints { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted, large_bytes })
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.

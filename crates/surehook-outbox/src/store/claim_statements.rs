@@ -24,13 +24,21 @@ macro_rules! option_columns {
     };
 }
 
+/// The argument selects the settings that can be large, or substitutes for them.
 macro_rules! settings_columns {
     () => {
+        settings_columns!(
+            "e.ciphertext, e.headers::text AS headers, e.ca_certificates, e.client_certificate, e.client_key,
+             array_remove(e.event_types, NULL) AS event_types"
+        )
+    };
+    ($large:literal) => {
         concat!(
-            "e.endpoint_id, e.name, e.format, e.updated_at, e.key_id, e.ciphertext, e.template_secrets, e.url, e.url_credentials,
-             e.secret, e.secret_next, e.headers::text AS headers, e.aggregate_id, e.aggregate_group,
-             array_remove(e.event_types, NULL) AS event_types, e.ca_certificates, e.allowed_ranges::text[] AS allowed_ranges,
-             e.client_certificate, e.client_key, e.timeout_fixed, ",
+            "e.endpoint_id, e.name, e.format, e.updated_at, e.key_id, e.template_secrets, e.url, e.url_credentials,
+             e.secret, e.secret_next, e.aggregate_id, e.aggregate_group, e.allowed_ranges::text[] AS allowed_ranges,
+             e.timeout_fixed, ",
+            $large,
+            ", ",
             timeout_ms!(),
             " AS current_timeout_ms",
             endpoint_options!(option_columns)
@@ -41,14 +49,26 @@ macro_rules! settings_columns {
 /// The identity and the settings of endpoint `e`.
 pub(super) const SETTINGS_COLUMNS: &str = settings_columns!();
 
+/// [`SETTINGS_COLUMNS`] without the CA certificates, the headers, the client key, and anything that must be decrypted.
+pub(super) const SUBSCRIPTION_COLUMNS: &str = settings_columns!(
+    "NULL::text AS ciphertext, '{}'::text AS headers, NULL::text AS ca_certificates, e.client_certificate,
+     ''::text AS client_key, array_remove(e.event_types, NULL) AS event_types"
+);
+
+/// [`SETTINGS_COLUMNS`] without the CA certificates.
+pub(super) const COLUMNS_WITHOUT_AUTHORITIES: &str = settings_columns!(
+    "e.ciphertext, e.headers::text AS headers, NULL::text AS ca_certificates, e.client_certificate, e.client_key,
+     array_remove(e.event_types, NULL) AS event_types"
+);
+
 /// One endpoint that is not removed.
 pub(super) const TARGET: &str =
     concat!("SELECT ", settings_columns!(), " FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'");
 
 /// A loose index scan finds the earliest lane of each endpoint that has work. `OFFSET 0` forces one lookup per endpoint,
-/// so that idle ones are never read.
+/// so that idle ones are never read. `large_bytes` is the size of an endpoint's settings if they are large.
 macro_rules! poll {
-    ($condition:literal) => {
+    ($condition:literal, $settings:expr) => {
         concat!("
     WITH RECURSIVE busy AS (
         (SELECT endpoint_id, ready_at FROM outbox_lanes WHERE ready_at IS NOT NULL ORDER BY endpoint_id, ready_at LIMIT 1)
@@ -58,7 +78,7 @@ macro_rules! poll {
                               WHERE l.ready_at IS NOT NULL AND l.endpoint_id > busy.endpoint_id
                               ORDER BY l.endpoint_id, l.ready_at LIMIT 1) AS n
     )
-    SELECT clock_timestamp() AS now, ", settings_columns!(), ",
+    SELECT clock_timestamp() AS now, ", $settings, ", large_bytes,
            (SELECT l.ready_at FROM outbox_lanes AS l
              WHERE l.endpoint_id = e.endpoint_id AND l.ready_at <= statement_timestamp()
              ORDER BY l.ready_at LIMIT 1) AS due_since,
@@ -66,15 +86,30 @@ macro_rules! poll {
                       AND l.crashes + (l.owner IS NOT NULL)::integer >= 2) AS has_suspect
       FROM (SELECT endpoint_id FROM busy WHERE ", $condition, " UNION SELECT unnest($1::uuid[])) AS b
      CROSS JOIN LATERAL (SELECT * FROM endpoints AS x WHERE x.endpoint_id = b.endpoint_id OFFSET 0) AS e
+     CROSS JOIN LATERAL (SELECT coalesce(octet_length(e.ca_certificates), 0) + coalesce(octet_length(e.ciphertext), 0)
+                                + octet_length(concat(e.headers, e.event_types, e.client_certificate, e.client_key))
+                         OFFSET 0) AS size (bytes)
+     CROSS JOIN LATERAL (SELECT CASE WHEN size.bytes > 16384 THEN size.bytes END) AS large (large_bytes)
      WHERE e.state = 'active'")
     };
 }
 
 /// Selects the active endpoints that have work or are listed in `$1`, with their due times. Its cost grows with the
 /// number of endpoints that have work.
-pub const POLL_ENDPOINTS: &str = poll!("true");
-/// [`POLL_ENDPOINTS`] without the endpoints whose lanes all wait or are claimed, which cost one index lookup each.
-pub(crate) const POLL_DUE_ENDPOINTS: &str = poll!("ready_at <= statement_timestamp()");
+pub const POLL_ENDPOINTS: &str = poll!("true", settings_columns!());
+/// [`POLL_ENDPOINTS`] without the endpoints whose lanes all wait or are claimed, which cost one index lookup each. It
+/// omits large settings.
+pub(crate) const POLL_DUE_ENDPOINTS: &str = poll!(
+    "ready_at <= statement_timestamp()",
+    settings_columns!(
+        "CASE WHEN large_bytes IS NULL THEN e.ciphertext END AS ciphertext,
+         CASE WHEN large_bytes IS NULL THEN e.headers::text ELSE '{}' END AS headers,
+         CASE WHEN large_bytes IS NULL THEN e.ca_certificates END AS ca_certificates,
+         CASE WHEN large_bytes IS NULL THEN e.client_certificate END AS client_certificate,
+         CASE WHEN large_bytes IS NULL THEN e.client_key END AS client_key,
+         CASE WHEN large_bytes IS NULL THEN array_remove(e.event_types, NULL) END AS event_types"
+    )
+);
 
 /// Selects the columns of a delivery, which are read by index. `c` provides `lane_id` and `format`.
 ///

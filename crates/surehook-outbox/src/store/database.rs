@@ -10,11 +10,13 @@ use tokio_postgres::{AsyncMessage, Client};
 use super::conditions::ConditionPoll;
 use super::connection::{ConnectionSettings, Connector};
 pub use super::error::DatabaseError;
+use super::metered::refused;
 use super::plans;
 use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
 use super::schema::set_search_path;
 use super::session::{DriverCall, Session};
+use crate::model::admission;
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
 /// server behind it has failed.
@@ -229,7 +231,10 @@ impl Database {
 
     fn take_within_quota(&self) -> DriverCall<'_, Session> {
         Box::pin(async move {
-            let permit = match &self.quota {
+            // A request that will be repeated ends here.
+            admission::charge(0).await.map_err(refused)?;
+            // Requests that wait for the large slot may hold the whole quota.
+            let permit = match self.quota.as_ref().filter(|_| !admission::is_large()) {
                 None => None,
                 Some(quota) => match tokio::time::timeout(WAIT_TIMEOUT, Arc::clone(quota).acquire_owned()).await {
                     Ok(permit) => permit.ok(),

@@ -22,7 +22,7 @@ use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_
 use crate::model::{credentials, mask, scope};
 
 /// The columns of a [`StoredEndpoint`] that workers do not read.
-const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
+pub(super) const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
 
@@ -143,8 +143,9 @@ pub async fn find(client: &impl Sql, name_or_id: &str) -> Result<StoredEndpoint,
     select(client, name_or_id, "").await
 }
 
-/// Lists endpoints by name. With `with_removed`, removed endpoints follow the others.
-pub async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredEndpoint>, DatabaseError> {
+/// Lists endpoints by name. With `with_removed`, removed endpoints follow the others. It holds every setting of all of
+/// them, so surehook itself uses [`super::endpoint_lists`].
+pub(super) async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredEndpoint>, DatabaseError> {
     let session = database.session().await?;
     let sql = format!(
         "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE $1 OR state <> 'removed'
@@ -158,20 +159,6 @@ pub async fn find_by_id(client: &impl Sql, endpoint_id: Uuid) -> Result<StoredEn
     let sql = format!("SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1");
     let row = client.query_opt(&sql, &[&endpoint_id]).await?;
     Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))?)?)
-}
-
-/// Like [`list`], for the endpoints of one owner.
-pub async fn list_of_owner(
-    database: &Database,
-    owner: &str,
-    with_removed: bool,
-) -> Result<Vec<StoredEndpoint>, DatabaseError> {
-    let session = database.session().await?;
-    let sql = format!(
-        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE e.owner = $1 AND ($2 OR state <> 'removed')
-          ORDER BY state = 'removed', name, created_at, endpoint_id"
-    );
-    session.query(&sql, &[&owner, &with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
 }
 
 /// Pauses an endpoint for a reason, or resumes it with `None`. Updates one row, whatever the size of the backlog.
@@ -347,7 +334,7 @@ fn secrets_of(settings: &Settings) -> EndpointSecrets {
     }
 }
 
-fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseError> {
+pub(super) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, DatabaseError> {
     let scopes = scope::from_columns(
         row.try_get("aggregate_id")?,
         row.try_get("aggregate_group")?,

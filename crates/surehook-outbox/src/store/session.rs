@@ -18,9 +18,11 @@ use super::DatabaseError;
 use super::deadline::Traffic;
 use super::guarantees::{self, Autocommit};
 use super::master_keys::MasterKeys;
+use super::metered::{self, MeteredQueries as _};
 use super::pool::{Checkout, Object};
 use super::pooler::ParameterTypes;
 pub use crate::compat::in_session::*;
+use crate::model::admission::{self, MemoryRefusal};
 
 /// The values of a statement's parameters `$1`, `$2`, ….
 pub type Params<'a> = &'a [&'a (dyn ToSql + Sync)];
@@ -327,19 +329,38 @@ impl<'a> Executor<'a> {
     }
 
     fn query(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Vec<Row>> {
+        if admission::is_metered() {
+            return self.query_for_request(sql, params);
+        }
         Box::pin(async move { dispatch!(self, sql, params, query, query_typed).inspect(|rows| self.note_sizes(rows)) })
+    }
+
+    fn query_for_request(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Vec<Row>> {
+        Box::pin(async move {
+            let rows = dispatch!(self, sql, params, query_metered, query_typed_metered)?;
+            // The connection is still receiving the rest.
+            if matches!(rows, Err(MemoryRefusal::TooLarge(_))) {
+                self.note_large_message();
+            }
+            rows.inspect(|rows| self.note_sizes(rows)).map_err(metered::refused)
+        })
     }
 
     fn query_one(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Row> {
         Box::pin(async move {
-            dispatch!(self, sql, params, query_one, query_typed_one)
-                .inspect(|row| self.note_sizes(std::slice::from_ref(row)))
+            let row = dispatch!(self, sql, params, query_one, query_typed_one)?;
+            self.note_sizes(std::slice::from_ref(&row));
+            metered::charge_row(Some(&row)).await?;
+            Ok(row)
         })
     }
 
     fn query_opt(self, sql: &'a str, params: Params<'a>) -> DriverCall<'a, Option<Row>> {
         Box::pin(async move {
-            dispatch!(self, sql, params, query_opt, query_typed_opt).inspect(|row| self.note_sizes(row.as_slice()))
+            let row = dispatch!(self, sql, params, query_opt, query_typed_opt)?;
+            self.note_sizes(row.as_slice());
+            metered::charge_row(row.as_ref()).await?;
+            Ok(row)
         })
     }
 

@@ -18,6 +18,7 @@ mod heartbeat;
 mod held;
 mod isolation;
 mod lane;
+mod large_settings;
 mod limiter;
 mod lock_wait;
 mod log;

@@ -12,10 +12,11 @@ use tokio::sync::{Notify, watch};
 use uuid::Uuid;
 
 use super::Shared;
+use super::large_settings::{LargeEndpoint, LargeSettings};
 use crate::error::error_chain;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
-use crate::store::claim;
+use crate::store::claim::{self, ActiveEndpoint, Polled};
 use crate::store::conditions::{self, HAS_PENDING_LANES};
 use crate::supervision::log_throttle::LogThrottle;
 
@@ -94,12 +95,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("scout").reporting_unusable_data();
     let mut took_before = Duration::ZERO;
+    let mut large_settings = LargeSettings::default();
     while !shared.stops.graceful.is_cancelled() {
         shared.progress.poller.mark_busy();
         // Registered before polling, so that a request made meanwhile is not missed.
         let requested = shared.poller.requested.notified();
         let began = Instant::now();
-        let result = tracker.record(poll(&shared).await);
+        let result = tracker.record(poll(&shared, &mut large_settings).await);
         shared.progress.poller.mark_idle();
         match result {
             Ok(()) => {
@@ -143,35 +145,45 @@ async fn pause(shared: &Shared, after: Duration) {
     }
 }
 
-async fn poll(shared: &Shared) -> Result<(), DatabaseError> {
+async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(), DatabaseError> {
     let before = shared.poller.workload.borrow().clone();
     let mut known = shared.limiter.in_use(REMEMBER, REMEMBERED_MAX);
     // Their lanes may be claimed while this poll runs.
     known.extend(before.due());
     let session = shared.database.worker_session().await?;
     // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
-    let (polled, decrypted) = claim::poll_readable_endpoints(&session, claim::POLL_DUE_ENDPOINTS, &known).await?;
-    drop(session);
-    if let Some(now) = polled.now {
+    let Polled { due, decrypted, large_bytes } =
+        claim::poll_readable_endpoints(&session, claim::POLL_DUE_ENDPOINTS, &known).await?;
+    if let Some(now) = due.now {
         shared.clock.set(now);
     }
     let mut workload = Workload::default();
+    let mut add = |target: Arc<Target>, version: Timestamp, due_since: Option<Timestamp>, has_suspect: bool| {
+        shared.limiter.track(target.endpoint_id, &target.url, version);
+        workload.endpoints.insert(target.endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
+    };
+    let mut large = Vec::new();
     // Skip subscribers whose handlers are in other processes.
-    let reachable =
-        polled.endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url));
-    for endpoint in reachable {
-        let endpoint_id = endpoint.target.endpoint_id;
-        shared.limiter.track(endpoint_id, &endpoint.target.url, endpoint.version);
-        let was = before.endpoints.get(&endpoint_id);
-        let target = match was.filter(|was| was.version == endpoint.version) {
+    for polled in due.endpoints.into_iter().filter(|polled| shared.settings.subscribers.can_reach(&polled.target.url)) {
+        if let Some(&bytes) = large_bytes.get(&polled.target.endpoint_id) {
+            large.push(LargeEndpoint { polled, bytes });
+            continue;
+        }
+        let ActiveEndpoint { target, version, due_since, has_suspect } = polled;
+        let target = match before.endpoints.get(&target.endpoint_id).filter(|was| was.version == version) {
             Some(was) => Arc::clone(&was.target),
-            None => Arc::new(endpoint.target),
+            None => Arc::new(target),
         };
-        let version = endpoint.version;
-        let due_since = endpoint.due_since;
-        let has_suspect = endpoint.has_suspect;
-        workload.endpoints.insert(endpoint_id, PolledEndpoint { target, version, due_since, has_suspect });
+        add(target, version, due_since, has_suspect);
+    }
+    let admitted = large_settings.admit(&session, large).await;
+    drop(session);
+    for (polled, target) in admitted.endpoints {
+        add(target, polled.version, polled.due_since, polled.has_suspect);
     }
     shared.poller.workload.send_replace(Arc::new(workload));
-    decrypted
+    if large_settings.expects_room_soon() {
+        shared.poller.request_poll_soon();
+    }
+    decrypted.and(admitted.result)
 }

@@ -149,11 +149,12 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forg
     find(transaction, id).await
 }
 
-/// All connections, by name.
+/// All connections, by name, without their CA certificates. Use [`find`] before contacting a forge.
 pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               NULL::text AS ca_certificates,
+               f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,

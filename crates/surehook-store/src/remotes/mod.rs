@@ -86,7 +86,8 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Remo
     find(transaction, id).await
 }
 
-/// Lists remotes by name, starting after the name `after`. A failing one has a failed poll or another problem.
+/// Lists remotes by name, starting after the name `after`, without their known hosts and CA certificates. A failing one
+/// has a failed poll or another problem.
 pub async fn page(
     client: &impl Sql,
     only_failing: bool,
@@ -96,7 +97,8 @@ pub async fn page(
     let sql = "
         SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
                r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
-               m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
+               m.url, m.username, NULL::text AS known_hosts, NULL::text AS ca_certificates,
+               m.allow_private, m.interval_s, m.paused,
                m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
                m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
                m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_outbox::internal::admission;
 use surehook_outbox::store::encryption::{Cipher, IfUnreadable};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -47,14 +48,24 @@ pub async fn write(
     Table::REMOTES.store(client, id, kind.as_ref(), secret).await
 }
 
+/// A key can have 512 KiB.
+const VERIFIED_AT_ONCE: usize = 32;
+
 /// Fails unless every secret in both tables can be decrypted.
 pub async fn verify(client: &impl Sql) -> Result<(), DatabaseError> {
     for table in [Table::REMOTES, Table::FORGES] {
-        client
-            .query(&table.select_all(), &[])
-            .await?
-            .iter()
-            .try_for_each(|row| table.decrypt(client, row).map(drop))?;
+        let key = table.key;
+        let sql = format!(
+            "{} WHERE ({key}, s.kind) > ($1, $2) ORDER BY {key}, s.kind LIMIT {VERIFIED_AT_ONCE}",
+            table.select_all()
+        );
+        let mut after = (Uuid::nil(), String::new());
+        loop {
+            let rows = admission::transient(client.query(&sql, &[&after.0, &after.1])).await?;
+            rows.iter().try_for_each(|row| table.decrypt(client, row).map(drop))?;
+            let Some(last) = rows.get(VERIFIED_AT_ONCE - 1) else { break };
+            after = (last.try_get(key)?, last.try_get("kind")?);
+        }
     }
     Ok(())
 }

@@ -1,8 +1,5 @@
 //! `/dead-letters`: deliveries that are no longer retried.
 
-use std::sync::Arc;
-
-use axum::response::Response;
 use surehook_app::Page;
 use surehook_app::causes::{self, CauseGroup};
 use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
@@ -11,8 +8,7 @@ use surehook_app::replay::{self, BulkReplay, QueuedReplay, ReplayOptions, Replay
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
-use super::reply::with_document;
-use super::{Created, Problem, Reply, created, ok};
+use super::{Created, Reply, created, ok};
 
 define_routes!(list, list_causes, show, replay_one, dismiss_one, replay_many, preview_replay, dismiss_many);
 
@@ -32,10 +28,8 @@ async fn list_causes(Admin(app): Admin, _: Query<NoFilter>) -> Reply<Page<CauseG
 /// Show a dead letter with its body, attempts and diagnosis
 #[utoipa::path(get, path = "/dead-letters/{id}", params(("id" = Uuid, Path)),
     responses((status = 200, body = DeadLetterDetail)))]
-async fn show(Admin(app): Admin, Path(id): Path<Uuid>) -> Result<Response, Problem> {
-    let detail = dead_letters::show(&app, id).await?;
-    let memory = Arc::clone(&detail.memory);
-    Ok(with_document(detail, |detail| detail.body.as_mut(), memory))
+async fn show(Admin(app): Admin, Path(id): Path<Uuid>) -> Reply<DeadLetterDetail> {
+    ok(dead_letters::show(&app, id).await?)
 }
 
 /// Replay a dead letter

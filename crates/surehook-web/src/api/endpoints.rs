@@ -9,7 +9,6 @@ use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
     EndpointView, RemoveEndpoint, RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
-use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -51,10 +50,7 @@ struct TestEndpoint {
 #[utoipa::path(get, path = "/endpoints", params(Paged<EndpointQuery>),
     responses((status = 200, body = Page<EndpointView>)))]
 async fn list(caller: LogReader, Paged(query, page): Paged<EndpointQuery>) -> Reply<Page<EndpointView>> {
-    let key = |EndpointView { record, .. }: &EndpointView| {
-        (record.state == EndpointState::Removed, record.name.clone(), record.endpoint_id)
-    };
-    ok(page.slice(caller.endpoints(query).await?, key)?)
+    ok(caller.endpoints(query, page).await?)
 }
 
 /// Add an endpoint

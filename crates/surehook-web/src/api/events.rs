@@ -1,10 +1,6 @@
 //! `/events`: reads and publishes events.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use axum::http::{HeaderMap, HeaderValue};
-use axum::response::{IntoResponse as _, Response};
 use surehook_app::deliveries::progress::{CommitProgress, CommitQuery};
 use surehook_app::events::{EventDetail, EventQuery, EventView};
 use surehook_app::publish::{PublishEvent, PublishedEvent};
@@ -13,7 +9,6 @@ use surehook_app::{Caller, Page};
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, Paged, Path, Query};
-use super::reply::{View, with_document};
 use super::{Created, Problem, Reply, created, ok};
 
 define_routes!(list, show, show_progress, pull_events, publish);
@@ -30,10 +25,8 @@ async fn list(caller: Caller, Paged(query, page): Paged<EventQuery>) -> Reply<Pa
 ///
 /// Open to repository tokens.
 #[utoipa::path(get, path = "/events/{id}", params(("id" = Uuid, Path)), responses((status = 200, body = EventDetail)))]
-async fn show(caller: Caller, Path(id): Path<Uuid>) -> Result<Response, Problem> {
-    let detail = caller.event(id).await?;
-    let memory = Arc::clone(&detail.memory);
-    Ok(with_document(detail, |detail| Some(&mut detail.payload), memory))
+async fn show(caller: Caller, Path(id): Path<Uuid>) -> Reply<EventDetail> {
+    ok(caller.event(id).await?)
 }
 
 /// Show the state of a commit's webhooks and builds at each endpoint
@@ -55,13 +48,8 @@ async fn show_progress(
 /// Open to repository tokens.
 #[utoipa::path(get, path = "/repositories/{name}/events", params(("name" = String, Path), Query<PullQuery>),
     responses((status = 200, body = PulledEvents)))]
-async fn pull_events(
-    caller: Caller,
-    Path(name): Path<String>,
-    Query(query): Query<PullQuery>,
-) -> Result<Response, Problem> {
-    let page = caller.pull(&name, query).await?;
-    Ok((Extension(Arc::clone(&page.memory)), View(page)).into_response())
+async fn pull_events(caller: Caller, Path(name): Path<String>, Query(query): Query<PullQuery>) -> Reply<PulledEvents> {
+    ok(caller.pull(&name, query).await?)
 }
 
 /// Publish an event

@@ -13,12 +13,13 @@ use serde::de::DeserializeOwned;
 use surehook_app::access::LogReader;
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
+use surehook_outbox::internal::admission;
 use utoipa::ToSchema;
 
 use super::Problem;
 use super::json_check::check_object;
 use crate::WebState;
-use crate::large_bodies::UploadLimit;
+use crate::large_bodies::read_charged;
 
 /// Twice the largest event payload, to leave room for whitespace and escapes.
 const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -129,11 +130,11 @@ impl<T: DeserializeOwned, const BYTES_MAX: usize> FromRequest<WebState> for Body
     type Rejection = Problem;
 
     async fn from_request(request: Request, _: &WebState) -> Result<Self, Problem> {
-        let (head, body) = request.into_parts();
         let limit = BodyLimit { bytes_max: BYTES_MAX, timeout: BODY_TIMEOUT };
-        let body = UploadLimit::for_api(limit).read(body).await?.keep_with(&head.extensions);
+        let body = read_charged(limit, request.into_body()).await?;
         let body = if body.is_empty() { b"{}" } else { &body[..] };
-        check_object(body)?;
+        let values = check_object(body)?;
+        admission::charge_patiently(admission::cost(0, values)).await.map_err(AppError::from)?;
         let parsed = axum::Json::from_bytes(body);
         parsed.map(|json| Self(json.0)).map_err(|rejection| Problem::malformed(rejection.body_text()))
     }

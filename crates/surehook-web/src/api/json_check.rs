@@ -6,72 +6,86 @@ use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::Problem;
 
-/// Fails unless the body is a JSON object that PostgreSQL can store.
-pub(super) fn check_object(body: &[u8]) -> Result<(), Problem> {
+/// Fails unless the body is a JSON object that PostgreSQL can store. Returns the number of its values and field names.
+pub(super) fn check_object(body: &[u8]) -> Result<usize, Problem> {
     let problem = match serde_json::from_slice(body) {
         Err(error) => format!("The body is not valid JSON: {error}."),
         Ok(_) if !body.trim_ascii_start().starts_with(b"{") => "The body must be a JSON object.".into(),
-        Ok(ContainsNul(true)) => "The body contains \\u0000, which PostgreSQL cannot store.".into(),
-        Ok(ContainsNul(false)) => return Ok(()),
+        Ok(Contents { has_nul: true, .. }) => "The body contains \\u0000, which PostgreSQL cannot store.".into(),
+        Ok(Contents { values, .. }) => return Ok(values),
     };
     Err(Problem::malformed(problem))
 }
 
-/// Whether any string or field name of a value contains NUL.
-struct ContainsNul(bool);
+/// A summary of a value, with everything inside it.
+struct Contents {
+    /// Whether any string or field name contains NUL.
+    has_nul: bool,
+    values: usize,
+}
 
-struct NulSearch;
+struct ContentsVisitor;
 
-impl<'de> Deserialize<'de> for ContainsNul {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(NulSearch).map(Self)
+impl Contents {
+    const ONE: Self = Self { has_nul: false, values: 1 };
+
+    fn include(&mut self, part: Self) {
+        self.has_nul |= part.has_nul;
+        self.values += part.values;
     }
 }
 
-impl<'de> Visitor<'de> for NulSearch {
-    type Value = bool;
+impl<'de> Deserialize<'de> for Contents {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ContentsVisitor)
+    }
+}
+
+impl<'de> Visitor<'de> for ContentsVisitor {
+    type Value = Contents;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("any JSON value")
     }
 
-    fn visit_unit<E>(self) -> Result<bool, E> {
-        Ok(false)
+    fn visit_unit<E>(self) -> Result<Contents, E> {
+        Ok(Contents::ONE)
     }
 
-    fn visit_bool<E>(self, _: bool) -> Result<bool, E> {
-        Ok(false)
+    fn visit_bool<E>(self, _: bool) -> Result<Contents, E> {
+        Ok(Contents::ONE)
     }
 
-    fn visit_i64<E>(self, _: i64) -> Result<bool, E> {
-        Ok(false)
+    fn visit_i64<E>(self, _: i64) -> Result<Contents, E> {
+        Ok(Contents::ONE)
     }
 
-    fn visit_u64<E>(self, _: u64) -> Result<bool, E> {
-        Ok(false)
+    fn visit_u64<E>(self, _: u64) -> Result<Contents, E> {
+        Ok(Contents::ONE)
     }
 
-    fn visit_f64<E>(self, _: f64) -> Result<bool, E> {
-        Ok(false)
+    fn visit_f64<E>(self, _: f64) -> Result<Contents, E> {
+        Ok(Contents::ONE)
     }
 
-    fn visit_str<E>(self, text: &str) -> Result<bool, E> {
-        Ok(text.contains('\0'))
+    fn visit_str<E>(self, text: &str) -> Result<Contents, E> {
+        Ok(Contents { has_nul: text.contains('\0'), values: 1 })
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<bool, A::Error> {
-        let mut found = false;
-        while let Some(ContainsNul(in_item)) = items.next_element()? {
-            found |= in_item;
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Contents, A::Error> {
+        let mut contents = Contents::ONE;
+        while let Some(item) = items.next_element()? {
+            contents.include(item);
         }
-        Ok(found)
+        Ok(contents)
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<bool, A::Error> {
-        let mut found = false;
-        while let Some((ContainsNul(in_name), ContainsNul(in_value))) = fields.next_entry()? {
-            found |= in_name || in_value;
+    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<Contents, A::Error> {
+        let mut contents = Contents::ONE;
+        while let Some((name, value)) = fields.next_entry()? {
+            contents.include(name);
+            contents.include(value);
         }
-        Ok(found)
+        Ok(contents)
     }
 }

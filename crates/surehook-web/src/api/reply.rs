@@ -1,8 +1,5 @@
 //! Successful responses. Credentials are masked here, by field name, so that no handler can forget it.
 
-use std::sync::Arc;
-
-use axum::Extension;
 use axum::extract::Request;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
@@ -10,9 +7,7 @@ use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Map, Value};
 use surehook_app::mask::Mask;
-use surehook_core::model::json::{self, Document};
-use surehook_outbox::internal::memory::Reservation;
-use uuid::Uuid;
+use surehook_core::model::outline::Outline;
 
 use super::{Problem, REVEAL_HEADER};
 
@@ -34,9 +29,6 @@ const UNMASKED_FIELDS: [&str; 14] = [
     "runbook",
 ];
 
-/// Fields that hold an application's JSON.
-const DOCUMENT_FIELDS: [&str; 2] = ["payload", "body"];
-
 tokio::task_local! {
     static MASK: Mask;
 }
@@ -55,21 +47,6 @@ pub(super) fn created<T>(view: T) -> Created<T> {
     Ok((StatusCode::CREATED, View(view)))
 }
 
-/// Sends a view whose `document` may have many megabytes. It bypasses [`encode`], which would copy it several times.
-pub(super) fn with_document<T: Serialize>(
-    mut view: T,
-    document: impl FnOnce(&mut T) -> Option<&mut Document>,
-    memory: Arc<Reservation>,
-) -> Response {
-    let marker = Document::or_base64(format!("\"{}\"", Uuid::new_v4()).as_bytes());
-    let document = document(&mut view).map(|document| std::mem::replace(document, marker.clone()));
-    let body = encode(&view).map(|outline| match (outline.split_once(marker.as_str()), &document) {
-        (Some((before, after)), Some(document)) => [before, document.as_str(), after].concat(),
-        _ => outline.clone(),
-    });
-    (Extension(memory), respond(body)).into_response()
-}
-
 /// Applies the reveal header. It needs no permission, because only an administrator's views contain credentials.
 pub(super) async fn select_mask(request: Request, next: Next) -> Response {
     let reveals = request.headers().get(REVEAL_HEADER).is_some_and(|value| value == "true");
@@ -83,11 +60,11 @@ pub(super) fn mask() -> Mask {
 
 impl<T: Serialize> IntoResponse for View<T> {
     fn into_response(self) -> Response {
-        respond(encode(&self.0))
+        respond(encode(self.0))
     }
 }
 
-fn respond(body: serde_json::Result<String>) -> Response {
+fn respond(body: serde_json::Result<Vec<u8>>) -> Response {
     let headers = [
         (header::CONTENT_TYPE, "application/json"),
         (header::CACHE_CONTROL, "no-store"),
@@ -100,24 +77,14 @@ fn respond(body: serde_json::Result<String>) -> Response {
     }
 }
 
-/// Masking needs a [`Value`], which would round the numbers in documents, so an index stands for each meanwhile.
-fn encode(view: &impl Serialize) -> serde_json::Result<String> {
-    let mut documents = Vec::new();
-    let outline = json::replace_fields(&serde_json::to_string(view)?, &DOCUMENT_FIELDS, |value| {
-        if value.starts_with('"') {
-            return value.to_owned();
-        }
-        documents.push(value.to_owned());
-        (documents.len() - 1).to_string()
-    });
-    let mut outline: Value = serde_json::from_str(&outline)?;
+/// Holds at most two copies of the view at a time.
+fn encode(view: impl Serialize) -> serde_json::Result<Vec<u8>> {
+    let mut outline = Outline::of(&view)?;
+    drop(view);
     if mask() == Mask::Hide {
-        hide(&mut outline);
+        hide(&mut outline.tree);
     }
-    Ok(json::replace_fields(&outline.to_string(), &DOCUMENT_FIELDS, |value| {
-        let document = value.parse().ok().and_then(|index: usize| documents.get_mut(index));
-        document.map_or_else(|| value.to_owned(), std::mem::take)
-    }))
+    outline.to_bytes()
 }
 
 fn hide(value: &mut Value) {

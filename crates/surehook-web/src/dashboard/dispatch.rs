@@ -9,7 +9,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::header::LOCATION;
-use http::{Extensions, HeaderMap, Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use surehook_app::sessions::{self, Session};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::{BodyLimit, Slot};
@@ -19,7 +19,7 @@ use super::layout::{self, Screen};
 use super::params::Params;
 use super::visit::Visit;
 use super::{links, security};
-use crate::large_bodies::{UploadError, UploadLimit};
+use crate::large_bodies::{UploadError, read_charged};
 use crate::state::too_many_anonymous;
 use crate::{WebState, status_of};
 
@@ -97,7 +97,7 @@ impl Incoming {
         let query = parts.uri.query().unwrap_or_default().to_owned();
         let headers = parts.headers;
         let is_action = parts.method == Method::POST;
-        let reading = read_params(&query, body, session.map(|_| &parts.extensions));
+        let reading = read_params(&query, body, session.is_some());
         let params = match &_anonymous_slot {
             Some(slot) => slot.wait_for_client(reading).await.ok_or_else(|| busy(too_many_anonymous()))?,
             None => reading.await,
@@ -150,11 +150,12 @@ impl Incoming {
     }
 }
 
-/// `signed_in` has the extensions of a request with a session. Anonymous clients cannot take from the memory budget.
-async fn read_params(query: &str, body: Body, signed_in: Option<&Extensions>) -> Result<Params, (StatusCode, String)> {
-    let form = match signed_in {
-        Some(extensions) => UploadLimit::for_api(FORM_LIMIT).read(body).await.map(|form| form.keep_with(extensions)),
-        None => FORM_LIMIT.read(body).await.map_err(UploadError::Body),
+/// Anonymous clients cannot take a slot from the other requests.
+async fn read_params(query: &str, body: Body, is_signed_in: bool) -> Result<Params, (StatusCode, String)> {
+    let form = if is_signed_in {
+        read_charged(FORM_LIMIT, body).await
+    } else {
+        FORM_LIMIT.read(body).await.map_err(UploadError::Body)
     };
     let form = form.map_err(|error| (error.status(), error.to_string()))?;
     let encoded = [query.as_bytes(), b"&", &form].concat();

@@ -131,10 +131,16 @@ async fn update_selections(
 ) -> Result<Vec<ComparedRepository>, DatabaseError> {
     let format = forge.settings.kind;
     let event = Relayed::pull_request(format);
-    let mut selecting = endpoints::list(&app.database, false).await?;
-    selecting.retain(|endpoint| {
-        relayed_events(endpoint).is_some_and(|(forge, names)| forge == format && names.contains(&event.name()))
-    });
+    // The id and the last change of each endpoint that selects them.
+    let mut selecting = Vec::new();
+    for batch in endpoints::all_batches(&app.database, false).await? {
+        for endpoint in batch.read(&app.database, endpoints::EndpointColumns::Subscription).await? {
+            if relayed_events(&endpoint).is_some_and(|(forge, names)| forge == format && names.contains(&event.name()))
+            {
+                selecting.push((endpoint.endpoint_id, endpoint.updated_at));
+            }
+        }
+    }
     let session = app.database.session().await?;
     let repositories = if selecting.is_empty() {
         Vec::new()
@@ -142,12 +148,12 @@ async fn update_selections(
         comparisons::repositories(&session, run.connection_id, &event.event_type()).await?
     };
     let matching = BTreeSet::from_iter(repositories.iter().flat_map(|repository| repository.endpoint_ids.clone()));
-    selecting.retain(|endpoint| matching.contains(&endpoint.endpoint_id));
-    let selections = BTreeMap::from_iter(selecting.iter().map(|endpoint| {
+    selecting.retain(|(endpoint_id, _)| matching.contains(endpoint_id));
+    let selections = BTreeMap::from_iter(selecting.into_iter().map(|(endpoint_id, updated_at)| {
         // A stored time is in the future after the database's clock was set back.
-        let since = run.selections.get(&endpoint.endpoint_id).map(|since| run.started_at.min(*since));
+        let since = run.selections.get(&endpoint_id).map(|since| run.started_at.min(*since));
         // The change that made it select them was its last one at the latest.
-        (endpoint.endpoint_id, since.unwrap_or(endpoint.updated_at.max(run.tracked_since)))
+        (endpoint_id, since.unwrap_or(updated_at.max(run.tracked_since)))
     }));
     if selections != run.selections {
         comparisons::save_selections(&session, run.connection_id, &selections).await?;

@@ -12,6 +12,7 @@ use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal::admission;
 use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::forges::{self, members};
 use surehook_store::remotes::secrets::{self, SecretKind};
@@ -75,7 +76,7 @@ impl Poller {
         reservation: Option<Reservation>,
     ) -> Result<Result<Synced, PollError>, DatabaseError> {
         let mut requests = 0;
-        let synced = self.sync(remote, mode, &mut requests).await;
+        let synced = admission::exempt(self.sync(remote, mode, &mut requests)).await;
         let database = &self.storage.database;
         if let Some(connection_id) = remote.connection_id {
             let session = database.session().await?;

@@ -1,6 +1,8 @@
 //! Glob patterns for refs and paths. As in Git's refspecs and pathspecs, `*` also matches `/`.
 
-use globset::{GlobBuilder, GlobMatcher};
+use std::sync::OnceLock;
+
+use globset::{Glob, GlobBuilder, GlobMatcher};
 use serde::{Deserialize, Serialize};
 
 use crate::message;
@@ -13,7 +15,9 @@ const PATTERN_BYTES_MAX: usize = 1024;
 #[serde(try_from = "String", into = "String")]
 pub struct Pattern {
     is_exclusion: bool,
-    matcher: GlobMatcher,
+    glob: String,
+    /// Compiled when it is first needed, because that can take a hundred times the size of the text.
+    matcher: OnceLock<Option<GlobMatcher>>,
 }
 
 impl Pattern {
@@ -62,7 +66,7 @@ impl Pattern {
 
     /// The text without the `!` of an exclusion.
     pub(super) fn glob(&self) -> &str {
-        self.matcher.glob().glob()
+        &self.glob
     }
 
     /// Matches the directories that the glob descends through. A change of one, as a submodule or a symbolic link, can
@@ -79,7 +83,13 @@ impl Pattern {
     }
 
     pub(super) fn matches(&self, name: &str) -> bool {
-        self.matcher.is_match(name)
+        let Some(wildcard_at) = self.glob.find(['*', '?', '[', '{', '\\']) else { return name == self.glob };
+        // `a/**` must be left to the matcher, however it treats the slash.
+        if !name.starts_with(self.glob[..wildcard_at].trim_end_matches('/')) {
+            return false;
+        }
+        let matcher = self.matcher.get_or_init(|| Some(parse(&self.glob).ok()?.compile_matcher()));
+        matcher.as_ref().is_some_and(|matcher| matcher.is_match(name))
     }
 
     /// Whether the glob matches `name` or a directory that contains it.
@@ -111,9 +121,13 @@ impl Pattern {
         if glob.len() > PATTERN_BYTES_MAX {
             return Err(format!("the pattern is longer than {PATTERN_BYTES_MAX} bytes"));
         }
-        let glob = GlobBuilder::new(glob).empty_alternates(true).build().map_err(|error| error.kind().to_string())?;
-        Ok(Self { is_exclusion, matcher: glob.compile_matcher() })
+        parse(glob)?;
+        Ok(Self { is_exclusion, glob: glob.to_owned(), matcher: OnceLock::new() })
     }
+}
+
+fn parse(glob: &str) -> Result<Glob, String> {
+    GlobBuilder::new(glob).empty_alternates(true).build().map_err(|error| error.kind().to_string())
 }
 
 /// A directory in a path pattern.
@@ -143,7 +157,7 @@ fn alternatives(glob: &str) -> Vec<String> {
 
 impl std::fmt::Display for Pattern {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{}{}", if self.is_exclusion { "!" } else { "" }, self.matcher.glob())
+        write!(formatter, "{}{}", if self.is_exclusion { "!" } else { "" }, self.glob)
     }
 }
 
@@ -179,4 +193,23 @@ fn check_not_a_list(glob: &str) -> Result<(), String> {
         return Err("repeat the option or write {a,b} for several patterns; [,] and [|] match those characters".into());
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_as_its_compiled_glob_does_and_is_compiled_only_if_needed() {
+        let names = ["", "a", "a/", "a/b", "a/b/c", "ab", "a,b", "a]", "a*", "b", "b/a", "é/b"];
+        for glob in ["a", "a/b", "a/**", "a/**/c", "**/a", "a*", "a?", "a{,b}", "a[b]", "a\\*", "a,b", "a]", "é/*"] {
+            let pattern = Pattern::new(false, glob).unwrap();
+            let matcher = parse(glob).unwrap().compile_matcher();
+            for name in names {
+                assert_eq!(pattern.matches(name), matcher.is_match(name), "{glob} {name}");
+            }
+        }
+        let pattern = Pattern::new(false, "release/*").unwrap();
+        assert!(!pattern.matches("main") && pattern.matcher.get().is_none());
+    }
 }

@@ -67,6 +67,14 @@ pub(crate) struct TlsSettings {
     pub(crate) client_identity: Option<Arc<ClientIdentity>>,
 }
 
+impl TlsSettings {
+    /// The size of its certificates.
+    pub(crate) fn bytes(&self) -> usize {
+        let chain_bytes = self.client_identity.as_ref().map_or(0, |identity| identity.certificate.len());
+        self.ca_certificates.as_deref().map_or(0, str::len) + chain_bytes
+    }
+}
+
 impl std::hash::Hash for Origin {
     /// The certificates are too long to hash on every request.
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {

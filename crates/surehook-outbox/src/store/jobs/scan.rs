@@ -6,6 +6,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::fragments;
+use crate::model::admission;
 use crate::model::memory::{Reservation, Share};
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
 use crate::store::bodies::length;
@@ -119,10 +120,11 @@ impl<'a> Scanner<'a> {
         ordering_key: &str,
         after: Cursor,
     ) -> Result<Page, DatabaseError> {
-        let (rows, _memory) = self.read(transaction, ordering_key, after).await?;
+        let (rows, _memory) = admission::exempt(self.read(transaction, ordering_key, after)).await?;
         let events = rows.iter().map_while(|row| read_event(row).transpose()).collect::<Result<Vec<_>, _>>()?;
         let subscriptions = std::slice::from_ref(&self.subscription);
-        let decisions = self.router.route_within(transaction, &events, subscriptions, PAGE_BYTES).await?;
+        let decisions =
+            admission::transient(self.router.route_within(transaction, &events, subscriptions, PAGE_BYTES)).await?;
         if decisions.is_empty() != rows.is_empty() || decisions.iter().any(|decisions| decisions.len() != 1) {
             return Err(DatabaseError::Unsuitable("the router did not return one decision per event".into()));
         }

@@ -20,8 +20,7 @@ pub(super) fn routes() -> Routes {
 
 /// Shows a dead letter that has outlived its delivery.
 pub(super) async fn show_retained(visit: &Visit) -> PageResult {
-    let DeadLetterDetail { letter, body, diagnosis, memory: _memory, .. } =
-        dead_letters::show(visit.admin()?, visit.id()?).await?;
+    let DeadLetterDetail { letter, body, diagnosis, .. } = dead_letters::show(visit.admin()?, visit.id()?).await?;
     let screen = Screen::new(format!("Delivery to {}", letter.endpoint_name))
         .parent("dead-letters", "Dead letters")
         .subtitle("Its attempts are older than the retention period.");

@@ -68,7 +68,7 @@ async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
 
 async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
-    let EventDetail { event, payload, memory: _memory, .. } = visit.caller().event(visit.id()?).await?;
+    let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
     let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
     let screen = Screen::new(status::title(&event.aggregate_name, &event.push, &event.event_type))
         .parent("events", "Events")

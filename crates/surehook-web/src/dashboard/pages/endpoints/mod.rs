@@ -41,33 +41,39 @@ pub(super) fn dead_letters_link(name: &str) -> Markup {
 }
 
 async fn list(visit: Visit) -> PageResult {
-    let mut endpoints = endpoints::list(visit.admin()?, false).await?;
+    let owner = visit.params().optional("owner");
+    let wanted = visit.params().text("match");
+    let mut has_endpoints = false;
+    let mut has_owners = false;
+    let mut rows = Vec::new();
+    endpoints::for_each(visit.admin()?, |endpoint| {
+        has_endpoints = true;
+        has_owners |= endpoint.record.options.owner.is_some();
+        let state = summary(endpoint.health, &endpoint.problems);
+        let text = format!("{} {} {state}", endpoint.record.name, endpoint.scope());
+        let is_of_owner = owner.is_none() || endpoint.record.options.owner == owner;
+        if is_of_owner && text.to_lowercase().contains(&wanted.to_lowercase()) {
+            rows.push(row(&endpoint));
+        }
+    })
+    .await?;
     let screen = Screen::new("Endpoints")
         .subtitle("The URLs that receive webhooks.")
         .actions(html! { a.button.primary href="add-endpoint" { "Add endpoint" } });
-    if endpoints.is_empty() {
+    if !has_endpoints {
         let advice =
             html! { p { "Add your CI server's webhook URL. It then receives every push, signed and in order." } };
         return Ok(screen.show_live(ui::empty("No endpoints yet", advice)));
     }
-    let has_owners = endpoints.iter().any(|endpoint| endpoint.record.options.owner.is_some());
-    let owner = visit.params().optional("owner");
-    endpoints.retain(|endpoint| owner.is_none() || endpoint.record.options.owner == owner);
-    let wanted = visit.params().text("match");
-    endpoints.retain(|endpoint| {
-        let state = summary(endpoint.health, &endpoint.problems);
-        let text = format!("{} {} {state}", endpoint.record.name, endpoint.scope());
-        text.to_lowercase().contains(&wanted.to_lowercase())
-    });
     Ok(screen.show_live(html! {
         (visit.filters(html! {
             (Field::new("match", "Name, repository or health").input(wanted))
             @if has_owners { (Field::new("owner", "Owner").input(visit.params().text("owner"))) }
         }))
-        @if endpoints.is_empty() {
+        @if rows.is_empty() {
             (ui::empty("No matching endpoints", html! { p { "Change or clear the filter." } }))
         } @else {
-            (table(&endpoints))
+            (table_of(&rows))
         }
     }))
 }
@@ -152,29 +158,34 @@ fn problems(endpoint: &EndpointView) -> Markup {
 }
 
 pub(super) fn table(endpoints: &[EndpointView]) -> Markup {
-    let rows = html! {
-        @for endpoint in endpoints {
-            @let record = &endpoint.record;
-            tr data-key=(record.endpoint_id) {
-                td {
-                    a.row-link href=(links::endpoint(record.endpoint_id)) { (record.name) }
-                    small { (Mask::Hide.url(&record.url)) }
-                    @if let Some(owner) = &record.options.owner { small { "Owner: " (owner) } }
-                }
-                (health::cell(endpoint.health, &endpoint.problems))
-                td { (scope_summary(&endpoint.scopes())) }
-                td { (record.format) }
-                td { (ui::number(endpoint.pending)) }
-                td { (ui::number(endpoint.dead_letters)) }
-                td { (ui::time_or(record.last_success_at, "Never")) }
-            }
-        }
-    };
+    table_of(&Vec::from_iter(endpoints.iter().map(row)))
+}
+
+fn table_of(rows: &[Markup]) -> Markup {
     ui::table(
         "Endpoints",
         &["Endpoint", "Health", "Receives", "Format", "Pending", "Dead letters", "Last success"],
-        rows,
+        html! { @for row in rows { (row) } },
     )
+}
+
+fn row(endpoint: &EndpointView) -> Markup {
+    let record = &endpoint.record;
+    html! {
+        tr data-key=(record.endpoint_id) {
+            td {
+                a.row-link href=(links::endpoint(record.endpoint_id)) { (record.name) }
+                small { (Mask::Hide.url(&record.url)) }
+                @if let Some(owner) = &record.options.owner { small { "Owner: " (owner) } }
+            }
+            (health::cell(endpoint.health, &endpoint.problems))
+            td { (scope_summary(&endpoint.scopes())) }
+            td { (record.format) }
+            td { (ui::number(endpoint.pending)) }
+            td { (ui::number(endpoint.dead_letters)) }
+            td { (ui::time_or(record.last_success_at, "Never")) }
+        }
+    }
 }
 
 fn scope_summary(scopes: &[String]) -> Markup {

@@ -1,0 +1,71 @@
+//! Lists and health checks with many endpoints, or with large ones.
+
+use surehook_app::endpoints::{self, EndpointQuery};
+use surehook_app::{PageRequest, overview};
+use surehook_outbox::internal::endpoints::{EndpointColumns, all_batches};
+use surehook_store::scopes;
+use surehook_test_app::TestApp;
+
+const COUNT: i64 = 100;
+
+/// The URL gets no request, because no worker runs.
+async fn add_endpoints(test: &TestApp, event_types: &str) {
+    test.execute(&format!(
+        "INSERT INTO endpoints (name, url, secret, allow_private, aggregate_group, event_types, updated_at)
+         SELECT 'e' || lpad(n::text, 3, '0'), 'http://127.0.0.1:1/', 's', true, 'team', {event_types}, '2000-01-01'
+           FROM generate_series(1, {COUNT}) AS n"
+    ))
+    .await;
+}
+
+#[tokio::test]
+async fn every_endpoint_is_listed_once_and_in_order_across_batches_and_pages() {
+    let test = TestApp::new().await;
+    add_endpoints(&test, "ARRAY[repeat('x', 100000)]").await;
+    assert_eq!(all_batches(&test.database, false).await.unwrap().len(), 3);
+    let expected = Vec::from_iter((1..=COUNT).map(|number| format!("e{number:03}")));
+
+    let mut paged = Vec::new();
+    let mut page = PageRequest::first(60);
+    loop {
+        let listed = endpoints::list_page(&test.app, EndpointQuery::default(), page.clone()).await.unwrap();
+        paged.extend(listed.items.into_iter().map(|endpoint| endpoint.record.name));
+        page.cursor = listed.next_cursor;
+        if page.cursor.is_none() {
+            break;
+        }
+    }
+    assert_eq!(paged, expected);
+    let mut visited = Vec::new();
+    endpoints::for_each(&test.app, |endpoint| visited.push(endpoint.record.name)).await.unwrap();
+    assert_eq!(visited, expected);
+    let summaries = overview::show(&test.app).await.unwrap().endpoints;
+    assert_eq!(Vec::from_iter(summaries.into_iter().map(|endpoint| endpoint.name)), expected);
+}
+
+#[tokio::test]
+async fn endpoints_that_share_a_scope_and_a_branch_share_the_reads_of_its_refs() {
+    let test = TestApp::new().await;
+    test.create_repository("first").await;
+    add_endpoints(&test, "NULL").await;
+    test.execute(&format!(
+        r"INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
+          SELECT gen_random_uuid(), 'team/r' || n, storage_id, ('/team/' || n)::bytea, 'imported', 'active', 'sha1'
+            FROM repositories, generate_series(1, {COUNT}) AS n;
+          INSERT INTO repository_refs (repository_id, ref, value)
+          SELECT repository_id, 'refs/heads/main', decode(repeat('ab', 20), 'hex') FROM repositories"
+    ))
+    .await;
+    let batch = all_batches(&test.database, false).await.unwrap().remove(0);
+    let all = batch.read(&test.database, EndpointColumns::Subscription).await.unwrap();
+
+    let mut session = test.database.session().await.unwrap();
+    let transaction = session.transaction().await.unwrap();
+    for (branch, expected) in [("refs/heads/main", 0), ("refs/heads/missing", all.len())] {
+        let named = Vec::from_iter(all.iter().map(|endpoint| (endpoint, vec![branch.to_owned()])));
+        assert_eq!(scopes::without_branches(&transaction, &named).await.unwrap().len(), expected, "{branch}");
+    }
+    let sql = "SELECT seq_scan + idx_scan FROM pg_stat_xact_user_tables WHERE relname = 'repository_refs'";
+    let scans: i64 = transaction.query_one(sql, &[]).await.unwrap().get(0);
+    assert!((COUNT..10 * COUNT).contains(&scans), "{scans} scans");
+}
