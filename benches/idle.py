@@ -22,14 +22,15 @@ REPOSITORIES = 5
 SETTLE_S = 30
 MEASURE_S = 60
 TARGET_PER_S = 5
-# It runs in another database, and so does not count itself.
-TRANSACTIONS = "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = 'surehook'"
+TRANSACTIONS = "xact_commit + xact_rollback"
 
 
-def transactions(data: Path) -> int:
+def statistic(data: Path, expression: str) -> int:
+    """A value of `pg_stat_database`. The query runs in another database, and so does not count itself."""
+    query = f"SELECT {expression} FROM pg_stat_database WHERE datname = 'surehook'"
     program = Path((data / "postgres/postmaster.opts").read_text().partition(' "')[0]).with_name("psql")
     directory = (data / "postgres/postmaster.pid").read_text().splitlines()[4]
-    return int(run(program, "-XAt", "--host", directory, "--username=surehook", "-c", TRANSACTIONS, "postgres"))
+    return int(run(program, "-XAt", "--host", directory, "--username=surehook", "-c", query, "postgres"))
 
 
 def measure(servers: Servers, settle_s: float, measure_s: float) -> None:
@@ -39,12 +40,12 @@ def measure(servers: Servers, settle_s: float, measure_s: float) -> None:
         # Nothing is pushed, so this URL gets no request.
         servers.surehook("endpoint", "add", name, "--repo", name, "--url", f"{servers.url}/unused", "--allow-private")
     time.sleep(settle_s)
-    before = transactions(servers.root / "data")
+    before = statistic(servers.root / "data", TRANSACTIONS)
     cpu_before = servers.cpu_seconds()
     start = time.monotonic()
     time.sleep(measure_s)
     cpu_after = servers.cpu_seconds()
-    after = transactions(servers.root / "data")
+    after = statistic(servers.root / "data", TRANSACTIONS)
     seconds = time.monotonic() - start
     rate = (after - before) / seconds
     own, database, _ = (100 * (end - begin) / seconds for begin, end in zip(cpu_before, cpu_after, strict=True))

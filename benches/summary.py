@@ -112,6 +112,7 @@ PARTS: dict[str, Callable[[Programs], list[str]]] = {
     "latency": latency,
     "backlogs": backlogs,
     "idle": lambda programs: programs.script("idle.py"),
+    "idle-rows": lambda programs: programs.script("idle_rows.py"),
     "scoped": scoped,
     "waiting": waiting,
 }

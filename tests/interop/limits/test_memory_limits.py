@@ -169,3 +169,24 @@ def test_a_client_that_stops_reading_loses_its_memory(api, connection, limit):
     assert api("GET", path)["payload_bytes"] == HOOK_BYTES
     with pytest.raises(IncompleteRead):
         response_of(stalled)
+
+
+@covers("Memory for one request")
+@pytest.mark.parametrize("start,item,end", [("a = [", '"a",', "]"), ("a = [", "{a=1},", "]"), ("#", "\n", "")])
+def test_a_manifest_of_tiny_values_is_not_parsed(api, limit, start, item, end):
+    manifest = start + item * ((LIMITS["Manifest"] - 100) // len(item)) + end
+    response = api.send("POST", "/manifest/apply", {"manifest": manifest, "offline": True})
+    response.assert_problem(422)
+    assert f"more than {limit // MIB} MiB" in response.json["detail"]
+
+
+def test_a_route_that_declares_nothing_is_bounded(surehook, api):
+    """No code of the audit log knows about memory."""
+    add = f"""INSERT INTO audit_log (actor, channel, action, target, details)
+              SELECT 'test', 'api', 'large', '', jsonb_build_object('text', repeat('x', {MIB})) FROM generate_series(1, 600)"""
+    run(["psql", database_url(surehook), "-c", add])
+    try:
+        api.send("GET", "/audit?limit=600").assert_problem(422)
+        assert together(*[lambda: len(api.items("/audit?limit=10"))] * 32) == [10] * 32
+    finally:
+        run(["psql", database_url(surehook), "-c", "DELETE FROM audit_log WHERE action = 'large'"])
