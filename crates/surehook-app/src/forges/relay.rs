@@ -126,12 +126,7 @@ impl ConnectionHook {
         let mirror = mirror_of(&session, id, request.subject.as_ref()).await?;
         if let Some(upstream_id) = upstream_id {
             // Before the poll is triggered, so that it finds the update and its account.
-            if let Some(push) = &request.push {
-                let is_identified = mirror.as_ref().is_some_and(|mirror| mirror.is_certain);
-                push_hooks::record(&session, id, upstream_id, push, is_identified).await?;
-            } else if request.pull.is_some() {
-                silence::expect(&session, id, &[HookTopic::PullRequest]).await?;
-            }
+            note_contents(&session, id, upstream_id, mirror.as_ref(), &request).await?;
         }
         if let Some(is_from_organization) = request.is_from_organization {
             let is_from_own_app = request.is_from_app && forges::credentials::app_id(&session, id).await?.is_some();
@@ -203,6 +198,23 @@ impl Target {
         enqueue_routed(transaction, router, &[event], &[]).await?;
         Ok(true)
     }
+}
+
+/// Stores a ref update with its account, and what the webhook is shown to subscribe to.
+async fn note_contents(
+    client: &impl Sql,
+    connection_id: Uuid,
+    upstream_id: i64,
+    mirror: Option<&Mirror>,
+    request: &ReceivedHook<'_>,
+) -> Result<(), DatabaseError> {
+    if let Some(push) = &request.push {
+        let is_identified = mirror.is_some_and(|mirror| mirror.is_certain);
+        push_hooks::record(client, connection_id, upstream_id, push, is_identified).await?;
+    } else if request.pull.is_some() {
+        silence::expect(client, connection_id, &[HookTopic::PullRequest]).await?;
+    }
+    Ok(())
 }
 
 /// Whether a webhook reports a change of a pull request that must not be sent. Otherwise it stores the new state.
