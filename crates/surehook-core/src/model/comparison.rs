@@ -164,7 +164,7 @@ impl PullComparison<'_> {
     }
 }
 
-/// Judges an entry in a list. `state` is `None` if the list omits the head.
+/// Judges an entry in a list.
 pub fn judge_listed(
     recorded: Option<&RecordedPull>,
     updated_at: Timestamp,
@@ -173,7 +173,8 @@ pub fn judge_listed(
     let Some(recorded) = recorded else { return ListedVerdict::Changed };
     let updated_at = updated_at.max(recorded.state.updated_at);
     let is_compared = recorded.compared_until.is_some_and(|until| until >= updated_at);
-    match state {
+    // Some searches omit the head, and then only the time shows a push.
+    match state.filter(|state| !state.is_open || !state.head.is_empty()) {
         Some(state) if recorded.covers(state) && recorded.compared_until.is_some() => ListedVerdict::Known,
         Some(state) if recorded.covers(state) => ListedVerdict::Changed,
         Some(_) if is_compared || updated_at == recorded.state.updated_at => ListedVerdict::Undated,

@@ -113,7 +113,7 @@ fn a_listed_head_that_differs_counts_whatever_its_time() {
     use ListedVerdict::{Changed, Known, Undated};
     let relayed = stored(Hook, open("a", 20));
     let compared = relayed.clone().map(|pull| RecordedPull { compared_until: Some(at(30)), ..pull });
-    for (case, recorded, listed, has_head, expected) in [
+    for (case, recorded, listed, has_state, expected) in [
         ("never seen", &None, open("a", 20), true, Changed),
         ("not confirmed", &relayed, open("a", 20), true, Changed),
         ("a comment", &compared, open("a", 40), true, Known),
@@ -121,11 +121,11 @@ fn a_listed_head_that_differs_counts_whatever_its_time() {
         ("a push soon after a comment", &compared, open("b", 30), true, Undated),
         ("a push soon after its webhook", &relayed, open("b", 20), true, Undated),
         ("a stale list", &compared, open("b", 10), true, Known),
-        ("a deleted fork", &compared, open("", 40), true, Known),
-        ("the same time", &compared, open("", 30), false, Known),
-        ("a later time", &compared, open("", 40), false, Changed),
+        ("no head, and the same time", &compared, open("", 30), true, Known),
+        ("no head, and a later time", &compared, open("", 40), true, Changed),
+        ("only a time", &compared, open("", 40), false, Changed),
     ] {
-        let state = has_head.then_some(&listed);
+        let state = has_state.then_some(&listed);
         assert_eq!(judge_listed(recorded.as_ref(), listed.updated_at, state), expected, "{case}");
     }
 }
