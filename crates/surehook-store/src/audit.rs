@@ -83,19 +83,16 @@ pub async fn finish(
 
 /// Removes the host of an endpoint's URL from its entries. Those have only its name, which other endpoints can have had
 /// before or after it, so the removals of that name bound them.
-pub async fn erase_endpoint_host(database: &Database, endpoint_id: Uuid) -> Result<(), DatabaseError> {
+pub async fn erase_endpoint_host(database: &Database, name: &str, created_at: Timestamp) -> Result<(), DatabaseError> {
     let sql = "
         WITH lifetime AS (
-            SELECT e.name, max(r.occurred_at) FILTER (WHERE r.occurred_at < e.created_at) AS since,
-                   min(r.occurred_at) FILTER (WHERE r.occurred_at > e.created_at) AS until
-              FROM endpoints AS e
-              LEFT JOIN audit_log AS r ON r.action = 'endpoint.remove' AND r.target = e.name AND r.outcome = 'succeeded'
-             WHERE e.endpoint_id = $1 GROUP BY e.name
+            SELECT max(occurred_at) FILTER (WHERE occurred_at < $2) AS since, min(occurred_at) FILTER (WHERE occurred_at > $2) AS until
+              FROM audit_log WHERE action = 'endpoint.remove' AND target = $1 AND outcome = 'succeeded'
         )
         UPDATE audit_log AS a SET details = a.details - 'host' FROM lifetime AS l
-         WHERE a.action IN ('endpoint.create', 'endpoint.update') AND a.target = l.name AND a.details ? 'host'
+         WHERE a.action IN ('endpoint.create', 'endpoint.update') AND a.target = $1 AND a.details ? 'host'
            AND a.occurred_at BETWEEN coalesce(l.since, '-infinity') AND coalesce(l.until, 'infinity')";
-    database.session().await?.execute(sql, &[&endpoint_id]).await.map(drop)
+    database.session().await?.execute(sql, &[&name, &created_at]).await.map(drop)
 }
 
 /// Lists entries, newest first.

@@ -66,14 +66,14 @@ pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> 
 
 /// Removes an endpoint unless it is removed already, and starts or continues its purge. May be repeated.
 pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
-    let StoredEndpoint { endpoint_id, name, .. } = find_including_removed(app, name).await?;
+    let StoredEndpoint { endpoint_id, name, created_at, .. } = find_including_removed(app, name).await?;
     let database = &app.database;
     let change = async {
         let (_, cancelled) = endpoints::remove(database, &endpoint_id.to_string()).await?;
-        audit::erase_endpoint_host(database, endpoint_id).await?;
+        audit::erase_endpoint_host(database, &name, created_at).await?;
         Ok::<_, AppError>((cancelled, purges::start(database, endpoint_id).await?))
     };
-    let (cancelled, job) = app.audited("endpoint.remove", name, json!({ "purge": true }), change).await?;
+    let (cancelled, job) = app.audited("endpoint.remove", &name, json!({ "purge": true }), change).await?;
 
     let endpoint = endpoints::find_by_id(&database.session().await?, endpoint_id).await?;
     let mut erases = Vec::from(ERASES.map(String::from));
