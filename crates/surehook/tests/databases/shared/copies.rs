@@ -67,12 +67,11 @@ async fn a_paused_copy_sends_nothing_until_it_is_resumed() {
     // Only a process without a worker sets this time.
     let is_checked = "SELECT count(partitions_checked_at) FROM outbox_retention";
     let outbox = Outbox::builder(&copy.database_url).connect().await.unwrap();
-    let embedded = outbox.worker().start().await.unwrap();
+    let embedded = outbox.worker().without_retention().start().await.unwrap();
     copy.until("the library's sweep", is_checked).await;
     embedded.stop().await;
-    execute(&copy, "UPDATE outbox_retention SET partitions_checked_at = NULL").await;
     let _worker = copy.worker();
-    copy.until("the worker's sweep", is_checked).await;
+    assert_mentions(&copy.log(), &["this installation is paused"]);
     assert_eq!(copy.count("SELECT count(*) FROM outbox_staged_events").await, 1);
     assert!(receiver.requests().is_empty());
 
