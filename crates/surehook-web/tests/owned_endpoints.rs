@@ -194,7 +194,9 @@ async fn the_dashboard_sets_and_shows_the_owner() {
     let app = Application::new().await;
     let browser = Browser::sign_in(&app.test).await;
     let url = app.receiver.url("/{{total}}");
-    let form = format!("name=hook&repository=acme/*&url={url}&allow_private=on&owner=%3Cacme%3E");
+    let page = browser.page("/-/add-endpoint").await;
+    let csrf = page.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
+    let form = format!("csrf={csrf}&name=hook&repository=acme/*&url={url}&allow_private=on&owner=%3Cacme%3E");
     browser.submit("/-/add-endpoint", &form).await;
     for path in ["/-/endpoints", "/-/endpoints/hook", "/-/endpoints/hook/edit"] {
         let page = browser.page(path).await;

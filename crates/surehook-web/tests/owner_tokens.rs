@@ -144,7 +144,7 @@ async fn the_records_of_others_look_like_missing_ones() {
     // A name takes precedence over an id, which must not decide whose delivery this is.
     let delivery = shop.failed("globex-hook", "delivery_id").await;
     let endpoint = shop.failed("globex-hook", "endpoint_id").await;
-    shop.test.add_endpoint(&endpoint, "http://127.0.0.1:1/", json!({ "owner": "acme", "repository": "*" })).await;
+    shop.test.execute(&format!("UPDATE endpoints SET name = '{endpoint}' WHERE name = 'acme-hook'")).await;
     assert_eq!(shop.get(&shop.acme, &format!("deliveries/{delivery}")).await["status"], 404);
 }
 

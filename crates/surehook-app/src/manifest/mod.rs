@@ -103,8 +103,8 @@ pub struct SettingDifference {
     pub key: String,
     pub old: Option<String>,
     pub new: Option<String>,
-    /// Where the new value comes from, as `env:VARIABLE` or `file:PATH`. Null if it is in the manifest.
-    #[serde(default)]
+    /// Where the new value comes from, as `env:VARIABLE` or `file:PATH`. Absent if it is in the manifest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reference: Option<String>,
 }
 

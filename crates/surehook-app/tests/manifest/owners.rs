@@ -45,9 +45,11 @@ async fn a_manifest_gives_an_owner_but_never_takes_it_away() {
     let owned = format!("{table}owner = 'acme'");
     assert_eq!(changes(&site.apply(&owned, json!({})).await), ["update endpoint hook"]);
 
-    for manifest in [owned.as_str(), table.as_str(), ""] {
+    for manifest in [&owned, &table] {
         assert_eq!(site.apply(manifest, json!({ "prune": true })).await["changes"], json!([]), "{manifest}");
     }
+    let without_it = table.replace("endpoints.hook", "endpoints.other");
+    assert_eq!(changes(&site.apply(&without_it, json!({ "prune": true })).await), ["create endpoint other"]);
     let error = site.failure(&format!("{table}owner = 'globex'"), json!({ "dry_run": true })).await;
     assert!(error.starts_with("line 5: endpoint hook: owner cannot be changed"), "{error}");
     assert_eq!(site.exported_tables().await["endpoints"]["hook"]["owner"], "acme");
