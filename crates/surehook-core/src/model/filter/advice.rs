@@ -68,9 +68,9 @@ impl RefFilter {
         lists.into_iter().flat_map(move |(option, patterns, prefix)| {
             patterns.iter().map(move |pattern| {
                 let name = sample(pattern);
-                let siblings = patterns.iter().filter(|other| other.matches(&name));
+                let siblings = exclusions(patterns).filter(|other| other.matches(&name));
                 let full_name = format!("{prefix}{name}");
-                let covering = siblings.chain(self.refs.iter().filter(|other| other.covers(&full_name)));
+                let covering = siblings.chain(exclusions(&self.refs).filter(|other| other.covers(&full_name)));
                 (option, pattern, impossible_ref(option, pattern).or_else(|| overridden(option, pattern, covering)))
             })
         })
@@ -109,7 +109,7 @@ impl PushFilter {
 
     fn overridden_path(&self, pattern: &Pattern) -> Option<Message> {
         let path = sample(pattern);
-        overridden(Setting::Paths, pattern, self.paths.iter().filter(|other| other.covers(&path)))
+        overridden(Setting::Paths, pattern, exclusions(&self.paths).filter(|other| other.covers(&path)))
     }
 }
 
@@ -178,13 +178,21 @@ fn impossible_ref(option: Setting, pattern: &Pattern) -> Option<Message> {
     is_impossible.then(|| message![given(option, pattern), " never matches, because Git allows no such ref name."])
 }
 
-/// `covering` are the patterns that match everything that `pattern` matches.
+/// Only these can override another pattern. Matching the others too would compile them all.
+fn exclusions(patterns: &[Pattern]) -> impl Iterator<Item = &Pattern> {
+    patterns.iter().filter(|pattern| pattern.is_exclusion())
+}
+
+/// `covering` are the exclusions that match everything that `pattern` matches.
 fn overridden<'a>(
     option: Setting,
     pattern: &Pattern,
     mut covering: impl Iterator<Item = &'a Pattern>,
 ) -> Option<Message> {
-    let exclusion = covering.find(|other| other.is_exclusion()).filter(|_| !pattern.is_exclusion())?;
+    if pattern.is_exclusion() {
+        return None;
+    }
+    let exclusion = covering.next()?;
     Some(message![
         given(option, pattern),
         format!(" never selects anything, because the exclusion '{exclusion}' wins in any order."),
