@@ -66,6 +66,33 @@
 --  49. crates/surehook-outbox/migrations/20270102_builds_per_ref.sql
 --  50. crates/surehook-outbox/migrations/20270102_cause_codes.sql
 --  51. crates/surehook-outbox/migrations/20270102_excluded_scopes.sql
+--  52. crates/surehook-outbox/migrations/20270103_owners.sql
+--  53. crates/surehook-outbox/migrations/20270103_failing_endpoints.sql
+--  54. crates/surehook-outbox/migrations/20270103_fair_fan_out.sql
+--  55. crates/surehook-outbox/migrations/20270103_dropped_events.sql
+--  56. crates/surehook-outbox/migrations/20270103_erasure.sql
+--  57. crates/surehook-outbox/migrations/20270103_application_tests.sql
+
+-- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
+CREATE TABLE endpoint_failures (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- When the first of those requests started.
+    began_at timestamp with time zone NOT NULL,
+    -- When the latest one failed.
+    failed_at timestamp with time zone NOT NULL,
+    -- That time, as outbox_uptime.uptime_s.
+    failed_at_uptime_s double precision NOT NULL,
+    -- The time between those failures that counts toward disable_after_s.
+    counted_s double precision NOT NULL DEFAULT 0,
+    -- The cause code of the latest one, such as http_500 or dns.
+    cause text NOT NULL,
+    -- The last transition: failing or disabled. NULL while the failure may be brief.
+    reported text,
+    CONSTRAINT endpoint_failures_pkey PRIMARY KEY (endpoint_id),
+    CONSTRAINT endpoint_failures_counted_s_check CHECK (counted_s >= 0::double precision),
+    CONSTRAINT endpoint_failures_reported_check CHECK (reported = ANY (ARRAY['failing'::text, 'disabled'::text]))
+) WITH (fillfactor=50);
 
 -- The last successful delivery of each endpoint that has had one.
 CREATE TABLE endpoint_successes (
@@ -189,6 +216,15 @@ CREATE TABLE endpoints (
     -- An event must match none of these elements, which are like those of scopes. Applies only if scopes has the
     -- aggregate_id (exclusions).
     excluded_scopes jsonb,
+    -- The customer that the endpoint and its log belong to, as the application names them. NULL: the operator. Once
+    -- set, surehook never changes it.
+    owner text,
+    -- The endpoint is disabled after failing for this many seconds without a success. NULL: never.
+    disable_after_s integer,
+    -- When it was disabled. A disabled endpoint is paused, and new events get no delivery to it.
+    disabled_at timestamp with time zone,
+    -- When it was last resumed. Earlier failures do not count toward disable_after_s.
+    resumed_at timestamp with time zone,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -200,6 +236,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_client_key_uses_master_key CHECK ((num_nulls(client_certificate, client_key,
         client_key_id) = ANY (ARRAY[0, 3])) AND client_key_id = key_id),
     CONSTRAINT endpoints_conflict_check CHECK (conflict = ANY (ARRAY['auto'::text, 'success'::text, 'strike'::text])),
+    CONSTRAINT endpoints_disable_after_s_check CHECK (disable_after_s >= 1 AND disable_after_s <= 31536000),
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
     CONSTRAINT endpoints_excluded_scopes_check CHECK (jsonb_typeof(excluded_scopes) = 'array'::text),
     CONSTRAINT endpoints_expect_build_per_check CHECK (expect_build_per = ANY (ARRAY['ref'::text, 'commit'::text])),
@@ -218,10 +255,13 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_name_check CHECK (name ~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text),
     CONSTRAINT endpoints_on_dead_check CHECK (on_dead = ANY (ARRAY['skip'::text, 'block'::text])),
     CONSTRAINT endpoints_one_scope CHECK (aggregate_id IS NULL OR aggregate_group IS NULL),
-    CONSTRAINT endpoints_plain_or_encrypted CHECK (key_id = 'none'::text AND secret IS NOT NULL AND ciphertext IS NULL
-        OR key_id <> 'none'::text AND ciphertext IS NOT NULL AND secret IS NULL AND secret_next IS NULL
-        AND headers = '{}'::jsonb AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)$'::text
-        AND COALESCE(url_credentials, '***'::text) = '***'::text),
+    CONSTRAINT endpoints_owner_check CHECK (char_length(owner) >= 1 AND char_length(owner) <= 255
+        AND owner !~ '[\x01-\x1f\x7f/*?[\]{}\\]|^[! ]| $'::text),
+    CONSTRAINT endpoints_plain_or_encrypted CHECK (state = 'removed'::text OR key_id = 'none'::text
+        AND secret IS NOT NULL AND ciphertext IS NULL OR key_id <> 'none'::text AND ciphertext IS NOT NULL
+        AND secret IS NULL AND secret_next IS NULL AND headers = '{}'::jsonb
+        AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)$'::text AND COALESCE(url_credentials,
+        '***'::text) = '***'::text),
     CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
     CONSTRAINT endpoints_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT endpoints_retry_max_delay_ms_check CHECK (retry_max_delay_ms >= 10 AND retry_max_delay_ms <= 86400000),
@@ -247,10 +287,18 @@ CREATE INDEX endpoints_by_listed_scope ON endpoints USING gin ((jsonb_path_query
     '$[*]."prefix"'::jsonpath))) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
 CREATE INDEX endpoints_by_lowercase_prefix ON endpoints USING gin ((lower(jsonb_path_query_array(scopes,
     '$[*]."prefix"'::jsonpath)::text COLLATE "C")::jsonb)) WITH (fastupdate=off) WHERE scopes IS NOT NULL;
+CREATE INDEX endpoints_by_owner ON endpoints (owner) WHERE owner IS NOT NULL;
 CREATE INDEX endpoints_by_scope ON endpoints (aggregate_id) WHERE state <> 'removed'::text;
 CREATE INDEX endpoints_by_scope_key ON endpoints (outbox_scope_key(state, aggregate_id, aggregate_group,
     scopes) COLLATE "C");
+CREATE INDEX endpoints_by_scope_start ON endpoints (COALESCE(aggregate_id, "left"(aggregate_group,
+    500) || '/'::text) COLLATE "C") WHERE state <> 'removed'::text;
+CREATE INDEX endpoints_disabled ON endpoints (endpoint_id) WHERE disabled_at IS NOT NULL;
 CREATE UNIQUE INDEX endpoints_name_key ON endpoints (name) WHERE state <> 'removed'::text;
+CREATE TRIGGER endpoints_blank_credentials BEFORE UPDATE ON endpoints FOR EACH ROW WHEN (new.state = 'removed'::text)
+    EXECUTE FUNCTION outbox_blank_credentials();
+CREATE TRIGGER endpoints_state_changed BEFORE UPDATE OF state ON endpoints FOR EACH ROW WHEN (new.state <> old.state)
+    EXECUTE FUNCTION outbox_follow_state_change();
 
 -- An append-only log of delivery attempts.
 CREATE TABLE outbox_attempts (
@@ -354,6 +402,8 @@ CREATE INDEX outbox_deliveries_by_aggregate ON outbox_deliveries (aggregate_id C
 CREATE INDEX outbox_deliveries_by_event ON outbox_deliveries (event_id);
 CREATE INDEX outbox_deliveries_by_id ON outbox_deliveries (delivery_id);
 CREATE INDEX outbox_deliveries_by_time ON outbox_deliveries (created_at) WHERE aggregate_id <> ''::text;
+CREATE INDEX outbox_deliveries_late_by_time ON outbox_deliveries (created_at) WHERE created_at <> event_created_at
+    AND octet_length(aggregate_id) > 0;
 CREATE INDEX outbox_deliveries_of_older_events ON outbox_deliveries (event_created_at)
     WHERE event_created_at < created_at;
 
@@ -384,7 +434,7 @@ CREATE TABLE outbox_dlq (
     format text NOT NULL,
     -- Headers of the format.
     headers jsonb NOT NULL,
-    -- The exact bytes; NULL only where they were lost (row_missing).
+    -- The exact bytes; NULL only where they were lost (row_missing) or erased.
     body bytea,
     -- Why the delivery was dead-lettered.
     reason text NOT NULL,
@@ -419,9 +469,11 @@ CREATE TABLE outbox_dlq (
     cause_code text,
     -- A later push to the same ref was delivered to the endpoint, so this dead letter causes no alert.
     is_outdated boolean NOT NULL DEFAULT false,
+    -- A purge has removed body.
+    is_erased boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
-    CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text),
+    CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),
     CONSTRAINT outbox_dlq_headers_check CHECK (jsonb_typeof(headers) = 'object'::text),
     CONSTRAINT outbox_dlq_reason_check CHECK (reason = ANY (ARRAY['max_attempts'::text, 'max_unanswered'::text,
         'max_age'::text, 'row_missing'::text, 'crashed_worker'::text])),
@@ -469,6 +521,8 @@ CREATE TABLE outbox_events (
     -- The router's decisions when the event was recorded, by endpoint id: {"webhooks": [names]}, with a "reason" if
     -- there are none.
     routes jsonb,
+    -- A purge has emptied payload. The event is never sent again.
+    is_erased boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_events_pkey PRIMARY KEY (event_id, created_at),
     CONSTRAINT outbox_events_aggregate_id_check CHECK (aggregate_id <> ''::text AND octet_length(aggregate_id) <= 500),
     CONSTRAINT outbox_events_event_type_check CHECK (event_type <> ''::text AND octet_length(event_type) <= 200),
@@ -486,10 +540,22 @@ CREATE INDEX outbox_events_by_repository_ref ON outbox_events (((aggregate_id ||
 CREATE INDEX outbox_events_by_sequence ON outbox_events (aggregate_id COLLATE "C", lpad(surehook_push_field(payload,
     'sequence'::text), 19, '0'::text) COLLATE "C") WHERE event_type = 'RepositoryPushed'::text;
 CREATE INDEX outbox_events_by_time ON outbox_events (created_at) WHERE position_in_call >= 0;
+CREATE INDEX outbox_events_by_type ON outbox_events (event_type COLLATE "C", created_at)
+    WHERE octet_length(event_type) > 0;
 CREATE TRIGGER outbox_events_reserved AFTER INSERT ON outbox_events FOR EACH ROW
     WHEN ((new.event_type = ANY (ARRAY['RepositoryPushed'::text, 'push'::text])) OR starts_with(new.event_type,
     'surehook.'::text) OR starts_with(new.aggregate_id, 'surehook.alerts/'::text) OR starts_with(new.ordering_key,
     'surehook.alerts/'::text)) EXECUTE FUNCTION surehook_check_producer();
+
+-- Where the next batch of a backlog continues its round through the aggregate names.
+CREATE TABLE outbox_fan_out_turn (
+    -- What takes turns in this round: the scopes of endpoints, or single aggregates.
+    unit text NOT NULL,
+    -- The lowest aggregate name that has not had its turn.
+    next_name text NOT NULL,
+    CONSTRAINT outbox_fan_out_turn_pkey PRIMARY KEY (unit),
+    CONSTRAINT outbox_fan_out_turn_unit_check CHECK (unit = ANY (ARRAY['scope'::text, 'aggregate'::text]))
+);
 
 -- Keys that make a repeated enqueue return the first event. A separate table, because a unique key cannot span time
 -- partitions.
@@ -500,6 +566,8 @@ CREATE TABLE outbox_idempotency_keys (
     event_id uuid NOT NULL,
     -- When the key was first used. It expires after the retention period.
     created_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The outbox_fingerprint of the event. NULL for keys from release 0.4.0 and earlier.
+    fingerprint bigint,
     CONSTRAINT outbox_idempotency_keys_pkey PRIMARY KEY (idempotency_key),
     CONSTRAINT outbox_idempotency_keys_idempotency_key_check CHECK (idempotency_key <> ''::text
         AND octet_length(idempotency_key) <= 500)
@@ -719,6 +787,64 @@ CREATE TABLE outbox_partition_notes (
     CONSTRAINT outbox_partition_notes_pkey PRIMARY KEY (partition)
 );
 
+-- Jobs that erase the history of a removed endpoint step by step. Finished ones are kept.
+CREATE TABLE outbox_purges (
+    -- The job id.
+    job_id uuid NOT NULL DEFAULT gen_random_uuid(),
+    -- The removed endpoint.
+    endpoint_id uuid NOT NULL,
+    -- As in outbox_jobs.
+    state text NOT NULL DEFAULT 'running'::text,
+    -- What it is erasing: responses, dead_letters, payloads, and then unsent_payloads.
+    phase text NOT NULL DEFAULT 'responses'::text,
+    -- Cursor of responses and payloads: the ordering key of the lane.
+    after_key text NOT NULL DEFAULT ''::text,
+    -- Cursor of responses and payloads: the position in that lane.
+    after_seq bigint NOT NULL DEFAULT 0,
+    -- Cursor of the other phases: the time of the last failure or event.
+    after_at timestamp with time zone,
+    -- Transactions with lower ids may still commit events for the endpoint.
+    transactions_before bigint NOT NULL DEFAULT pg_current_xact_id()::text::bigint,
+    -- An estimate of the number of payloads. Exact once the job is done.
+    items_total bigint NOT NULL,
+    -- The number of payloads erased.
+    items_done bigint NOT NULL DEFAULT 0,
+    -- The number of payloads kept because an endpoint of another owner has them.
+    items_shared bigint NOT NULL DEFAULT 0,
+    -- The number of payloads kept because another endpoint waits for them.
+    items_needed bigint NOT NULL DEFAULT 0,
+    -- Why the last step could do nothing. NULL if it has advanced.
+    waiting_for text,
+    -- When the next step is due.
+    next_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- Consecutive failures of the current step.
+    failures integer NOT NULL DEFAULT 0,
+    -- The error of the last failure.
+    last_error text,
+    -- The host and process that ran the last step, for display.
+    worked_by text,
+    -- When the job was created.
+    created_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- When its last step was done.
+    updated_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- When it ended.
+    ended_at timestamp with time zone,
+    CONSTRAINT outbox_purges_pkey PRIMARY KEY (job_id),
+    CONSTRAINT outbox_purges_ended CHECK ((ended_at IS NULL) = (state = 'running'::text)),
+    CONSTRAINT outbox_purges_failures_check CHECK (failures >= 0),
+    CONSTRAINT outbox_purges_items_done_check CHECK (items_done >= 0),
+    CONSTRAINT outbox_purges_items_needed_check CHECK (items_needed >= 0),
+    CONSTRAINT outbox_purges_items_shared_check CHECK (items_shared >= 0),
+    CONSTRAINT outbox_purges_items_total_check CHECK (items_total >= 0),
+    CONSTRAINT outbox_purges_phase_check CHECK (phase = ANY (ARRAY['responses'::text, 'dead_letters'::text,
+        'payloads'::text, 'unsent_payloads'::text])),
+    CONSTRAINT outbox_purges_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'cancelled'::text,
+        'failed'::text]))
+);
+CREATE INDEX outbox_purges_by_endpoint ON outbox_purges (endpoint_id);
+CREATE INDEX outbox_purges_running ON outbox_purges (next_at) WHERE state = 'running'::text;
+CREATE UNIQUE INDEX outbox_purges_one_unfinished ON outbox_purges (endpoint_id) WHERE state <> 'done'::text;
+
 -- Aggregates whose producer enqueues events again because a restore lost them.
 CREATE TABLE outbox_restored_aggregates (
     -- The aggregate.
@@ -749,6 +875,8 @@ CREATE TABLE outbox_retention (
     error text,
     -- The cursor of the scan for empty lanes that follows a partition drop. NULL: no scan is scheduled.
     lanes_after bigint,
+    -- When a process that runs no worker, and can create partitions, last checked them.
+    partitions_checked_at timestamp with time zone,
     CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
     CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
     CONSTRAINT outbox_retention_held CHECK ((held_by IS NULL) = (held_until IS NULL)),
@@ -800,6 +928,8 @@ CREATE TABLE outbox_staged_events (
     CONSTRAINT outbox_staged_events_pkey PRIMARY KEY (staged_id)
 ) WITH (vacuum_truncate=false, vacuum_index_cleanup=on, autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
+CREATE INDEX outbox_staged_events_by_key ON outbox_staged_events (ordering_key COLLATE "C", staged_id);
+CREATE INDEX outbox_staged_events_by_name ON outbox_staged_events (aggregate_name COLLATE "C", staged_id);
 CREATE TRIGGER outbox_staged_events_reserved AFTER INSERT ON outbox_staged_events FOR EACH ROW
     WHEN ((new.event_type = ANY (ARRAY['RepositoryPushed'::text, 'push'::text])) OR starts_with(new.event_type,
     'surehook.'::text) OR starts_with(new.aggregate_id, 'surehook.alerts/'::text) OR starts_with(new.ordering_key,
@@ -832,6 +962,34 @@ CREATE TABLE outbox_statistics_progress (
     counted_until timestamp with time zone NOT NULL,
     CONSTRAINT outbox_statistics_progress_pkey PRIMARY KEY (singleton),
     CONSTRAINT outbox_statistics_progress_singleton_check CHECK (singleton)
+);
+
+-- Counts of application events that matched no endpoint. A type can have several rows until the sweep merges them.
+CREATE TABLE outbox_unmatched_events (
+    -- Identifies the row.
+    count_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- The type of the events.
+    event_type text NOT NULL,
+    -- Their number.
+    events bigint NOT NULL,
+    -- When the latest was counted.
+    last_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT outbox_unmatched_events_pkey PRIMARY KEY (count_id),
+    CONSTRAINT outbox_unmatched_events_events_check CHECK (events > 0)
+);
+
+-- A clock that advances only while a worker tracks failing endpoints, so that surehook's outages do not count against
+-- them.
+CREATE TABLE outbox_uptime (
+    -- Limits the table to one row.
+    is_only_row boolean NOT NULL DEFAULT true,
+    -- The clock's value, in seconds.
+    uptime_s double precision NOT NULL,
+    -- When it last advanced.
+    checked_at timestamp with time zone NOT NULL,
+    CONSTRAINT outbox_uptime_pkey PRIMARY KEY (is_only_row),
+    CONSTRAINT outbox_uptime_is_only_row_check CHECK (is_only_row),
+    CONSTRAINT outbox_uptime_uptime_s_check CHECK (uptime_s >= 0::double precision)
 );
 
 -- Concurrency and circuit state per endpoint and worker. For monitoring only: workers use their in-memory state.
@@ -879,6 +1037,8 @@ CREATE TABLE outbox_workers (
     stalled text,
     -- The release of the process. NULL before 0.3.0.
     version text,
+    -- The database role of the process. NULL if it started before this column existed.
+    role text DEFAULT CURRENT_USER,
     CONSTRAINT outbox_workers_pkey PRIMARY KEY (worker_id),
     CONSTRAINT outbox_workers_stalled_check CHECK (stalled <> ''::text)
 );
@@ -907,6 +1067,29 @@ SELECT parent.relname::text AS parent, c.oid::regclass::text AS partition,
   JOIN pg_class AS c ON c.oid = i.inhrelid
  CROSS JOIN LATERAL pg_get_expr(c.relpartbound, c.oid) AS bound
  WHERE i.inhparent IN ('outbox_events'::regclass, 'outbox_bodies'::regclass, 'outbox_deliveries'::regclass, 'outbox_attempts'::regclass);
+
+-- The application's events, before and after fan-out. Meant for its tests: every query reads all events.
+-- "position": Sorts staged events, and the events of one ordering key, as they were published. Fan-out can change the
+-- number.
+-- event_id: The id that the producer function returned.
+-- event_type: As in outbox_events.
+-- aggregate_id: As in outbox_events.
+-- aggregate_name: As in outbox_events.
+-- ordering_key: As in outbox_events.
+-- payload: The body, parsed. NULL if it is not JSON.
+-- body: The exact bytes of the native body.
+-- is_staged: Whether the event awaits fan-out.
+CREATE VIEW outbox_published_events AS
+SELECT row_number() OVER (ORDER BY is_staged, created_at, number) AS position,
+       event_id, event_type, aggregate_id, aggregate_name, ordering_key,
+       outbox_payload_json(payload) AS payload, payload AS body, is_staged
+  FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload,
+               false AS is_staged, created_at, position_in_call AS number
+          FROM outbox_events
+        UNION ALL
+        SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, true, NULL, staged_id
+          FROM outbox_staged_events) AS events
+ WHERE NOT starts_with(event_type, 'surehook.');
 
 -- One row per delivery: status is pending, published, failed, skipped or cancelled (its endpoint was removed).
 CREATE VIEW outbox_status AS
@@ -974,6 +1157,29 @@ BEGIN
     END IF;
 END $function$;
 
+-- Keeps credentials out of a removed endpoint, whichever program writes its row.
+CREATE OR REPLACE FUNCTION outbox_blank_credentials()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    NEW.secret := NULL;
+    NEW.secret_next := NULL;
+    NEW.headers := '{}';
+    NEW.url_credentials := NULL;
+    NEW.url := regexp_replace(NEW.url, '^(https?://)[^/?#]*@', '\1');
+    NEW.ciphertext := NULL;
+    NEW.client_certificate := NULL;
+    NEW.client_key := NULL;
+    NEW.client_key_id := NULL;
+    -- A template for the URL or the body can contain a token.
+    NEW.template_secrets := NULL;
+    IF NEW.format = 'template' THEN
+        NEW.routing := NULL;
+    END IF;
+    RETURN NEW;
+END $function$;
+
 -- The staged_ids of the next batch: for each of its ordering keys, the oldest events. Internal.
 CREATE OR REPLACE FUNCTION outbox_choose_staged(from_id bigint, until_id bigint, only_keys text[], skipped_keys text[],
     events_max integer, OUT chosen bigint[], OUT has_more boolean)
@@ -981,25 +1187,84 @@ CREATE OR REPLACE FUNCTION outbox_choose_staged(from_id bigint, until_id bigint,
  LANGUAGE plpgsql
 AS $function$
 DECLARE
-    -- A worker that searches for blocked keys expects the batch to try all of only_keys.
-    depth CONSTANT bigint := CASE WHEN only_keys IS NULL THEN 6 ELSE 1 END;
     keys text[];
 BEGIN
+    IF only_keys IS NOT NULL THEN
+        -- A worker that searches for blocked keys expects the batch to try all of only_keys.
+        chosen := outbox_fit_staged(ARRAY(
+            SELECT s.staged_id FROM (SELECT DISTINCT unnest(only_keys)) AS k (key),
+                   outbox_staged_of_key(k.key, from_id, greatest(events_max / greatest(cardinality(only_keys), 1), 1)) AS s
+             WHERE s.staged_id <= until_id ORDER BY 1 LIMIT outbox_limit_batch(events_max)));
+        has_more := chosen IS NOT NULL;
+        RETURN;
+    END IF;
     SELECT array_agg(staged_id), array_agg(ordering_key) INTO chosen, keys
       FROM (SELECT s.staged_id, s.ordering_key FROM outbox_staged_events AS s
              WHERE s.staged_id BETWEEN from_id AND until_id
-               AND (only_keys IS NULL OR s.ordering_key IN (SELECT unnest(only_keys)))
                AND (skipped_keys IS NULL OR s.ordering_key NOT IN (SELECT unnest(skipped_keys)))
-             ORDER BY s.staged_id LIMIT events_max * depth) AS oldest;
-    IF cardinality(keys) > events_max THEN
-        chosen := ARRAY(SELECT unnest(ARRAY(SELECT unnest(ids) ORDER BY 1))
-                          FROM (SELECT array_agg(chosen[i]) AS ids FROM generate_subscripts(chosen, 1) AS i
-                                 GROUP BY keys[i] COLLATE "C" ORDER BY min(chosen[i])) AS by_key LIMIT events_max);
+             ORDER BY s.staged_id LIMIT events_max + 1) AS oldest;
+    IF coalesce(cardinality(keys), 0) <= 1 THEN
+        RETURN;
     END IF;
-    IF cardinality(keys) > 1 THEN
+    events_max := outbox_limit_batch(events_max);
+    IF cardinality(keys) <= events_max THEN
         chosen := outbox_fit_staged(chosen);
-        has_more := cardinality(keys) >= events_max OR cardinality(keys) > coalesce(cardinality(chosen), 0);
     END IF;
+    has_more := cardinality(keys) > least(events_max, coalesce(cardinality(chosen), 0));
+    IF has_more THEN
+        chosen := outbox_fit_staged(ARRAY(
+            SELECT id FROM unnest(outbox_share_batch(keys, from_id, skipped_keys, events_max)) AS id WHERE id <= until_id));
+    END IF;
+END $function$;
+
+-- Counts a failed request, and reports or disables its endpoint if the failures have lasted long enough. Internal.
+CREATE OR REPLACE FUNCTION outbox_count_failure(endpoint uuid, request_started_at timestamp with time zone,
+    request_failed_at timestamp with time zone, request_cause text, uptime_s double precision, is_widespread boolean)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    e record;
+    f endpoint_failures;
+    failing_after_s double precision;
+    gap_s double precision;
+BEGIN
+    SELECT name, owner, disable_after_s, resumed_at INTO e FROM endpoints
+     WHERE endpoint_id = endpoint AND state = 'active' AND request_failed_at > coalesce(resumed_at, '-infinity')
+       FOR NO KEY UPDATE SKIP LOCKED;
+    IF NOT FOUND OR EXISTS (SELECT FROM endpoint_successes WHERE endpoint_id = endpoint AND last_success_at >= request_failed_at) THEN
+        RETURN;
+    END IF;
+    INSERT INTO endpoint_failures (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause)
+    VALUES (endpoint, request_started_at, request_failed_at, uptime_s, request_cause) ON CONFLICT DO NOTHING;
+    SELECT * INTO f FROM endpoint_failures WHERE endpoint_id = endpoint;
+
+    failing_after_s := least(60, e.disable_after_s / 2.0);
+    -- One long gap cannot use up the allowance, so a brief failure after an idle period disables nothing.
+    gap_s := least(greatest(uptime_s - f.failed_at_uptime_s, 0), e.disable_after_s / 2.0);
+    IF e.resumed_at > f.failed_at THEN
+        f.counted_s := 0;
+    ELSIF NOT is_widespread OR f.counted_s < failing_after_s THEN
+        f.counted_s := f.counted_s + gap_s;
+    END IF;
+
+    IF f.counted_s >= failing_after_s AND f.reported IS DISTINCT FROM 'failing' THEN
+        f.reported := 'failing';
+        PERFORM outbox_publish_transition('failing', endpoint, e.name, e.owner, request_cause, f.began_at);
+    END IF;
+    IF f.counted_s >= e.disable_after_s AND NOT is_widespread THEN
+        f.reported := 'disabled';
+        UPDATE endpoints
+           SET state = 'paused', state_reason = reason, gone_reason = reason, disabled_at = clock_timestamp(), updated_at = clock_timestamp()
+          FROM format('it was disabled after failing since %s UTC; resume it, then backfill the events that it has missed',
+                      to_char(f.began_at AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI')) AS reason
+         WHERE endpoint_id = endpoint;
+        PERFORM outbox_publish_transition('disabled', endpoint, e.name, e.owner, request_cause, f.began_at);
+    END IF;
+    UPDATE endpoint_failures
+       SET failed_at = greatest(failed_at, request_failed_at), failed_at_uptime_s = uptime_s, counted_s = f.counted_s,
+           cause = request_cause, reported = f.reported
+     WHERE endpoint_id = endpoint;
 END $function$;
 
 -- A value that changes when the database is restored or fails over.
@@ -1014,7 +1279,7 @@ EXCEPTION WHEN insufficient_privilege OR feature_not_supported OR undefined_func
     RETURN 'outbox_lanes'::regclass::oid::text;
 END $function$;
 
--- Stores new idempotency keys. An event with a known key gets the id that first used it. Internal.
+-- Replaced by outbox_store_idempotency_keys. Internal.
 CREATE OR REPLACE FUNCTION outbox_deduplicate_events(idempotency_keys text[], INOUT ids uuid[], OUT is_known boolean[])
  RETURNS record
  LANGUAGE plpgsql
@@ -1054,6 +1319,30 @@ AS $function$
     SELECT outbox_uuid_v8(h) FROM outbox_delivery_hash(endpoint_id, event_id, webhook_name) AS h
 $function$;
 
+-- A cause code as a clause about an endpoint, for its owner. Internal.
+CREATE OR REPLACE FUNCTION outbox_describe_cause(cause text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT CASE
+        WHEN starts_with(cause, 'http_3') THEN format('it responds with a redirect (HTTP %s), which is not followed', substr(cause, 6))
+        WHEN starts_with(cause, 'http_') THEN 'it responds with HTTP ' || substr(cause, 6)
+        WHEN cause = 'connection_refused' THEN 'it refuses connections'
+        WHEN cause = 'connection_lost' THEN 'it closes the connection without a response'
+        WHEN cause = 'unreachable' THEN 'its host cannot be reached'
+        WHEN cause = 'timeout' THEN 'it does not respond in time'
+        WHEN cause = 'dns' THEN 'its host name cannot be resolved'
+        WHEN cause = 'private_address' THEN 'its host has an address that is not public'
+        WHEN cause = 'certificate_expired' THEN 'its TLS certificate has expired'
+        WHEN cause = 'certificate_name' THEN 'its TLS certificate is for another host'
+        WHEN starts_with(cause, 'certificate') THEN 'its TLS certificate is not trusted'
+        WHEN cause = 'client_certificate' THEN 'it does not accept the client certificate'
+        WHEN cause = 'tls' THEN 'the TLS handshake fails'
+        WHEN cause = 'not_sent' THEN 'its URL or one of its headers is not valid'
+        ELSE 'it sends no valid HTTP response' END
+$function$;
+
 -- Sets the derived columns of outbox_dlq, also in rows that older workers write.
 CREATE OR REPLACE FUNCTION outbox_describe_dead_letter()
  RETURNS trigger
@@ -1072,6 +1361,17 @@ BEGIN
     NEW.queued_at := (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = NEW.lane_id AND d.seq = NEW.seq LIMIT 1);
     RETURN NEW;
 END $function$;
+
+-- Makes the lanes of an endpoint that wait for a retry due. Internal.
+CREATE OR REPLACE FUNCTION outbox_end_backoff(endpoint uuid)
+ RETURNS void
+ LANGUAGE sql
+AS $function$
+    UPDATE outbox_lanes SET ready_at = clock_timestamp()
+     WHERE ctid = ANY (ARRAY(SELECT ctid FROM outbox_lanes
+                              WHERE endpoint_id = $1 AND ready_at > now() AND ready_at < 'infinity' AND owner IS NULL
+                                FOR UPDATE SKIP LOCKED))
+$function$;
 
 -- Records one event in the caller's transaction and returns its id. Endpoints of the native format receive payload byte
 -- for byte.
@@ -1362,7 +1662,16 @@ AS $function$
     SELECT * FROM outbox_other_case_endpoints($1, $2) WHERE outbox_ignores_case($2)
 $function$;
 
--- The oldest of these staged events that fit in one batch. Internal.
+-- A hash of the values that decide which endpoints receive an event. Internal.
+CREATE OR REPLACE FUNCTION outbox_fingerprint(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS bigint
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT hashtextextended(coalesce($3, $2) COLLATE "C", hashtextextended($2 COLLATE "C", hashtextextended($1 COLLATE "C", 0)))
+$function$;
+
+-- The first of these staged events that fit in one batch. Internal.
 CREATE OR REPLACE FUNCTION outbox_fit_staged(chosen bigint[])
  RETURNS bigint[]
  LANGUAGE plpgsql
@@ -1370,8 +1679,6 @@ AS $function$
 DECLARE
     bytes_max CONSTANT integer := 8 * 1024 * 1024;
     deliveries_max CONSTANT integer := 50000;
-    -- At worst, every event is compared with every endpoint.
-    comparisons_max CONSTANT integer := 5000000;
     ids uuid[];
     sizes integer[];
     bytes bigint;
@@ -1383,16 +1690,20 @@ DECLARE
 BEGIN
     SELECT array_agg(staged_id), array_agg(event_id), array_agg(size), sum(size), array_agg(event_type), array_agg(aggregate_id), array_agg(aggregate_name)
       INTO chosen, ids, sizes, bytes, types, aggregates, names
-      FROM (SELECT staged_id, event_id, octet_length(payload) AS size, event_type, aggregate_id, aggregate_name
-              FROM outbox_staged_events WHERE staged_id = ANY (chosen) ORDER BY staged_id) AS s;
+      FROM (SELECT s.* FROM unnest(chosen) WITH ORDINALITY AS c (id, i),
+                   LATERAL (SELECT staged_id, event_id, octet_length(payload) AS size, event_type, aggregate_id, aggregate_name
+                              FROM outbox_staged_events WHERE staged_id = c.id OFFSET 0) AS s
+             ORDER BY c.i) AS s;
     -- A batch also ends before a repeated event id: the events of a batch share created_at, which completes their primary key.
     fitting := least(
         cardinality(chosen),
         (SELECT min(i) - 1 FROM (SELECT i, sum(size) OVER (ORDER BY i) AS total FROM unnest(sizes) WITH ORDINALITY AS u (size, i)) AS w
           WHERE bytes > bytes_max AND total > bytes_max),
         (SELECT min(i) - 1 FROM unnest(ids) WITH ORDINALITY AS u (id, i)
-          WHERE (id IN (SELECT unnest(ids) GROUP BY 1 HAVING count(*) > 1)) IS TRUE AND i > array_position(ids, id)),
-        (SELECT comparisons_max / greatest(c.reltuples, 1) FROM pg_class AS c WHERE c.oid = 'endpoints'::regclass));
+          WHERE (id IN (SELECT unnest(ids) GROUP BY 1 HAVING count(*) > 1)) IS TRUE AND i > array_position(ids, id)));
+    IF outbox_has_few_endpoints(aggregates, names, deliveries_max / greatest(fitting, 1)) THEN
+        RETURN chosen[:greatest(fitting, 1)];
+    END IF;
     FOR alike IN SELECT g.first, (SELECT count(*) FROM outbox_subscribed_endpoints(g.type, g.id, g.name)) AS endpoints
                    FROM (SELECT min(i), type, id, name FROM unnest(types, aggregates, names) WITH ORDINALITY AS u (type, id, name, i)
                           GROUP BY 2, 3, 4 ORDER BY 1) AS g (first, type, id, name) LOOP
@@ -1400,6 +1711,35 @@ BEGIN
         fitting := least(fitting, greatest(alike.first - 1, deliveries_max / greatest(alike.endpoints, 1)));
     END LOOP;
     RETURN chosen[:greatest(fitting, 1)];
+END $function$;
+
+-- Enables an endpoint that is resumed, and disables one with an owner that is paused for 410 Gone.
+CREATE OR REPLACE FUNCTION outbox_follow_state_change()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    first_failed_at timestamptz;
+BEGIN
+    IF NEW.state <> 'paused' THEN
+        NEW.disabled_at := NULL;
+    END IF;
+    IF NEW.state = 'active' THEN
+        NEW.resumed_at := clock_timestamp();
+        -- Its retries can be hours apart.
+        IF NEW.owner IS NOT NULL THEN
+            PERFORM outbox_end_backoff(NEW.endpoint_id);
+        END IF;
+    ELSIF NEW.state = 'paused' AND NEW.owner IS NOT NULL AND NEW.disabled_at IS NULL
+          AND outbox_is_gone(NEW.state_reason, NEW.gone_reason) THEN
+        NEW.disabled_at := clock_timestamp();
+        INSERT INTO endpoint_failures AS f (endpoint_id, began_at, failed_at, failed_at_uptime_s, cause, reported)
+        VALUES (NEW.endpoint_id, NEW.disabled_at, NEW.disabled_at, 0, 'http_410', 'disabled')
+            ON CONFLICT (endpoint_id) DO UPDATE SET failed_at = excluded.failed_at, cause = excluded.cause, reported = excluded.reported
+        RETURNING f.began_at INTO first_failed_at;
+        PERFORM outbox_publish_transition('disabled', NEW.endpoint_id, NEW.name, NEW.owner, 'http_410', first_failed_at);
+    END IF;
+    RETURN NEW;
 END $function$;
 
 -- Deletes the outbox_lane_keys rows of deleted lanes.
@@ -1426,6 +1766,28 @@ BEGIN
         keys[depth] := '/' || array_to_string(parts[:depth], '/');
     END LOOP;
     RETURN keys;
+END $function$;
+
+-- True only if the scopes of at most this many endpoints can include any of these aggregates. Internal.
+CREATE OR REPLACE FUNCTION outbox_has_few_endpoints(aggregate_ids text[], aggregate_names text[],
+    endpoints_max integer)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    groups text[] := ARRAY(SELECT DISTINCT left(name, length(name) - length(split_part(name, '/', -1))) COLLATE "C"
+                             FROM unnest(aggregate_names) AS name);
+    scope_keys text[];
+BEGIN
+    IF cardinality(groups) > endpoints_max THEN
+        RETURN false;
+    END IF;
+    scope_keys := ARRAY['*', ''] || ARRAY(SELECT DISTINCT '=' || unnest(aggregate_ids) COLLATE "C")
+                                 || ARRAY(SELECT unnest(outbox_group_keys(prefix)) FROM unnest(groups) AS prefix);
+    RETURN NOT EXISTS (SELECT FROM endpoints AS e
+                        WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" = ANY (scope_keys)
+                       OFFSET endpoints_max);
 END $function$;
 
 -- Whether globs select this name in any case. Internal.
@@ -1499,6 +1861,20 @@ AS $function$
     SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
 $function$;
 
+-- The most events in a batch, given the number of endpoints. Internal.
+CREATE OR REPLACE FUNCTION outbox_limit_batch(events_max integer)
+ RETURNS integer
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+DECLARE
+    -- At worst, every event is compared with every endpoint.
+    comparisons_max CONSTANT integer := 5000000;
+    endpoints real := (SELECT c.reltuples FROM pg_class AS c WHERE c.oid = 'endpoints'::regclass);
+BEGIN
+    RETURN least(events_max, ceil(comparisons_max / greatest(endpoints, 1)));
+END $function$;
+
 -- The endpoints with a list of scopes that includes an aggregate. Internal.
 CREATE OR REPLACE FUNCTION outbox_listed_endpoints(aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
@@ -1562,6 +1938,7 @@ DECLARE
     to_keys text[];
     missing text[];
     lane integer := 0;
+    is_accounted_for boolean[] := coalesce(is_known, array_fill(false, ARRAY[cardinality(ids)]));
     unused xid8;
 BEGIN
     -- Take a transaction id before reading endpoints. The backfill of an endpoint that is added concurrently waits for all lower ids.
@@ -1591,6 +1968,7 @@ BEGIN
     END IF;
     needs_router := false;
     FOR d IN 1..coalesce(cardinality(positions), 0) LOOP
+        is_accounted_for[positions[d]] := true;
         IF lane = 0 OR to_endpoints[d] <> endpoints[lane] OR to_keys[d] IS DISTINCT FROM keys[lane] THEN
             lane := lane + 1;
             endpoints[lane] := to_endpoints[d];
@@ -1604,6 +1982,13 @@ BEGIN
             sizes[lane] := d - starts[lane] + 1;
         END IF;
     END LOOP;
+    -- A producer that enqueues with privileges on single tables has none on this one.
+    IF false = ANY (is_accounted_for) AND has_table_privilege('outbox_unmatched_events', 'INSERT') THEN
+        INSERT INTO outbox_unmatched_events (event_type, events)
+        SELECT type, count(*) FROM unnest(event_types, is_accounted_for) AS u (type, is_matched)
+         WHERE NOT is_matched AND type <> 'RepositoryPushed' AND NOT starts_with(type, 'surehook.')
+         GROUP BY type;
+    END IF;
 END $function$;
 
 -- Whether a glob among these event types matches one. An invalid glob matches nothing. Internal.
@@ -1645,13 +2030,14 @@ BEGIN
     RETURN false;
 END $function$;
 
--- The endpoints that receive an event of this type and aggregate. surehook.* events need an explicit subscription.
+-- The endpoints that select an event of this type and aggregate, including disabled ones, which a backfill can serve.
+-- surehook.* events need an explicit subscription.
 CREATE OR REPLACE FUNCTION outbox_matching_endpoints(event_type text, aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean)
  LANGUAGE sql
  STABLE
 AS $function$
-    SELECT s.endpoint_id, s.format, s.ordered FROM outbox_subscribed_endpoints($1, $2, $3) AS s
+    SELECT s.endpoint_id, s.format, s.ordered FROM outbox_selecting_endpoints($1, $2, $3) AS s
 $function$;
 
 -- Turns those of these staged events that still exist into events and deliveries. Internal.
@@ -1730,6 +2116,18 @@ BEGIN
                 THEN NOT outbox_is_excluded(e.excluded_scopes, $1, $2) ELSE true END;
 END $function$;
 
+-- A payload as jsonb, or NULL if it is not JSON. Internal.
+CREATE OR REPLACE FUNCTION outbox_payload_json(payload bytea)
+ RETURNS jsonb
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT
+AS $function$
+BEGIN
+    RETURN convert_from(payload, 'UTF8')::jsonb;
+EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
+    RETURN NULL;
+END $function$;
+
 -- Publishes an event in the caller's transaction and returns its id. It is delivered if and only if the transaction
 -- commits.
 CREATE OR REPLACE FUNCTION outbox_publish(event_type text, aggregate_id text, payload jsonb,
@@ -1741,7 +2139,8 @@ AS $function$
 DECLARE
     body bytea := convert_to(payload::text, 'UTF8');
     id uuid := coalesce(event_id, outbox_uuid_v7());
-    first_id uuid;
+    first_use record;
+    fingerprint bigint;
     problem text := CASE
         WHEN coalesce(octet_length(event_type), 0) NOT BETWEEN 1 AND 200 THEN 'event_type must be 1 to 200 bytes long'
         WHEN coalesce(octet_length(aggregate_id), 0) NOT BETWEEN 1 AND 500 THEN 'aggregate_id must be 1 to 500 bytes long'
@@ -1760,11 +2159,16 @@ BEGIN
     END IF;
     -- A new key is never read, so it takes no predicate lock. The loop repeats if retention deletes a known key in between.
     WHILE idempotency_key IS NOT NULL LOOP
-        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id) VALUES (outbox_publish.idempotency_key, id) ON CONFLICT DO NOTHING;
+        fingerprint := outbox_fingerprint(event_type, aggregate_id, aggregate_name);
+        INSERT INTO outbox_idempotency_keys (idempotency_key, event_id, fingerprint)
+        VALUES (outbox_publish.idempotency_key, id, fingerprint) ON CONFLICT DO NOTHING;
         EXIT WHEN FOUND;
-        SELECT k.event_id INTO first_id FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
+        SELECT k.event_id, k.fingerprint INTO first_use FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = outbox_publish.idempotency_key;
         IF FOUND THEN
-            RETURN first_id;
+            IF first_use.fingerprint <> fingerprint THEN
+                PERFORM outbox_warn_of_reused_key(idempotency_key, first_use.event_id, event_type, aggregate_id);
+            END IF;
+            RETURN first_use.event_id;
         END IF;
     END LOOP;
     INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
@@ -1775,6 +2179,32 @@ BEGIN
         NOTIFY surehook_publish;
     END IF;
     RETURN id;
+END $function$;
+
+-- Publishes that an endpoint with an owner is failing, was disabled or has recovered. Internal.
+CREATE OR REPLACE FUNCTION outbox_publish_transition(transition text, endpoint_id uuid, name text, owner text,
+    cause text, began_at timestamp with time zone)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    type text := 'surehook.endpoint.' || transition;
+    key text := 'surehook.alerts/endpoint/' || endpoint_id;
+    rfc_3339 text := 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"';
+    message text := CASE transition
+        WHEN 'failing' THEN format('Webhooks to the endpoint %s are failing because %s.', name, outbox_describe_cause(cause))
+        WHEN 'disabled' THEN format('The endpoint %s was disabled because %s.', name, outbox_describe_cause(cause))
+        ELSE format('Webhooks to the endpoint %s are being delivered again.', name) END;
+BEGIN
+    IF owner IS NULL THEN
+        RETURN;
+    END IF;
+    INSERT INTO outbox_staged_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    VALUES (outbox_uuid_v7(), type, key, key, key, convert_to(jsonb_build_object(
+        'event_type', type, 'owner', owner, 'endpoint_id', endpoint_id, 'endpoint', name, 'cause', cause, 'message', message,
+        'failing_since', to_char(began_at AT TIME ZONE 'UTC', rfc_3339),
+        'occurred_at', to_char(clock_timestamp() AT TIME ZONE 'UTC', rfc_3339))::text, 'UTF8'));
+    NOTIFY surehook_publish;
 END $function$;
 
 -- The ref of a push payload, or NULL if the payload is not valid. Internal.
@@ -1828,7 +2258,8 @@ BEGIN
         done[i] := false;
     END LOOP;
     IF num_nonnulls(VARIADIC idempotency_keys) > 0 THEN
-        SELECT d.ids, d.is_known INTO ids, done FROM outbox_deduplicate_events(idempotency_keys, ids) AS d;
+        SELECT d.ids, d.is_known INTO ids, done
+          FROM outbox_store_idempotency_keys(idempotency_keys, event_types, aggregate_ids, aggregate_names, ids) AS d;
     END IF;
     IF cardinality(body_positions) > 0 THEN
         SELECT jsonb_object_agg(concat(pos, ' ', format), names) INTO body_names
@@ -1854,6 +2285,65 @@ BEGIN
     END LOOP;
     has_unclaimed := lanes.has_unclaimed;
     needs_router := matched.needs_router;
+END $function$;
+
+-- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
+-- that owner's endpoints, whatever its scope. Internal.
+CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ LANGUAGE plpgsql
+ STABLE ROWS 1
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET jit TO 'off'
+AS $function$
+#variable_conflict use_column
+DECLARE
+    subject uuid := substring($2 FROM '^surehook\.alerts/endpoint/([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})$');
+BEGIN
+    RETURN QUERY
+    SELECT s.endpoint_id, s.format, s.ordered, s.routed, s.event_types
+      FROM (SELECT * FROM outbox_find_by_scope($2, $3, false) UNION ALL SELECT * FROM outbox_unscoped_endpoints($1)) AS s
+     WHERE (SELECT e.owner IS NULL FROM endpoints AS e WHERE e.endpoint_id = s.endpoint_id);
+    RETURN QUERY
+    SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
+     WHERE starts_with($1, 'surehook.endpoint.') AND e.owner = (SELECT owner FROM endpoints WHERE endpoint_id = subject)
+       AND e.state <> 'removed' AND $1 = ANY (e.event_types);
+END $function$;
+
+-- Deletes all events, their deliveries and all idempotency keys, and keeps endpoints. Only the owner of the tables can
+-- call it, and only in a database whose name contains the word "test".
+CREATE OR REPLACE FUNCTION outbox_reset_for_tests()
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    -- A setting or an argument would be no protection: a test suite that is given the wrong URL would pass it along.
+    IF current_database() !~* '(^|[^[:alpha:]])test($|[^[:alpha:]])' THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = format('outbox_reset_for_tests: refusing to delete all events, because %I is not a test database', current_database()),
+            HINT = 'The name of a test database contains the word "test", as in test_shop or shop_test.';
+    END IF;
+    -- Without --schema, a producer can have privileges on the tables.
+    IF NOT (SELECT pg_has_role(relowner, 'USAGE') FROM pg_class WHERE oid = 'outbox_events'::regclass) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('outbox_reset_for_tests: role %I does not own surehook''s tables', current_user),
+            HINT = 'Call it as the role that ran surehook migrate in this database.';
+    END IF;
+
+    -- In the order in which a worker fills them, so that a fan-out in progress leaves nothing behind.
+    DELETE FROM outbox_staged_events;
+    DELETE FROM outbox_jobs;
+    DELETE FROM outbox_purges;
+    DELETE FROM outbox_lanes;
+    DELETE FROM outbox_events;
+    DELETE FROM outbox_bodies;
+    DELETE FROM outbox_deliveries;
+    DELETE FROM outbox_attempts;
+    DELETE FROM outbox_dlq;
+    DELETE FROM endpoint_failures;
+    DELETE FROM outbox_statistics;
+    DELETE FROM outbox_unmatched_events;
+    DELETE FROM outbox_idempotency_keys;
 END $function$;
 
 -- The key of an endpoint in endpoints_by_scope_key. Lists have the smallest key. Internal.
@@ -1899,6 +2389,26 @@ AS $function$
     SELECT * FROM outbox_find_by_scope($1, $2, true)
 $function$;
 
+-- The endpoints whose scope and event types match an event, and whether each needs a router. Internal.
+CREATE OR REPLACE FUNCTION outbox_selecting_endpoints(event_type text, aggregate_id text, aggregate_name text)
+ RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT e.endpoint_id, e.format, e.ordered, e.routed
+      FROM (SELECT EXISTS (SELECT FROM (SELECT outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C"
+                                          FROM endpoints AS e) AS k (key)
+                            WHERE key BETWEEN '*' AND '*' ORDER BY key OFFSET 50 LIMIT 1),
+                   starts_with($1, 'surehook.') AND NOT starts_with($1, 'surehook.relay.') OFFSET 0) AS given (has_many_unscoped, is_reserved),
+           LATERAL (SELECT * FROM outbox_find_by_scope($2, $3, NOT given.has_many_unscoped) WHERE NOT given.is_reserved
+                    UNION ALL
+                    SELECT * FROM outbox_unscoped_endpoints($1) WHERE given.has_many_unscoped AND NOT given.is_reserved
+                    UNION ALL
+                    SELECT * FROM outbox_reserved_event_endpoints($1, $2, $3) WHERE given.is_reserved
+                    OFFSET 0) AS e
+     WHERE outbox_subscribes_to(e.event_types, e.format, $1)
+$function$;
+
 -- Maintains outbox_lanes.turn.
 CREATE OR REPLACE FUNCTION outbox_set_lane_turn()
  RETURNS trigger
@@ -1909,26 +2419,140 @@ BEGIN
     RETURN NEW;
 END $function$;
 
--- The endpoints whose scope and event types match an event, and whether each needs a router.
+-- Ends the failures of endpoints that have recovered, and reports those that last without further requests. Internal.
+CREATE OR REPLACE FUNCTION outbox_settle_failures(uptime_s double precision)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    settled record;
+BEGIN
+    FOR settled IN
+        SELECT f.endpoint_id, f.began_at, f.cause, f.reported, e.name, e.owner, e.state, x.has_recovered
+          FROM endpoint_failures AS f JOIN endpoints AS e USING (endpoint_id) LEFT JOIN endpoint_successes AS s USING (endpoint_id)
+         CROSS JOIN LATERAL (SELECT e.disabled_at IS NULL AND s.last_success_at > f.failed_at
+                                    AND (f.reported IS DISTINCT FROM 'disabled' OR s.last_success_at > e.resumed_at) AS has_recovered) AS x
+         WHERE x.has_recovered OR e.state = 'removed' OR e.owner IS NULL AND e.disable_after_s IS NULL
+            -- No retry has confirmed the failure: it made a dead letter, or the receiver asked for a long wait.
+            OR f.reported IS DISTINCT FROM 'failing' AND e.state = 'active' AND e.owner IS NOT NULL
+               AND f.failed_at > coalesce(e.resumed_at, '-infinity') AND f.counted_s + uptime_s - f.failed_at_uptime_s > 180
+           FOR NO KEY UPDATE OF e SKIP LOCKED
+    LOOP
+        IF settled.has_recovered OR settled.state = 'removed' OR settled.owner IS NULL THEN
+            DELETE FROM endpoint_failures WHERE endpoint_id = settled.endpoint_id;
+            CONTINUE WHEN settled.reported IS NULL OR settled.state = 'removed' OR settled.owner IS NULL;
+            PERFORM outbox_publish_transition('recovered', settled.endpoint_id, settled.name, settled.owner, settled.cause, settled.began_at);
+            PERFORM outbox_end_backoff(settled.endpoint_id);
+        ELSE
+            UPDATE endpoint_failures SET reported = 'failing' WHERE endpoint_id = settled.endpoint_id;
+            PERFORM outbox_publish_transition('failing', settled.endpoint_id, settled.name, settled.owner, settled.cause, settled.began_at);
+        END IF;
+    END LOOP;
+END $function$;
+
+-- The staged_ids of a batch that is shared among scopes and aggregates, by priority. Internal.
+CREATE OR REPLACE FUNCTION outbox_share_batch(oldest_keys text[], from_id bigint, skipped_keys text[],
+    events_max integer)
+ RETURNS bigint[]
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    -- Lanes take most of a batch's time, and every new event waits for the batch in progress.
+    keys_max CONSTANT integer := 500;
+BEGIN
+    RETURN ARRAY(
+        WITH oldest AS (
+            SELECT s.staged_id, k.key
+              FROM (SELECT key COLLATE "C" FROM unnest(oldest_keys) WITH ORDINALITY AS u (key, i)
+                     GROUP BY 1 ORDER BY min(i) LIMIT keys_max) AS k (key),
+                   outbox_staged_of_key(k.key, from_id, events_max) AS s
+             LIMIT events_max
+        ), proposed AS (
+            SELECT staged_id, key, row_number() OVER () AS rank FROM oldest
+            UNION ALL
+            SELECT t.staged_id, t.ordering_key, row_number() OVER (PARTITION BY u.unit ORDER BY t.nth, t.turn)
+              FROM unnest(ARRAY['scope', 'aggregate']) AS u (unit), outbox_take_turns(u.unit, from_id, skipped_keys, events_max) AS t
+        ), keys AS (
+            SELECT key, count(*) AS events, min(rank) AS rank
+              FROM (SELECT min(key) AS key, min(rank) AS rank FROM proposed GROUP BY staged_id ORDER BY 2, staged_id LIMIT events_max) AS p
+             GROUP BY key ORDER BY min(rank) LIMIT keys_max
+        )
+        SELECT s.staged_id
+          FROM keys AS k,
+               LATERAL (SELECT row_number() OVER () AS nth, o.staged_id
+                          FROM outbox_staged_of_key(k.key, from_id, k.events) AS o) AS s
+         ORDER BY k.rank + s.nth, s.staged_id);
+END $function$;
+
+-- The first staged events in the order of their aggregate names, from this name on. Internal.
+CREATE OR REPLACE FUNCTION outbox_staged_by_name(from_name text, from_id bigint, skipped_keys text[],
+    events_max integer)
+ RETURNS TABLE(staged_id bigint, aggregate_name text, ordering_key text)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT s.staged_id, s.aggregate_name, s.ordering_key FROM outbox_staged_events AS s
+     WHERE s.aggregate_name COLLATE "C" >= $1 AND s.staged_id >= $2
+       AND ($3 IS NULL OR s.ordering_key NOT IN (SELECT unnest($3)))
+     ORDER BY s.aggregate_name COLLATE "C", s.staged_id LIMIT $4
+$function$;
+
+-- The oldest staged events of an ordering key. Internal.
+CREATE OR REPLACE FUNCTION outbox_staged_of_key(ordering_key text, from_id bigint, events_max bigint)
+ RETURNS TABLE(staged_id bigint)
+ LANGUAGE sql
+ STABLE
+AS $function$
+    -- An equality would allow a scan of all keys by id, which is slow for a key whose events are new.
+    SELECT s.staged_id FROM outbox_staged_events AS s
+     WHERE (s.ordering_key COLLATE "C", s.staged_id) >= ($1, $2) AND s.ordering_key COLLATE "C" <= $1
+     ORDER BY s.ordering_key COLLATE "C", s.staged_id LIMIT $3
+$function$;
+
+-- Stores new idempotency keys. An event with a known key gets the id that first used it. Internal.
+CREATE OR REPLACE FUNCTION outbox_store_idempotency_keys(idempotency_keys text[], event_types text[],
+    aggregate_ids text[], aggregate_names text[], INOUT ids uuid[], OUT is_known boolean[])
+ RETURNS record
+ LANGUAGE plpgsql
+AS $function$
+DECLARE
+    fingerprints bigint[] := ARRAY(SELECT outbox_fingerprint(event_types[i], aggregate_ids[i], aggregate_names[i])
+                                     FROM generate_subscripts(ids, 1) AS i);
+    stored record;
+BEGIN
+    WITH first_use AS (
+        INSERT INTO outbox_idempotency_keys AS keys (idempotency_key, event_id, fingerprint)
+        SELECT DISTINCT ON (k) k, ids[i], fingerprints[i] FROM unnest(idempotency_keys) WITH ORDINALITY AS u (k, i)
+         WHERE k IS NOT NULL ORDER BY k, i
+        ON CONFLICT (idempotency_key) DO NOTHING
+        RETURNING keys.idempotency_key, keys.event_id
+    )
+    SELECT array_agg(idempotency_keys[i] IS NOT NULL AND f.event_id IS DISTINCT FROM ids[i] ORDER BY i) INTO is_known
+      FROM generate_subscripts(ids, 1) AS i LEFT JOIN first_use AS f ON f.idempotency_key = idempotency_keys[i];
+    FOR i IN 1..cardinality(ids) LOOP
+        CONTINUE WHEN NOT is_known[i];
+        -- A statement of its own: it sees what a concurrent first use has committed.
+        SELECT k.event_id, k.fingerprint INTO stored FROM outbox_idempotency_keys AS k WHERE k.idempotency_key = idempotency_keys[i];
+        ids[i] := stored.event_id;
+        IF stored.fingerprint <> fingerprints[i] THEN
+            PERFORM outbox_warn_of_reused_key(idempotency_keys[i], ids[i], event_types[i], aggregate_ids[i]);
+        END IF;
+    END LOOP;
+END $function$;
+
+-- The endpoints that get a delivery of a new event, and whether each needs a router. Omits disabled ones.
 CREATE OR REPLACE FUNCTION outbox_subscribed_endpoints(event_type text, aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean)
  LANGUAGE sql
  STABLE
 AS $function$
-    SELECT e.endpoint_id, e.format, e.ordered, e.routed
-      FROM (SELECT EXISTS (SELECT FROM (SELECT outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C"
-                                          FROM endpoints AS e) AS k (key)
-                            WHERE key BETWEEN '*' AND '*' ORDER BY key OFFSET 50 LIMIT 1) OFFSET 0) AS unscoped (are_many),
-           LATERAL (SELECT * FROM outbox_find_by_scope($2, $3, NOT unscoped.are_many)
-                    UNION ALL
-                    SELECT * FROM outbox_unscoped_endpoints($1) WHERE unscoped.are_many
-                    OFFSET 0) AS e
-     WHERE outbox_subscribes_to(e.event_types, e.format, $1)
+    SELECT s.endpoint_id, s.format, s.ordered, s.routed FROM outbox_selecting_endpoints($1, $2, $3) AS s
+     WHERE (SELECT true FROM endpoints AS d WHERE d.endpoint_id = s.endpoint_id AND d.disabled_at IS NOT NULL) IS NULL
 $function$;
 
 -- Whether an endpoint's event types include this one. push and the ref events of the forge formats are aliases of
--- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. No glob selects surehook.* events,
--- and only * selects RepositoryPushed.
+-- RepositoryPushed. NAME selects surehook.relay.FORMAT.NAME, in that format only. In the native format, surehook.alert
+-- also selects surehook.endpoint.* events. No glob selects surehook.* events, and only * selects RepositoryPushed.
 CREATE OR REPLACE FUNCTION outbox_subscribes_to(event_types text[], format text, event_type text)
  RETURNS boolean
  LANGUAGE sql
@@ -1937,12 +2561,100 @@ AS $function$
     SELECT CASE WHEN $1 IS NULL THEN NOT starts_with($3, 'surehook.')
                 WHEN starts_with($3, 'surehook.relay.') THEN (split_part($3, '.', 3) = $2 AND split_part($3, '.', 4) = ANY ($1)) IS TRUE
                 WHEN $3 = ANY ($1) THEN true
-                WHEN starts_with($3, 'surehook.') THEN false
+                WHEN starts_with($3, 'surehook.') THEN (starts_with($3, 'surehook.endpoint.') AND $2 = 'native' AND 'surehook.alert' = ANY ($1)) IS TRUE
                 WHEN '*' = ANY ($1) THEN true
                 WHEN $3 <> 'RepositoryPushed' THEN array_to_string($1, '') ~ '[*?[{]' AND outbox_matches_type_glob($1, $3)
                 WHEN $2 IN ('github', 'gitea', 'gitlab') THEN $1 && '{push,tag_push,create,delete}'::text[]
                 ELSE 'push' = ANY ($1) END
 $function$;
+
+-- Staged events of the scopes or aggregates whose turn it is. Advances outbox_fan_out_turn. Internal.
+CREATE OR REPLACE FUNCTION outbox_take_turns(unit text, from_id bigint, skipped_keys text[], events_max integer)
+ RETURNS TABLE(turn bigint, nth bigint, staged_id bigint, ordering_key text)
+ LANGUAGE plpgsql
+ SET enable_sort TO 'off'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    turns_max CONSTANT integer := 10;
+    -- Each turn can then take several times as many, which leaves enough for its last scope or aggregate.
+    events_per_turn CONSTANT integer := greatest(events_max / turns_max / 4, 2);
+    name text := coalesce((SELECT t.next_name FROM outbox_fan_out_turn AS t WHERE t.unit = unit), '');
+    bounds text[] := ARRAY[name];
+    listed_starts text[];
+    taken_max integer;
+BEGIN
+    IF unit = 'scope' THEN
+        listed_starts := ARRAY(SELECT coalesce(s.scope ->> 'prefix', s.scope ->> 'aggregate_id')
+                                 FROM endpoints AS e, jsonb_array_elements(e.scopes) AS s (scope)
+                                WHERE outbox_scope_key(e.state, e.aggregate_id, e.aggregate_group, e.scopes) COLLATE "C" = '');
+    END IF;
+    WHILE name IS NOT NULL AND cardinality(bounds) <= turns_max LOOP
+        name := (SELECT s.aggregate_name FROM outbox_staged_by_name(name, from_id, skipped_keys, events_per_turn) AS s
+                 OFFSET events_per_turn - 1);
+        IF unit = 'scope' THEN
+            name := least((SELECT min(start COLLATE "C") FROM unnest(listed_starts) AS start WHERE start COLLATE "C" > name),
+                          (SELECT min(e.start)
+                             FROM (SELECT coalesce(aggregate_id, left(aggregate_group, 500) || '/') COLLATE "C"
+                                     FROM endpoints WHERE state <> 'removed') AS e (start)
+                            WHERE e.start > name));
+        ELSE
+            name := name || chr(1);
+        END IF;
+        -- NULL ends the round.
+        bounds := bounds || name;
+    END LOOP;
+    INSERT INTO outbox_fan_out_turn AS t VALUES (unit, coalesce(name, ''))
+        ON CONFLICT ON CONSTRAINT outbox_fan_out_turn_pkey DO UPDATE SET next_name = excluded.next_name;
+    -- If everything has the same turn, there is no second backlog that needs an equal share.
+    taken_max := CASE WHEN cardinality(bounds) = 2 THEN events_per_turn * 4 ELSE events_max / cardinality(bounds) + 1 END;
+    RETURN QUERY
+    SELECT t.i::bigint, s.nth, s.staged_id, s.ordering_key
+      FROM generate_series(1, cardinality(bounds) - 1) AS t (i),
+           LATERAL (SELECT row_number() OVER () AS nth, n.*
+                      FROM outbox_staged_by_name(bounds[t.i], from_id, skipped_keys, taken_max) AS n) AS s
+     WHERE (s.aggregate_name COLLATE "C" < bounds[t.i + 1]) IS NOT FALSE;
+END $function$;
+
+-- Applies the latest results of endpoints, and publishes their transitions. Returns whether any is failing. Internal:
+-- workers call it.
+CREATE OR REPLACE FUNCTION outbox_track_failures(ids uuid[], succeeded_at timestamp with time zone[],
+    started_at timestamp with time zone[], failed_at timestamp with time zone[], causes text[], is_widespread boolean)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    uptime double precision;
+BEGIN
+    -- A worker's role may lack privileges on the new tables, and needs none until an endpoint uses them.
+    IF cardinality(ids) = 0 AND NOT EXISTS (SELECT FROM endpoints WHERE owner IS NOT NULL OR disable_after_s IS NOT NULL) THEN
+        RETURN false;
+    END IF;
+    -- The recorder omits the successes within a second of the last one that it has stored.
+    UPDATE endpoint_successes AS s SET last_success_at = least(later.at, clock_timestamp())
+      FROM (SELECT x.endpoint_id, u.at FROM unnest(ids, succeeded_at) AS u (id, at)
+             CROSS JOIN LATERAL (SELECT endpoint_id FROM endpoint_successes WHERE endpoint_id = u.id AND last_success_at < u.at
+                                    FOR UPDATE SKIP LOCKED) AS x) AS later
+     WHERE s.endpoint_id = later.endpoint_id;
+    IF num_nonnulls(VARIADIC causes) = 0 AND NOT EXISTS (SELECT FROM endpoint_failures) THEN
+        RETURN false;
+    END IF;
+
+    -- This row's lock lets one worker at a time decide the transitions. Workers call at least every 5 seconds, so a gap of
+    -- 15 is an outage.
+    INSERT INTO outbox_uptime AS u (uptime_s, checked_at) VALUES (0, clock_timestamp())
+        ON CONFLICT (is_only_row) DO UPDATE
+       SET checked_at = greatest(excluded.checked_at, least(u.checked_at, clock_timestamp())),
+           uptime_s = u.uptime_s + CASE WHEN excluded.checked_at - u.checked_at BETWEEN '0' AND '15 seconds'
+                                        THEN extract(epoch FROM excluded.checked_at - u.checked_at) ELSE 0 END
+    RETURNING u.uptime_s INTO uptime;
+    -- A success can precede a failure, and then ends the earlier run of failures first.
+    PERFORM outbox_settle_failures(uptime);
+    PERFORM outbox_count_failure(u.id, u.started, least(u.failed, clock_timestamp()), u.cause, uptime, is_widespread)
+       FROM unnest(ids, started_at, failed_at, causes) AS u (id, started, failed, cause) WHERE u.cause IS NOT NULL;
+    RETURN EXISTS (SELECT FROM endpoint_failures);
+END $function$;
 
 -- For each event type or glob, > and the text that its matches start with, or < and the text that they end with if that
 -- is longer. Internal.
@@ -1979,6 +2691,8 @@ BEGIN
         keys := keys || '{>push,>tag_push,>create,>delete}'::text[];
     ELSIF starts_with($1, 'surehook.relay.') THEN
         keys := keys || ('>' || left(split_part($1, '.', 4), 64));
+    ELSIF starts_with($1, 'surehook.endpoint.') THEN
+        keys := keys || '>surehook.alert'::text;
     END IF;
     -- Without OFFSET, the planner could read all endpoints through an index of their scopes.
     RETURN QUERY
@@ -2025,6 +2739,18 @@ BEGIN
     SELECT x.lane_id, x.endpoint_id INTO lane_id, endpoint_id FROM outbox_lanes AS x WHERE x.lane_id = chosen ORDER BY x.turn DESC LIMIT 1 FOR UPDATE;
 EXCEPTION WHEN lock_not_available THEN
     RETURN;
+END $function$;
+
+-- Warns that an event was dropped for the idempotency key of another. Internal.
+CREATE OR REPLACE FUNCTION outbox_warn_of_reused_key(idempotency_key text, first_id uuid, event_type text,
+    aggregate_id text)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    RAISE WARNING 'idempotency key "%" belongs to a different event, so the % event of % was not published', idempotency_key, event_type, aggregate_id
+        USING DETAIL = format('The key was first used by event %s, which has another type or aggregate.', first_id),
+              HINT = 'Idempotency keys are global. Include the customer and everything else that identifies the event.';
 END $function$;
 
 -- Rejects an alert, or a push to one of surehook's repositories, from a role that may only publish.
@@ -2127,6 +2853,11 @@ END $function$;
 --  42. crates/surehook-store/migrations/20270102_outcome_checks.sql
 --  43. crates/surehook-store/migrations/20270102_build_queues.sql
 --  44. crates/surehook-store/migrations/20270102_build_filters.sql
+--  45. crates/surehook-store/migrations/20270103_owner_tokens.sql
+--  46. crates/surehook-store/migrations/20270103_manifest_references.sql
+--  47. crates/surehook-store/migrations/20270103_github_apps.sql
+--  48. crates/surehook-store/migrations/20270103_pull_reads.sql
+--  49. crates/surehook-store/migrations/20270103_site_headers.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -2513,6 +3244,12 @@ CREATE TABLE forge_comparisons (
     last_error text,
     -- The cause of last_error, such as http_403.
     last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
+    -- Whether the last run had more reads than it could make. The next one continues them, and does not search.
+    is_draining boolean NOT NULL DEFAULT false,
+    -- When the last repository had its turn in the sweep of open pull requests.
+    swept_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The id of that repository in the forge.
+    swept_id bigint NOT NULL DEFAULT 0,
     CONSTRAINT forge_comparisons_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forge_comparisons_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
@@ -2588,6 +3325,39 @@ CREATE TABLE forge_listeners (
     CONSTRAINT forge_listeners_topics_check CHECK (topics <@ '{default_branch,other_branch,pull_request}'::text[])
 ) WITH (fillfactor=70);
 
+-- The reads that the comparisons of each connection have yet to make. A successful read deletes its row.
+CREATE TABLE forge_pull_reads (
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- The number of the pull request, or 0 for the list of the repository's pull requests.
+    number bigint NOT NULL,
+    -- By the clock of the forge: the last known change of the pull request, or the oldest change to list. NULL: list
+    -- the open ones.
+    changed_at timestamp with time zone,
+    -- Whether it belongs to the first record of the open pull requests.
+    is_baseline boolean NOT NULL DEFAULT false,
+    -- When it is due.
+    due_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- The number of consecutive failed attempts.
+    failures integer NOT NULL DEFAULT 0,
+    -- The class of the last failure.
+    problem text,
+    -- The description of the last failure.
+    last_error text,
+    -- The cause of last_error, such as http_403.
+    last_error_cause text,
+    CONSTRAINT forge_pull_reads_pkey PRIMARY KEY (connection_id, upstream_id, number),
+    CONSTRAINT forge_pull_reads_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_pull_reads_check CHECK (number = 0 OR changed_at IS NOT NULL),
+    CONSTRAINT forge_pull_reads_check1 CHECK (num_nulls(NULLIF(failures, 0), problem, last_error,
+        last_error_cause) = ANY (ARRAY[0, 4])),
+    CONSTRAINT forge_pull_reads_number_check CHECK (number >= 0),
+    CONSTRAINT forge_pull_reads_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text]))
+);
+
 -- The state of each pull request that was last relayed. It commits with that event.
 CREATE TABLE forge_pull_requests (
     -- The connection.
@@ -2615,6 +3385,8 @@ CREATE TABLE forge_pull_requests (
     compared_until timestamp with time zone,
     -- Why the missing event for this state could not be built. It is reported for a day.
     error text,
+    -- Whether the forge responded with 404 to the last read. The sweep then does not read it again.
+    is_absent boolean NOT NULL DEFAULT false,
     CONSTRAINT forge_pull_requests_pkey PRIMARY KEY (connection_id, upstream_id, number),
     CONSTRAINT forge_pull_requests_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
@@ -2656,7 +3428,7 @@ CREATE TABLE forge_recovery (
     connection_id uuid NOT NULL,
     -- When a server last started a run.
     started_at timestamp with time zone NOT NULL DEFAULT now(),
-    -- GitHub's id of the webhook. NULL: none has been found yet.
+    -- GitHub's id of the webhook, or minus the id of the app whose webhook it is. NULL: none has been found yet.
     hook_id bigint,
     -- If the webhook is older than the connection, a time by which it had the hook URL. Earlier deliveries may have
     -- gone elsewhere.
@@ -2689,7 +3461,8 @@ CREATE TABLE forge_recovery (
 CREATE TABLE forge_secrets (
     -- The connection.
     connection_id uuid NOT NULL,
-    -- credential: the token for the API and for Git. hook: verifies inbound webhooks.
+    -- credential: the token for the API and for Git. app_key: the private key of the GitHub App. hook: verifies inbound
+    -- webhooks.
     kind text NOT NULL,
     -- The value.
     secret text NOT NULL,
@@ -2699,7 +3472,7 @@ CREATE TABLE forge_secrets (
     CONSTRAINT forge_secrets_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
     CONSTRAINT forge_secrets_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
-    CONSTRAINT forge_secrets_kind_check CHECK (kind = ANY (ARRAY['credential'::text, 'hook'::text])),
+    CONSTRAINT forge_secrets_kind_check CHECK (kind = ANY (ARRAY['credential'::text, 'hook'::text, 'app_key'::text])),
     CONSTRAINT forge_secrets_secret_check CHECK (secret <> ''::text)
 );
 
@@ -2824,8 +3597,13 @@ CREATE TABLE forges (
     retained_settings jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The cause of last_error, such as certificate_expired or http_502.
     last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
+    -- The GitHub App that the connection authenticates as, unless it has a token.
+    app_id bigint,
+    -- The headers that named the installation in the forge's latest webhook. Webhooks in its format repeat them.
+    site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
+    CONSTRAINT forges_app_id_check CHECK (app_id > 0),
     CONSTRAINT forges_check CHECK (num_nulls(NULLIF(failures, 0), failing_since, problem, last_error) = ANY (ARRAY[0,
         4])),
     CONSTRAINT forges_clone_url_from_check CHECK (clone_url_from = ANY (ARRAY['forge'::text, 'connection'::text])),
@@ -2847,6 +3625,19 @@ CREATE TABLE manifest_lock (
     expires_at timestamp with time zone NOT NULL,
     CONSTRAINT manifest_lock_pkey PRIMARY KEY (is_only_row),
     CONSTRAINT manifest_lock_is_only_row_check CHECK (is_only_row)
+);
+
+-- The references with which each resource was last applied. Their values are not stored here.
+CREATE TABLE manifest_references (
+    -- Its kind and name, such as endpoint ci.
+    resource text NOT NULL,
+    -- The setting, such as token or headers.Authorization.
+    key text NOT NULL,
+    -- env:VARIABLE or file:PATH.
+    source text NOT NULL,
+    -- The server that is sent the value. NULL if none is, as for a signing secret.
+    recipient text,
+    CONSTRAINT manifest_references_pkey PRIMARY KEY (resource, key)
 );
 
 -- Only a running process of release 0.4.0 uses it.
@@ -3457,8 +4248,11 @@ CREATE TABLE tokens (
     -- When a token that has an expiry was last offered for a push, also after that expiry. Updated at most once a
     -- minute.
     last_push_at timestamp with time zone,
+    -- The token can only read the endpoints with this endpoints.owner, and their deliveries. NULL for other tokens.
+    owner text,
     CONSTRAINT tokens_pkey PRIMARY KEY (token_id),
     CONSTRAINT tokens_token_hash_key UNIQUE (token_hash),
+    CONSTRAINT tokens_owner_check CHECK (owner IS NULL OR owner <> ''::text AND NOT is_admin),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
 );
 
@@ -3547,6 +4341,7 @@ END $function$;
 --   2. crates/surehook-store/migrations/20261226_remote_encryption.sql
 --   3. crates/surehook-store/migrations/20261230_forge_encryption.sql
 --   4. crates/surehook-store/migrations/20261231_forge_name_case.sql
+--   5. crates/surehook-store/migrations/20270103_event_type_index.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS

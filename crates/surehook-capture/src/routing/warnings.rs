@@ -5,6 +5,7 @@ use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::{RefFilter, is_review_ref};
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{StoredEndpoint, has_application_events};
+use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
@@ -166,7 +167,9 @@ pub(super) async fn relay_warnings(
 ///
 /// They are not added automatically, because an application may render its own events under the same format name.
 pub async fn unrouted_warning(client: &impl Sql, endpoint: &StoredEndpoint) -> Result<Option<Message>, DatabaseError> {
-    let is_unrouted = Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
+    // Removal erases the templates.
+    let is_unrouted = endpoint.state != EndpointState::Removed
+        && Format::parse(&endpoint.format).is_some_and(Format::is_rendered)
         && subscription(client, endpoint.endpoint_id).await?.routing.is_none();
     let name = &endpoint.name;
     Ok(is_unrouted.then(|| {
