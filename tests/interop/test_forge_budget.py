@@ -16,6 +16,8 @@ from harness.surehook import start
 pytestmark = pytest.mark.forge_budget
 REPOSITORIES = 1000
 HOUR_S = 3600
+# A step makes polls late by its length, and a health check at that moment must not find them two minutes overdue.
+STEP_MAX_S = 90
 PASS_TIME = Path(__file__).parents[2] / "crates/surehook-test-app/src/pass_time.sql"
 # Whether the server has run everything that is due, or has been refused by the budget since the last step.
 IS_SETTLED = """
@@ -74,7 +76,7 @@ def test_a_thousand_repositories_stay_within_the_limits(tmp_path, kind):
         # Neither a webhook nor the listing shows these pushes.
         for number in range(0, REPOSITORIES, 100):
             forge("branch", f"acme/app-{number}", "lost")
-        before, step_s = simulation.requests(), 120
+        before, step_s = simulation.requests(), STEP_MAX_S
         while simulation.now_s() + step_s <= fetched_s + added["budget"]["longest_delay_s"]:
             simulation.step(step_s if simulation.now_s() < fetched_s + 7000 else 20)
         simulation.step(int(fetched_s + added["budget"]["longest_delay_s"] - simulation.now_s()) - 10)
@@ -84,7 +86,8 @@ def test_a_thousand_repositories_stay_within_the_limits(tmp_path, kind):
         assert hourly < 1500
 
         forge("commit", "acme/app-0", "main")
-        simulation.step(300)
+        for _ in range(4):
+            simulation.step(STEP_MAX_S)
         wait_for("the push that the listing shows", lambda: simulation.pushes() == 11)
         assert forge("counts")["refused"] == 0
         shown = surehook("forge", "show", "acme")
