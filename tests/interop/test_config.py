@@ -293,7 +293,7 @@ def test_the_default_key_is_used_and_an_unused_key_is_reported(named):
     named.file.write_text('data_dir = "data"')
     unused, default = named.file.with_name("master.key"), named.file.with_name("default-master.key")
     named.run(f"key generate {unused}")
-    named.run("migrate")
+    named.run("repo create app")
     assert named.show()["master_key_file"] == ""
     assert f"the master key {unused} is not in use" in named.run("doctor")
 
