@@ -9,18 +9,25 @@ use uuid::Uuid;
 
 use super::scopes::{MATCHES, distinct_scopes, inclusions};
 
-/// For each scope and branch in `$2`: whether a repository may have the branch, and otherwise one that exists.
+/// The endpoints in `$2` for which no repository may have one of their branches, each with a branch that exists. Each pair
+/// of a scope and a branch is looked up once.
 fn statement() -> String {
     format!(
-        r"WITH {MATCHES}
-    SELECT w.scope_id, w.branch, bool_or(p.may_exist), mode() WITHIN GROUP (ORDER BY CASE WHEN NOT p.may_exist THEN coalesce(
+        r"WITH {MATCHES},
+    wanted AS MATERIALIZED (
+        SELECT e.id, s.scope_id, b.branch, s.nth AS scope_nth, b.nth AS branch_nth
+          FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[]),
+               unnest(e.scope_ids) WITH ORDINALITY AS s (scope_id, nth), unnest(e.branches) WITH ORDINALITY AS b (branch, nth)
+         WHERE s.scope_id IN (SELECT scope_id FROM matches)),
+    found AS MATERIALIZED (
+    SELECT w.scope_id, w.branch, bool_or(p.may_exist) AS may_exist, mode() WITHIN GROUP (ORDER BY CASE WHEN NOT p.may_exist THEN coalesce(
                (SELECT min(encode(f.ref, 'escape')) FROM repository_refs AS f
                  WHERE f.repository_id = m.repository_id AND f.ref IN ('refs/heads/main'::bytea, 'refs/heads/master'::bytea)
                    AND btrim(f.value, '\x00'::bytea) <> ''::bytea),
                (SELECT encode(f.ref, 'escape') FROM repository_refs AS f
                  WHERE f.repository_id = m.repository_id AND f.ref > 'refs/heads/'::bytea AND f.ref < 'refs/heads0'::bytea
-                   AND btrim(f.value, '\x00'::bytea) <> ''::bytea ORDER BY f.ref LIMIT 1)) END)
-      FROM (SELECT DISTINCT scope_id, branch FROM json_to_recordset($2::text::json) AS w (scope_id bigint, branch text)) AS w
+                   AND btrim(f.value, '\x00'::bytea) <> ''::bytea ORDER BY f.ref LIMIT 1)) END) AS other
+      FROM (SELECT DISTINCT scope_id, branch FROM wanted) AS w
       JOIN matches AS m USING (scope_id)
      CROSS JOIN convert_to(w.branch, 'UTF8') AS n
      CROSS JOIN LATERAL (
@@ -29,7 +36,10 @@ fn statement() -> String {
                                  AND f.ref BETWEEN n AND CASE WHEN right(w.branch, 1) = '/' THEN n || '\xff'::bytea ELSE n END)
                       OR EXISTS (SELECT FROM remotes AS r WHERE r.repository_id = m.repository_id AND NOT r.is_cloned)
                OFFSET 0) AS p (may_exist)
-     GROUP BY w.scope_id, w.branch"
+     GROUP BY w.scope_id, w.branch)
+    SELECT id, (array_agg(other ORDER BY scope_nth, branch_nth) FILTER (WHERE other IS NOT NULL))[1]
+      FROM wanted JOIN found USING (scope_id, branch)
+     GROUP BY id HAVING NOT bool_or(may_exist) AND count(other) > 0"
     )
 }
 
@@ -41,34 +51,15 @@ pub async fn with_other_branches(
     session: &impl Sql,
     endpoints: &[(&StoredEndpoint, Vec<String>)],
 ) -> Result<HashMap<Uuid, String>, DatabaseError> {
-    let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
-    let mut wanted = Vec::new();
-    for (endpoint, branches) in endpoints {
-        for scope_id in inclusions(endpoint).filter_map(|scope| ids.get(&scope)) {
-            wanted.extend(branches.iter().map(|branch| (endpoint.endpoint_id, *scope_id, branch.as_str())));
-        }
-    }
-    if wanted.is_empty() {
+    if endpoints.is_empty() {
         return Ok(HashMap::new());
     }
-    let pairs = Value::from_iter(wanted.iter().map(|(_, id, branch)| json!({ "scope_id": id, "branch": branch })));
-    let rows = session.query(&statement(), &[&scopes, &pairs.to_string()]).await?;
-    let mut by_pair = HashMap::new();
-    for row in &rows {
-        by_pair.insert((row.try_get::<_, i64>(0)?, row.try_get::<_, &str>(1)?), row);
-    }
-    let mut found = HashMap::new();
-    let mut satisfied = Vec::new();
-    for (endpoint_id, scope_id, branch) in wanted {
-        let Some(row) = by_pair.get(&(scope_id, branch)) else { continue };
-        if row.try_get(2)? {
-            satisfied.push(endpoint_id);
-        } else if let Some(other) = row.try_get::<_, Option<String>>(3)? {
-            found.entry(endpoint_id).or_insert(other);
-        }
-    }
-    for endpoint_id in satisfied {
-        found.remove(&endpoint_id);
-    }
-    Ok(found)
+    let (ids, scopes) = distinct_scopes(&Vec::from_iter(endpoints.iter().map(|(endpoint, _)| *endpoint)));
+    // One endpoint can have 65,536 pairs of a scope and a branch, so the database forms them.
+    let wanted = Value::from_iter(endpoints.iter().map(|(endpoint, branches)| {
+        let scope_ids = Vec::from_iter(inclusions(endpoint).filter_map(|scope| ids.get(&scope)));
+        json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches })
+    }));
+    let rows = session.query(&statement(), &[&scopes, &wanted.to_string()]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
