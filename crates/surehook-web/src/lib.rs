@@ -1,6 +1,8 @@
 //! HTTP routes. Handlers translate between HTTP and the layers below, and contain no SQL.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+// Proving that the future of a handler is `Send` descends through every use case below it.
+#![recursion_limit = "256"]
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
