@@ -35,24 +35,25 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         yield created
 
 
-def run_health_checks(site: Site) -> None:
-    """The round that opens the alert has ended when another one resolves it."""
-    is_open = "SELECT count(*) FROM alerts WHERE kind = 'endpoint_invalid' AND resolved_at IS NULL"
-    for routing, expected in (("""'{"unknown": 1}'""", "1"), ("NULL", "0")):
+def wait_for_health_checks(site: Site, is_broken: bool) -> None:
+    """Returns when they have examined the last endpoint, and have opened or resolved its alert."""
+
+    def has_changed() -> bool:
+        site.assert_alive("the health checks")
+        alerts = site.sql("SELECT count(*) FROM alerts WHERE kind = 'endpoint_invalid' AND resolved_at IS NULL")
+        return alerts == str(int(is_broken))
+
+    wait_for("the health checks", has_changed, pause_s=1)
+
+
+def test_the_periodic_tasks_fit_after_each_restart(site: Site) -> None:
+    """A slow check rests for minutes, but every task runs after a start."""
+    for routing, is_broken in (("""'{"unknown": 1}'""", True), ("NULL", False)):
         site.sql(f"UPDATE endpoints SET routing = {routing} WHERE name = '{BROKEN_ENDPOINT}'")
-
-        def has_changed(expected: str = expected) -> bool:
-            site.assert_alive("the health checks")
-            return site.sql(is_open) == expected
-
-        wait_for("the health checks", has_changed, pause_s=1)
-
-
-def test_the_periodic_tasks_fit_before_and_after_a_restart(site: Site) -> None:
-    run_health_checks(site)
-    site.restart()
-    run_health_checks(site)
-    site.deliver_push()
+        site.assert_alive("the idle time")
+        site.restart()
+        wait_for_health_checks(site, is_broken)
+        site.deliver_push()
 
 
 @covers("Large endpoint settings")
