@@ -30,7 +30,7 @@ pub(super) async fn run(globals: &Globals, args: MigrateArgs, out: Out) -> Resul
     let role = if args.receiver { Role::Receive } else { Role::Surehook };
     if args.print {
         let script = script(globals, role).await?;
-        return out.one(&script, || script.sql.trim_end().to_owned());
+        return out.verbatim(&script, || script.sql.trim_end().to_owned());
     }
     let connected = connect::connect_to_migrate(globals, role).await?;
     let location = connected.database.settings().to_string();
