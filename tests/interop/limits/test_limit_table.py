@@ -12,10 +12,10 @@ pytestmark = pytest.mark.limits
 # No server here has a disk of the size or slowness that these limits need.
 THRESHOLDS = ("surehook-core/src/files.rs", "thresholds_are_relative_on_small_disks_and_absolute_on_large_ones")
 UNIT_TESTS = {
-    "Items of a forge's list": ("surehook-forge/src/tests.rs", "a_listing_that_outgrows_its_memory_fails"),
+    "Items of a forge's list": ("surehook-forge/src/tests/mod.rs", "a_listing_that_outgrows_its_memory_fails"),
     "Cached responses of a forge": ("surehook-forge/src/cache.rs", "cached_responses_are_limited_by_their_size"),
     "Text in a reconstructed event": (
-        "surehook-forge/src/tests.rs",
+        "surehook-forge/src/tests/mod.rs",
         "a_reconstructed_event_has_the_whole_description_up_to_a_limit",
     ),
     "Fields that are read from a hook": ("surehook-forge/src/outline.rs", "the_number_of_fields_is_limited"),

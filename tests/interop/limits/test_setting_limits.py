@@ -120,6 +120,15 @@ def test_remote_token(api, limit):
         assert (f"up to {limit} bytes" in response.text) == (size > limit)
 
 
+@covers("Private key of a GitHub App")
+def test_app_key(api, limit):
+    forge = {"name": "f", "kind": "github", "url": api.url, "org": "acme", "app_id": 1, "allow_private": True}
+    for size in (limit, limit + 1):
+        # A short enough key is parsed, and this text is none.
+        response = api.send("POST", "/forges", forge | {"app_key": "k" * size})
+        assert response.status == 422 and (f"up to {limit} bytes" in response.text) == (size > limit), response.text
+
+
 @covers("Exclusions of a forge connection")
 def test_forge_exclusions(api, limit):
     for count in (limit, limit + 1):
