@@ -131,7 +131,9 @@ class Visitor:
                 key = next(item[k] for k in ("alert_id", "name", "delivery_id", "job_id", "event_id") if k in item)
                 # No repository here has anything to confirm.
                 expected = 409 if path.endswith("/confirmation-preview") else 200
-                assert self.request(re.sub("{.*?}", key.replace("/", "%2F"), path))[0] == expected, path
+                if path.endswith("/request") and item["endpoint_name"] == "unrenderable":
+                    expected = 404
+                assert self.request(re.sub("{.*?}", key.replace("/", "%2F"), path))[0] == expected, (path, key)
 
     def read_dashboard(self):
         """Follows every link once, without its query."""
