@@ -5,6 +5,7 @@ use surehook_app::{doctor, endpoints};
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
+use crate::browser::Browser;
 use crate::support::test_app;
 
 const FAILING: &str = "surehook.endpoint.failing";
@@ -82,6 +83,8 @@ async fn a_dead_endpoint_is_reported_and_disabled_and_a_backfill_recovers_its_ev
 
     publish(&test, "acme", 2).await;
     assert_eq!(deliveries_to(&test, "acme").await, 1, "a disabled endpoint gets no new delivery");
+    let page = Browser::sign_in(&test).await.page("/-/endpoints/acme").await;
+    assert!(page.contains("is disabled") && !page.contains("queued until"), "{page}");
 
     customer.respond_to_all(MockResponse::status(200));
     let disabled_at = view(endpoints::show(&test.app, "acme").await.unwrap())["disabled_at"].clone();

@@ -143,7 +143,12 @@ fn problems(endpoint: &EndpointView) -> Markup {
         (health::panel(others, ("endpoint", endpoint.record.name.as_str())))
         @if endpoint.health == HealthState::Paused {
             (ui::notice(tone, html! {
-                strong { "Deliveries are queued until you resume this endpoint." }
+                @if let Some(since) = endpoint.record.disabled_at {
+                    strong { "This endpoint is disabled, and gets no new deliveries." }
+                    p { "After you resume it, backfill the events since " (format!("{since:.0}")) "." }
+                } @else {
+                    strong { "Deliveries are queued until you resume this endpoint." }
+                }
                 @if let Some(reason) = &endpoint.record.state_reason { p { "Reason: " (ui::masked(reason)) } }
             }))
         }
