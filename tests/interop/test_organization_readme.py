@@ -1,4 +1,4 @@
-"""The README's commands connect an organization on a real Gitea to a CI, first by polling and then with its hook."""
+"""The quick start's commands connect an organization on a real Gitea to a CI, by polling and then with its hook."""
 
 import hmac
 import re
@@ -14,12 +14,12 @@ from harness.web import recorder
 
 pytestmark = pytest.mark.organization
 
-README = Path(__file__).parents[2] / "README.md"
+ROOT = Path(__file__).parents[2]
 
 
-def readme_command(beginning, url):
-    """The arguments of a command in the README, with this URL, and with Gitea in place of GitHub."""
-    [line] = re.findall(rf"surehook ({beginning} [^`\n]*)", README.read_text(encoding="utf-8"))
+def documented_command(page, beginning, url):
+    """The arguments of a command on a page, with this URL, and with Gitea in place of GitHub."""
+    [line] = re.findall(rf"surehook ({beginning} [^`\n]*)", (ROOT / page).read_text(encoding="utf-8"))
     arguments = shlex.split(line.replace("github", "gitea"))
     arguments[arguments.index("--url") + 1] = url
     return arguments
@@ -47,8 +47,9 @@ def test_pushes_to_gitea_arrive_as_webhooks(tmp_path, monkeypatch):
         existing = push(app)
         monkeypatch.chdir(tmp_path)
         Path("token.txt").write_text(forge.token)
-        connection = surehook(*readme_command("forge add", f"http://127.0.0.1:{forge.port}"), "--interval=1s")
-        secret = surehook(*readme_command("endpoint add ci", url), "--allow-private")["secret"]
+        forge_add = documented_command("docs/quick-starts/forge.md", "forge add", f"http://127.0.0.1:{forge.port}")
+        connection = surehook(*forge_add, "--interval=1s")
+        secret = surehook(*documented_command("README.md", "endpoint add ci", url), "--allow-private")["secret"]
 
         def push_and_wait(clone):
             commit = push(clone)

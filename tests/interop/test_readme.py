@@ -1,4 +1,4 @@
-"""Each quick start of the README runs as written, and prints what the README says that it prints."""
+"""Each quick start runs as written after the README's shared block, and prints what its page says that it prints."""
 
 import os
 import re
@@ -11,8 +11,15 @@ from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, free_port, server
 from harness.team import Account
 
-README = (Path(__file__).parents[2] / "README.md").read_text(encoding="utf-8")
-QUICK_STARTS = ["On a forge", "On this machine", "Hosted by surehook", "From your own transactions"]
+ROOT = Path(__file__).parents[2]
+README = (ROOT / "README.md").read_text(encoding="utf-8")
+# The links in the README's table of modes.
+QUICK_STARTS = {
+    "On a forge": "docs/quick-starts/forge.md",
+    "On this machine": "docs/quick-starts/watch.md",
+    "Hosted by surehook": "#hosted-by-surehook",
+    "From your own transactions": "docs/quick-starts/outbox.md",
+}
 
 # Stops the services, also after a failed command or a timeout.
 STOP_AT_EXIT = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
@@ -25,11 +32,23 @@ surehook receive list
 """
 
 
-def blocks(heading, language):
-    """The README's code blocks between this heading and the next."""
+def readme_section(heading):
+    """The README's text between this heading and the next."""
     [section] = re.findall(rf"^#+ {heading}\n(.*?)^##+ ", README, re.MULTILINE | re.DOTALL)
-    found = re.findall(rf"^```{language}\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
-    assert found, f"{heading} has no {language} block"
+    return section
+
+
+def quick_start(title):
+    """The text of a quick start, which is a page or a section of the README."""
+    link = QUICK_STARTS[title]
+    if link.startswith("#"):
+        return readme_section(title)
+    return (ROOT / link).read_text(encoding="utf-8")
+
+
+def blocks(text, language):
+    found = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+    assert found, f"no {language} block in {text}"
     return "".join(found)
 
 
@@ -58,9 +77,10 @@ class Trial:
         assert all(" --url http://127.0.0.1:" in line for line in re.findall("forge add .*", script)), script
         return script
 
-    def follow(self, heading, before="", after=""):
+    def follow(self, title, before="", after=""):
         """Runs a quick start between the test's own commands, checks its result, and returns the output."""
-        script = self.localize(blocks("Quick start", "sh")) + before + self.localize(blocks(heading, "sh"))
+        shared, text = readme_section("Quick start"), quick_start(title)
+        script = self.localize(blocks(shared, "sh")) + before + self.localize(blocks(text, "sh"))
         command = ["bash", "-eu", "-c", STOP_AT_EXIT + script + NO_EXPORTED_SECRET + after]
         binaries = Path(os.environ["SUREHOOK_BINARY"]).absolute().parent
         variables = environment(PATH=f"{binaries}:{os.environ['PATH']}", HOME=self.home, GIT_TERMINAL_PROMPT="0")
@@ -68,7 +88,7 @@ class Trial:
             status = shell.wait(2 * TIMEOUT_S)
         output = self.log.read_text()
         assert status == 0, output
-        for line in comparable_lines(blocks(heading, "text")):
+        for line in comparable_lines(blocks(text, "text")):
             assert line in comparable_lines(output), output
         return output
 
@@ -78,8 +98,8 @@ def complaints(output):
 
 
 def read_only_token(forge):
-    """The token of an owner of acme, with only the scopes that the README names."""
-    [row] = re.findall(r"^\| Gitea, Forgejo \|.*", README, re.MULTILINE)
+    """The token of an owner of acme, with only the scopes that the quick start names."""
+    [row] = re.findall(r"^\| Gitea, Forgejo \|.*", quick_start("On a forge"), re.MULTILINE)
     member = Account(forge, "ada")
     [owners] = forge.request("GET", "orgs/acme/teams")
     forge.request("PUT", f"teams/{owners['id']}/members/{member.name}")
@@ -96,8 +116,11 @@ def trial(tmp_path):
 
 @pytest.mark.readme
 def test_the_table_offers_every_quick_start():
-    assert re.findall(r"^\| \[([^]]+)\]\(#", README, re.MULTILINE) == QUICK_STARTS
-    assert re.findall(r"^### (.*)", README, re.MULTILINE) == QUICK_STARTS
+    links = re.findall(r"^\| [^|[]*\[([^]]+)\]\(([^)]+)\)", readme_section("Modes"), re.MULTILINE)
+    assert dict(links) == QUICK_STARTS
+    for page in (ROOT / "docs/quick-starts").glob("*.md"):
+        assert f"docs/quick-starts/{page.name}" in QUICK_STARTS.values()
+        assert "](../../README.md#quick-start)" in page.read_text(encoding="utf-8")
 
 
 @pytest.mark.organization
@@ -118,9 +141,9 @@ def test_a_push_to_a_forge_is_built(trial, tmp_path):
 
 
 @pytest.mark.readme
-@pytest.mark.parametrize("heading", ["On this machine", "Hosted by surehook"])
-def test_a_push_is_built(trial, heading):
-    assert complaints(trial.follow(heading, after=WAIT_FOR_BUILD)) == []
+@pytest.mark.parametrize("title", ["On this machine", "Hosted by surehook"])
+def test_a_push_is_built(trial, title):
+    assert complaints(trial.follow(title, after=WAIT_FOR_BUILD)) == []
 
 
 @pytest.mark.readme

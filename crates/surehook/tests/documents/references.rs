@@ -106,7 +106,7 @@ fn relative_links_resolve() {
 fn the_index_lists_every_page() {
     let docs = root().join("docs");
     let index = read_to_string(docs.join("README.md")).unwrap();
-    for directory in ["guides", "reference", "development"] {
+    for directory in ["quick-starts", "guides", "reference", "development"] {
         for entry in read_dir(docs.join(directory)).unwrap() {
             let page = format!("{directory}/{}", entry.unwrap().file_name().to_string_lossy());
             assert!(!page.contains(".md") || index.contains(&format!("]({page})")), "the index lacks {page}");
