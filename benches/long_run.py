@@ -3,7 +3,7 @@
 
 One `surehook serve` with its embedded PostgreSQL delivers the events to ten endpoints, of which one fails throughout. A
 client pushes every second, and old history expires halfway through. Afterwards the failing endpoint recovers, and every
-event must arrive. docs/performance.md has the method.
+event must arrive. benches/README.md has the method.
 
 Prints a Markdown table. The output directory gets long-run.csv, which is written as the run goes, long-run.svg, and the
 logs. Needs Linux, git and gnuplot. To draw the plot again: gnuplot -c benches/long_run.gnuplot FILE.csv FILE.svg
@@ -294,21 +294,18 @@ def keep_log(file: Path, output: Path) -> None:
 def print_table(samples: list[Sample]) -> None:
     """Prints the first sample, and others at equal distances up to the last."""
     columns = {
-        "Published/s": "published_per_s",
         "Delivered/s": "delivered_per_s",
         "p50, ms": "p50_ms",
         "p99, ms": "p99_ms",
         "surehook, MB": "surehook_mb",
         "PostgreSQL, MB": "postgresql_mb",
-        "Pending": "pending",
     }
-    header("Minute", *columns, "Staged events / lanes, MB", "All six tables, MB")
+    header("Minute", *columns, "Tables, MB")
     for index in sorted({0, *((len(samples) * number - 1) // TABLE_ROWS for number in range(1, TABLE_ROWS + 1))}):
         sample = samples[index]
         row(
             f"{sample['minute']:.3g}",
             *(f"{sample[name]:,.0f}" for name in columns.values()),
-            f"{sample['staged_mb']:,.0f} / {sample['lanes_mb']:,.0f}",
             f"{sum(sample[f'{name}_mb'] for name in TABLES):,.0f}",
         )
     print()

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 SMOKE = ["--rounds", "1", "--seconds", "1", "--deliveries", "200", "--endpoints", "10"]
+COLUMNS = ["Measurement", "surehook", "Compared with", "Ratio"]
 PEER_NAMES = {"river": "River", "river-batched": "River", "graphile-256": "graphile_worker"}
 
 # The median of each metric, by contender.
@@ -44,20 +45,21 @@ class Programs:
         return medians
 
     def script(self, name: str) -> list[str]:
-        """Runs a benchmark that prints its own rows."""
+        """Runs a benchmark that prints its own rows, and keeps the table's columns of each."""
         command = [sys.executable, "-B", str(Path(__file__).with_name(name)), self.surehook]
         result = subprocess.run(command + ["--smoke"] * self.smoke, stdout=subprocess.PIPE, text=True, check=False)
         if result.returncode != 0:
             raise BenchmarkError(f"{name} failed")
-        return result.stdout.splitlines()
+        rows = []
+        for line in result.stdout.splitlines():
+            # A script can add a column with its own target, which is not published.
+            cells = [cell.strip() for cell in line.strip("|").split("|")]
+            rows.append(row(*cells[: len(COLUMNS)]))
+        return rows
 
 
 def row(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
-
-
-def target(text: str, is_met: bool) -> str:
-    return f"{text}: {'met' if is_met else 'missed'}"
 
 
 def backlogs(programs: Programs) -> list[str]:
@@ -66,14 +68,12 @@ def backlogs(programs: Programs) -> list[str]:
     peers = {PEER_NAMES[name]: rates[name] for name in sorted(PEER_NAMES, key=rates.__getitem__)}
     compared = "; ".join(f"{name} {rate:,.0f}" for name, rate in sorted(peers.items(), key=lambda peer: -peer[1]))
     rows = []
-    for title, name, least in [
-        ("30,000 events from `outbox_publish`, then start `surehook worker`", "surehook", 1.5),
-        ("The same, already fanned out", "surehook-enqueue", 1),
+    for title, name in [
+        ("30,000 events from `outbox_publish`, then start `surehook worker`", "surehook"),
+        ("The same, already fanned out", "surehook-enqueue"),
     ]:
         ratio = rates[name] / max(peers.values())
-        rows.append(
-            row(title, f"{rates[name]:,.0f}/s", compared, f"{ratio:.2f}", target(f"at least {least}", ratio >= least))
-        )
+        rows.append(row(title, f"{rates[name]:,.0f}/s", compared, f"{ratio:.2f}"))
     return rows
 
 
@@ -86,24 +86,21 @@ def latency(programs: Programs) -> list[str]:
         return " / ".join(f"{value:.{digits}f}" for value in values)
 
     title = "From `COMMIT` to arrival at 200 events/s, p50 / p99 / max"
-    verdict = target("at most 1.2 / 1.2 / 2", max(ratios[:2]) <= 1.2 and ratios[2] <= 2)
-    return [row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2), verdict)]
+    return [row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2))]
 
 
 def scoped(programs: Programs) -> list[str]:
     figures = programs.scenario("scoped")["surehook"]
     few, many = figures["postgresql_cpu_s"], figures["postgresql_cpu_at_10x_s"]
     title = "PostgreSQL CPU for 2,000 events, each for one of 10,000 `--repo 'CUSTOMER/*'` endpoints"
-    verdict = target("at most 1.5", many / few <= 1.5)
-    return [row(title, f"{many:.2f} s", f"{few:.2f} s with 1,000 endpoints", f"{many / few:.2f}", verdict)]
+    return [row(title, f"{many:.2f} s", f"{few:.2f} s with 1,000 endpoints", f"{many / few:.2f}")]
 
 
 def waiting(programs: Programs) -> list[str]:
     figures = programs.scenario("waiting")["surehook"]
     alone, beside = figures["alone_s"], figures["beside_s"]
     title = "500 deliveries to five 200 ms receivers, beside 1,000 endpoints that await a retry"
-    verdict = target("at most 1.2", beside / alone <= 1.2)
-    return [row(title, f"{beside:.2f} s", f"{alone:.2f} s alone", f"{beside / alone:.2f}", verdict)]
+    return [row(title, f"{beside:.2f} s", f"{alone:.2f} s alone", f"{beside / alone:.2f}")]
 
 
 PARTS: dict[str, Callable[[Programs], list[str]]] = {
@@ -126,14 +123,14 @@ def main() -> int:
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmarks")
     arguments = parser.parse_args()
     programs = Programs(arguments.binary, arguments.peers, arguments.smoke)
-    rows = [row("Measurement", "surehook", "Compared with", "Ratio", "Target"), row(*["---"] * 5)]
+    rows = [row(*COLUMNS), row(*["---"] * len(COLUMNS))]
     status = 0
     for name in arguments.only:
         start = time.monotonic()
         try:
             new = PARTS[name](programs)
         except BenchmarkError as error:
-            new = [row(name, f"failed: {' '.join(str(error).split())}", "", "", "")]
+            new = [row(name, f"failed: {' '.join(str(error).split())}", "", "")]
             status = 1
         # An interrupted run keeps its results.
         print(*new, f"{name} took {time.monotonic() - start:.0f} s", sep="\n", file=sys.stderr)

@@ -1,4 +1,4 @@
-//! Benchmarks the surehook binary against other PostgreSQL job queues. `docs/performance.md` describes the method.
+//! Benchmarks the surehook binary against other PostgreSQL job queues. `benches/README.md` describes the method.
 //!
 //! This process only coordinates. PostgreSQL, the receiver, workers and producers are its children and exit with it.
 
