@@ -5,7 +5,7 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build other-tests browser interop clippy watch-follow upgrade limits drill ownership rust-api api readme schema lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build other-tests browser interop clippy watch-follow upgrade limits drill ownership rust-api api readme schema reference lint-scripts doc-tests dependencies format licences units'
 long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install'
 
 # The main steps need none of these.
@@ -74,6 +74,7 @@ step_lint_scripts() {
     fi
     if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261217 "$(cat examples/python/requirements.txt)"); then
         "$bin/mypy" --strict examples/python scripts/schema benches/*.py packaging/*.py
+        "$bin/mypy" --strict scripts/reference
         "$bin/mypy" --strict tests/failover/drill.py
     else
         skip mypy "Python with venv and pip"
@@ -146,6 +147,10 @@ step_build() {
 step_schema() {
     binaries
     python3 scripts/schema --check
+}
+
+step_reference() {
+    python3 scripts/reference --check
 }
 
 # step_main_tests BINARY

@@ -1,4 +1,4 @@
-"""The table in docs/reference/limits.md, the memory cap, and requests that are sent only in part."""
+"""The tables in docs/reference/limits.md, the memory cap, and requests that are sent only in part."""
 
 import re
 import socket
@@ -22,10 +22,10 @@ DOCS = Path(__file__).parents[3] / "docs/reference"
 
 
 def read_rows() -> list[list[str]]:
-    """Returns the cells of the first table, without its head and group titles."""
-    table = next(block for block in (DOCS / "limits.md").read_text().split("\n\n") if block.startswith("|"))
-    rows = [[cell.strip() for cell in line.split("|")[1:-1]] for line in table.splitlines()[2:]]
-    return [row for row in rows if not row[0].startswith("**")]
+    """Returns the cells of each limit."""
+    tables = [block for block in (DOCS / "limits.md").read_text().split("\n\n") if block.startswith("| Input |")]
+    lines = [line for table in tables for line in table.splitlines()[2:]]
+    return [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines]
 
 
 def parse_value(text: str) -> int:

@@ -1,5 +1,5 @@
 //! The configuration file: one struct per section. Every key is optional, and an unknown key is an error.
-//! [`reference()`] prints the defaults.
+//! [`reference()`] prints the defaults. `python3 scripts/reference` copies them and the doc comments to the manual.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,11 +19,11 @@ pub use super::watchdog::WatchdogConfig;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The directory for repositories and the embedded PostgreSQL server. Empty: the default.
+    /// The directory for repositories and the embedded PostgreSQL.
     pub data_dir: String,
-    /// The file with the key that encrypts stored secrets. Empty: no encryption.
+    /// Encrypts stored secrets. Empty: `default-master.key` beside the configuration file, if it exists.
     pub master_key_file: String,
-    /// The base URL at which clients reach this server, for the URLs in payloads. Empty: the listen address.
+    /// The base of URLs in payloads. Empty: the listen address.
     pub public_url: String,
     /// The listener for Git, the API and the dashboard.
     pub http: HttpConfig,
@@ -60,20 +60,20 @@ section! {
     pub struct WorkerConfig {
         /// Workers in this process. With 0, other processes must deliver.
         pub count: u16 = 1,
-        /// The longest interval between polls for work, in milliseconds.
+        /// The most milliseconds between polls, at least 10.
         pub poll_ms: u64 = 1000,
-        /// Whether processes notify each other of new work with LISTEN and NOTIFY. Otherwise they only poll.
+        /// Wakes workers with LISTEN and NOTIFY. Otherwise they only poll.
         pub notify: bool = true,
-        /// Lanes claimed at once from one endpoint.
+        /// Lanes claimed at once for an endpoint.
         pub lanes_per_claim: usize = 16,
-        /// Deliveries read from a lane at a time.
+        /// Deliveries read at once from a lane.
         pub deliveries_per_read: usize = 20,
-        /// The most lanes claimed at a time, across all endpoints.
+        /// The most lanes held at once.
         pub lanes_in_flight_max: usize = 2048,
-        /// The initial concurrency limit of an endpoint.
+        /// An endpoint's initial concurrency limit.
         #[serde(rename = "initial_concurrency", alias = "window_start")]
         pub window_start: usize = 8,
-        /// A worker is replaced when one of its loops makes no progress for this many seconds.
+        /// Seconds until a stalled worker is replaced. A stalled job alerts after ten times as long.
         #[serde(rename = "stall_timeout_s", alias = "still_after_s")]
         pub still_after_s: u64 = 60,
     }
@@ -82,15 +82,15 @@ section! {
 section! {
     /// Git over HTTP.
     pub struct GitConfig {
-        /// The git program: a path, or a name to look up in `PATH`. `SUREHOOK_GIT` takes precedence.
+        /// A path, or a name in `PATH`.
         pub program: String = "git".into(),
         /// The most concurrent clones and fetches.
         pub fetches_max: usize = 32,
         /// The most concurrent pushes.
         pub pushes_max: usize = 32,
-        /// Largest packfile of one push, in bytes.
+        /// The most bytes in a push's packfile.
         pub pack_bytes_max: u64 = 10 * 1024 * 1024 * 1024,
-        /// How long the response to a push waits for its events to be recorded, in seconds.
+        /// Seconds that a push waits for its events to commit.
         pub hold_max_s: u64 = 20,
     }
 }
@@ -98,14 +98,14 @@ section! {
 section! {
     /// The database.
     pub struct DatabaseConfig {
-        /// The connection string of an external server. Empty: the embedded server.
+        /// An external server. Empty: the embedded server.
         pub url: Hidden = Hidden::default(),
-        /// The schema of surehook's tables and functions. Empty: the search path.
+        /// The schema of surehook's tables. Empty: the search path.
         pub schema: String = String::new(),
-        /// The most PostgreSQL connections that this process opens.
+        /// The connection pool's size, at least 4.
         #[serde(rename = "connections_max", alias = "sessions_max")]
         pub sessions_max: usize = 16,
-        /// The kind of connection pooler in front of PostgreSQL.
+        /// Set to `transaction` behind a transaction pooler.
         pub pooler: PoolerKind = PoolerKind::None,
     }
 }
@@ -132,7 +132,7 @@ impl From<PoolerKind> for Pooler {
 section! {
     /// The periodic scan for ref updates that no push reported.
     pub struct ScanConfig {
-        /// The interval between scans, in seconds.
+        /// Seconds between scans for uncaptured ref updates.
         pub every_s: u64 = 60,
     }
 }
@@ -140,9 +140,9 @@ section! {
 section! {
     /// Polling of followed repositories.
     pub struct FollowConfig {
-        /// The most concurrent polls, including their fetches.
+        /// The most concurrent polls. One host gets three quarters.
         pub polls_max: usize = 16,
-        /// Alert when a remote has been unreachable for this many seconds.
+        /// Seconds until an unreachable remote or forge causes an alert.
         pub alert_after_s: u64 = 300,
     }
 }
@@ -150,7 +150,7 @@ section! {
 section! {
     /// Maintenance of hosted repositories.
     pub struct MaintenanceConfig {
-        /// The interval between checks of a repository, in seconds.
+        /// Seconds between checks of a hosted repository.
         pub every_s: u64 = 60,
         /// Loose refs are packed above this number.
         pub loose_refs_max: usize = 1000,
@@ -158,12 +158,12 @@ section! {
         pub packs_max: usize = 50,
         /// Loose objects are packed above this number.
         pub loose_objects_max: usize = 6700,
-        /// The interval between full repacks of a repository that has changed, in days.
+        /// Days between full repacks of a changed repository.
         #[serde(rename = "full_repack_days", alias = "whole_every_days")]
         pub whole_every_days: u16 = 7,
-        /// How long unreachable objects are kept, in days.
+        /// Days to keep unreachable objects.
         pub unreachable_days: u16 = 14,
-        /// How long captured reflog entries are kept, in days.
+        /// Days to keep captured reflog entries.
         #[serde(rename = "reflog_days", alias = "log_days")]
         pub log_days: u16 = 30,
     }
@@ -173,32 +173,32 @@ section! {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RetentionConfig {
-    /// How long finished events and deliveries are kept, in days. They are dropped by weekly partition.
+    /// Days to keep finished events and deliveries. Also `--retention-days`.
     pub published_days: u16,
-    /// How long response bodies are kept, in days.
+    /// Days to keep response bodies.
     pub attempt_bodies_days: u16,
-    /// The interval between retention runs, in seconds.
+    /// Seconds between runs.
     pub every_s: u64,
 }
 
 section! {
     /// Alert thresholds.
     pub struct AlertsConfig {
-        /// The interval between checks, in seconds.
+        /// Seconds between checks.
         pub every_s: u64 = 5,
-        /// Alert when a delivery has been pending for this many seconds.
+        /// Seconds until a pending delivery causes an alert.
         pub oldest_pending_s: u32 = 900,
-        /// Alert when a worker has been stalled or lost for this many seconds.
+        /// Seconds until a stalled worker causes an alert.
         pub worker_stuck_s: u32 = 60,
-        /// Resolve a drift alert after this many seconds without further drift.
+        /// Seconds without drift until its alert resolves.
         pub drift_quiet_s: u32 = 3600,
         /// Alert kinds that are recorded but not sent.
         pub mute: Vec<String> = Vec::new(),
-        /// The URL of the runbook that alerts link to. If empty, they name the section of the manual.
+        /// Your copy of the runbook. Alerts append `#KIND`.
         pub runbook_url: String = String::new(),
-        /// A URL that is called while the process works and can send alerts. Empty: none.
+        /// Called while the process works and can send alerts.
         pub heartbeat_url: Hidden = Hidden::default(),
-        /// The interval between heartbeats, in seconds.
+        /// Seconds between heartbeats.
         pub heartbeat_every_s: u64 = 60,
     }
 }
@@ -206,7 +206,7 @@ section! {
 section! {
     /// Graceful shutdown.
     pub struct StopConfig {
-        /// How long requests and pushes in flight may take to finish, in seconds.
+        /// Seconds for running requests and pushes to finish.
         pub grace_s: u64 = 20,
     }
 }

@@ -16,17 +16,17 @@ const CONNECTIONS_MIN: usize = 16;
 section! {
     /// The listener for Git, the API and the dashboard.
     pub struct HttpConfig {
-        /// The address of `serve`. Workers and the receiver do not use it.
+        /// The address of `serve`. Also `--listen`.
         pub listen: String = DEFAULT_LISTEN.into(),
-        /// A PEM certificate chain, leaf first. Empty: plain HTTP.
+        /// A PEM certificate chain for HTTPS. Also `--tls-cert`.
         pub tls_cert_file: String = String::new(),
-        /// Its PEM private key.
+        /// Its private key. Also `--tls-key`.
         pub tls_key_file: String = String::new(),
-        /// The most open connections.
+        /// The most open connections, at least 16.
         pub connections_max: usize = DEFAULT_CONNECTIONS_MAX,
-        /// Authentication failures per client and minute after which further ones get 429. With 0 they all get 401.
+        /// A client's further failures get 429. 0: no limit.
         pub auth_failures_per_minute: u32 = 60,
-        /// Addresses or ranges of the reverse proxies whose `X-Forwarded-For` header identifies the client.
+        /// Addresses or ranges whose `X-Forwarded-For` is trusted.
         pub trusted_proxies: Vec<String> = Vec::new(),
     }
 }
@@ -34,9 +34,9 @@ section! {
 section! {
     /// Prometheus metrics.
     pub struct MetricsConfig {
-        /// Serves `/metrics` only on this address. Empty: on the main listener.
+        /// Serves `/metrics` only on this address. Also `--metrics-listen`.
         pub listen: String = String::new(),
-        /// The most endpoints that get their own series.
+        /// The most endpoints with their own series.
         pub endpoints_max: u16 = 100,
     }
 }
@@ -45,9 +45,9 @@ section! {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct OutboundConfig {
-    /// The URL of an HTTP proxy. `SUREHOOK_PROXY` takes precedence.
+    /// An HTTP proxy for webhooks and fetches.
     pub proxy: Hidden,
-    /// Domains, addresses and ranges that are reached directly.
+    /// Domains, addresses and ranges to reach directly.
     pub no_proxy: Vec<String>,
 }
 

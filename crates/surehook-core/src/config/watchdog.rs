@@ -18,27 +18,26 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 section! {
     /// The watchdog's destination and thresholds. It is disabled unless `url` or a secret is set.
     pub struct WatchdogConfig {
-        /// The URL that alerts are sent to. The `pagerduty` format defaults to PagerDuty's Events API.
+        /// Receives the alerts. Optional for `pagerduty`.
         pub url: String = String::new(),
-        /// `native` (a signed webhook) or `pagerduty`.
+        /// Either `native` or `pagerduty`.
         pub format: String = "native".into(),
-        /// The signing secret, or the PagerDuty routing key.
+        /// The signing secret, or PagerDuty's routing key.
         pub secret: Hidden = Hidden::default(),
-        /// A file to read the secret from.
+        /// A file with the secret.
         pub secret_file: String = String::new(),
         /// Allows a loopback or private address.
         pub allow_private: bool = false,
-        /// The name of this process in alerts and deduplication keys; the host name by default. Watchdogs on the
-        /// same host need different names.
+        /// Identifies this process in alerts. Empty: the host name.
         pub name: String = String::new(),
-        /// The interval between checks, in seconds.
+        /// Seconds between checks.
         pub every_s: u64 = 5,
-        /// Alert when the database has been unavailable for this many seconds.
+        /// Seconds until an unavailable database causes an alert.
         #[serde(rename = "database_unavailable_s", alias = "database_away_s")]
         pub database_away_s: u64 = 30,
-        /// Alert when a loop has been stalled for this many seconds.
+        /// Seconds until a stalled loop causes an alert.
         pub worker_stuck_s: u64 = 60,
-        /// Alert when a delivery has been pending for this many seconds.
+        /// Seconds until a pending delivery causes an alert.
         pub oldest_pending_s: u32 = 3600,
     }
 }

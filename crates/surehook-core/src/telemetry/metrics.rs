@@ -1,5 +1,7 @@
 //! Prometheus metrics. Gauges are read from the database on every scrape, so they are never stale. If the database is
 //! unavailable the scrape fails, which an alert rule can detect.
+//!
+//! `python3 scripts/reference` copies the names, labels and HELP texts of all metrics to the manual.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -96,31 +98,18 @@ impl Metrics {
         let registry = Registry::new();
         let counter = |name: &str, help: &str| register(&registry, IntCounter::new(name, help)?);
         let counters = |name: &str, help: &str, labels: &[&str]| counter_vec(&registry, name, help, labels);
-        let build = gauge_vec(&registry, "surehook_build_info", "The running version; always 1.", &["version"])?;
+        let build = gauge_vec(&registry, "surehook_build_info", "Always 1.", &["version"])?;
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
-        let durations =
-            HistogramOpts::new("surehook_attempt_duration_seconds", "Duration of delivery attempts by this process.");
+        let durations = HistogramOpts::new("surehook_attempt_duration_seconds", "Duration of delivery attempts.");
         let listening =
             IntGauge::new("surehook_listening", "1 if the LISTEN connection is up; 0 if this process only polls.")?;
         let metrics = Self {
-            attempts: counters(
-                "surehook_attempts_total",
-                "Delivery attempts by this process, by outcome.",
-                &["outcome"],
-            )?,
+            attempts: counters("surehook_attempts_total", "Delivery attempts.", &["outcome"])?,
             durations: register(&registry, Histogram::with_opts(durations.buckets(DURATION_BUCKETS_S.to_vec()))?)?,
-            maintenance: counters(
-                "surehook_upkeep_total",
-                "Repository maintenance tasks, by task and result.",
-                &["task", "ended"],
-            )?,
-            job_items: counters(
-                "surehook_job_items_total",
-                "Job items processed, by job kind and result.",
-                &["kind", "ended"],
-            )?,
-            polls: counters("surehook_remote_polls_total", "Polls of followed repositories, by result.", &["result"])?,
-            heartbeats: counters("surehook_heartbeats_total", "Heartbeats that were due, by result.", &["result"])?,
+            maintenance: counters("surehook_upkeep_total", "Repository maintenance tasks.", &["task", "ended"])?,
+            job_items: counters("surehook_job_items_total", "Processed job items.", &["kind", "ended"])?,
+            polls: counters("surehook_remote_polls_total", "Polls of followed repositories.", &["result"])?,
+            heartbeats: counters("surehook_heartbeats_total", "Heartbeats that were due.", &["result"])?,
             restarts: counters("surehook_loop_restarts_total", "Restarts of failed background loops.", &["loop"])?,
             listening: register(&registry, listening)?,
             reconnects: counter("surehook_listener_reconnects_total", "Reconnections of the LISTEN connection.")?,
@@ -210,46 +199,46 @@ impl Metrics {
     ) -> Result<Vec<u8>, prometheus::Error> {
         let now = Registry::new();
         let integers = [
-            ("outbox_pending_count", "Pending deliveries.", gauges.pending),
-            ("surehook_outbox_pending", "Pending deliveries.", gauges.pending),
+            ("outbox_pending_count", "Pending deliveries, plus events awaiting fan-out.", gauges.pending),
+            ("surehook_outbox_pending", "The same as outbox_pending_count.", gauges.pending),
             ("surehook_outbox_lanes_with_work", "Lanes with pending deliveries.", gauges.lanes_with_work),
-            ("surehook_outbox_dead_letters", "Dead letters awaiting replay or dismissal.", gauges.dead_letters),
-            ("surehook_endpoints_paused", "Paused endpoints.", gauges.endpoints_paused),
-            ("surehook_jobs_running", "Running jobs.", gauges.jobs_running),
+            ("surehook_outbox_dead_letters", "Unresolved dead letters of unowned endpoints.", gauges.dead_letters),
+            ("surehook_endpoints_paused", "Paused or disabled endpoints.", gauges.endpoints_paused),
+            ("surehook_jobs_running", "Running or waiting jobs.", gauges.jobs_running),
             ("surehook_workers_alive", "Workers with a heartbeat in the last 10 seconds.", gauges.workers_alive),
             (
                 "surehook_workers_stuck",
-                "Workers that are stalled, or were lost in the last day and not replaced on their host.",
+                "Workers that are stalled, or were lost in the last day and not replaced.",
                 gauges.workers_stuck,
             ),
-            ("surehook_outbox_lanes_due", "Lanes of active endpoints that are due but unclaimed.", gauges.lanes_due),
-            ("surehook_outbox_lanes_blocked", "Lanes blocked by a dead letter.", gauges.lanes_blocked),
+            ("surehook_outbox_lanes_due", "Lanes that are due but unclaimed.", gauges.lanes_due),
+            (
+                "surehook_outbox_lanes_blocked",
+                "Lanes of unowned endpoints blocked by a dead letter.",
+                gauges.lanes_blocked,
+            ),
         ];
         set_gauges::<AtomicI64>(&now, &integers)?;
         let seconds = [
             (
                 "surehook_outbox_oldest_pending_age_seconds",
-                "Age of the oldest pending delivery; 0 if there is none.",
+                "Estimated age of the oldest pending delivery to an unowned endpoint, or 0.",
                 gauges.oldest_pending_age_s,
             ),
             (
                 "surehook_outbox_oldest_due_age_seconds",
-                "Longest time that a due lane has been unclaimed; 0 if there is none.",
+                "Longest time that an unowned endpoint's due lane has been unclaimed, or 0.",
                 gauges.oldest_due_age_s,
             ),
             (
                 "surehook_database_oldest_transaction_seconds",
-                "Age of the oldest open transaction in the database; 0 if there is none.",
+                "Age of the oldest open transaction. Seeing other roles needs pg_monitor.",
                 bloat.oldest_transaction_s,
             ),
-            (
-                "surehook_retention_lag_seconds",
-                "How long the oldest droppable partition is overdue; 0 if there is none.",
-                retention.lag_s,
-            ),
+            ("surehook_retention_lag_seconds", "How long the oldest droppable partition is overdue.", retention.lag_s),
         ];
         set_gauges::<AtomicF64>(&now, &seconds)?;
-        let dead = gauge_vec(&now, "surehook_database_dead_rows", "Dead rows awaiting vacuum, by table.", &["table"])?;
+        let dead = gauge_vec(&now, "surehook_database_dead_rows", "Dead rows awaiting vacuum.", &["table"])?;
         for (table, rows) in &bloat.dead_rows {
             dead.with_label_values(&[table]).set(*rows);
         }
@@ -258,16 +247,15 @@ impl Metrics {
         for age in self.liveness.ages() {
             ages.with_label_values(&[age.name]).set(age.age.as_secs_f64());
         }
-        let messages =
-            counter_vec(&now, "surehook_watchdog_messages_total", "Watchdog messages, by result.", &["result"])?;
+        let messages = counter_vec(&now, "surehook_watchdog_messages_total", "Watchdog messages.", &["result"])?;
         for (result, count) in [("accepted", &self.watchdog.accepted), ("failed", &self.watchdog.failed)] {
             messages.with_label_values(&[result]).inc_by(count.load(Ordering::Relaxed));
         }
-        let alerts = gauge_vec(&now, "surehook_alerts_open", "Open alerts, by kind.", &["kind"])?;
+        let alerts = gauge_vec(&now, "surehook_alerts_open", "Open alerts.", &["kind"])?;
         for (kind, count) in alerts_open {
             alerts.with_label_values(&[kind]).set(*count);
         }
-        let help = "Expired weekly partitions that are kept, by reason and endpoint.";
+        let help = "Expired weekly partitions that are kept. Absent if there are none.";
         let held = gauge_vec(&now, "surehook_retention_held_weeks", help, &["why", "endpoint"])?;
         for (reason, endpoint, partitions) in &retention.held {
             held.with_label_values(&[reason, endpoint]).set(*partitions);

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use surehook::store::alerts::kind_names;
 use surehook_testkit::eventually;
 use surehook_testkit::receiver::Receiver;
 
@@ -82,32 +81,12 @@ fn the_alert_rules_pass_their_tests() {
 
 const DOCUMENT: &str = include_str!("../../../../docs/reference/metrics.md");
 
-/// A row of the tables in docs/reference/metrics.md.
-#[derive(Debug)]
-struct Documented {
-    name: String,
-    kind: String,
-    labels: BTreeSet<String>,
-    values: BTreeSet<String>,
-    alerts: String,
-}
-
-fn documented() -> Vec<Documented> {
-    let ticked = |text: &str| -> Vec<String> { text.split('`').skip(1).step_by(2).map(str::to_owned).collect() };
-    let rows = DOCUMENT.lines().filter(|line| line.starts_with("| `"));
-    rows.map(|row| {
-        let cells: Vec<&str> = row.trim_matches('|').split(" | ").map(str::trim).collect();
-        let [name, kind, _unit, labels, _meaning, alerts] = cells[..] else { panic!("six columns: {row}") };
-        let (mut names, mut values) = (BTreeSet::new(), BTreeSet::new());
-        for label in labels.split("; ") {
-            let mut ticked = ticked(label).into_iter();
-            names.extend(ticked.next());
-            values.extend(ticked);
-        }
-        let name = name.trim_matches('`').to_owned();
-        Documented { name, kind: kind.to_owned(), labels: names, values, alerts: alerts.to_owned() }
-    })
-    .collect()
+/// The values that docs/reference/metrics.md lists for the labels of a metric.
+fn documented_values(metric: &str) -> Vec<&'static str> {
+    let (_, section) = DOCUMENT.split_once("\n## Label values\n").unwrap();
+    let start = format!("| `{metric}` |");
+    let row = section.lines().find_map(|line| line.strip_prefix(start.as_str())).unwrap_or_default();
+    row.split('`').skip(1).step_by(2).collect()
 }
 
 /// A sample of a scrape: name of the series, labels, value.
@@ -139,7 +118,7 @@ fn value(text: &str, name: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn documented_metrics_match_a_scrape() {
+async fn documented_metrics_and_label_values_cover_a_scrape() {
     let world = World::new().await;
     let server = world.serve();
     let url = world.repository(&server, "app");
@@ -150,42 +129,20 @@ async fn documented_metrics_match_a_scrape() {
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     world.drained().await;
     let (_, text) = server.get("/metrics").await;
-    let documented = documented();
-    let shown: BTreeSet<(String, String)> = text
-        .lines()
-        .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
-        .map(|(name, kind)| (name.to_owned(), kind.to_owned()))
-        .collect();
-    // These have a series only while an expired partition is kept, or after an event has matched no endpoint.
-    let occasional = ["surehook_retention_held_weeks", "surehook_unmatched_events_total"];
-    let always = documented.iter().filter(|row| !occasional.contains(&row.name.as_str()));
-    let written: BTreeSet<_> = always.map(|row| (row.name.clone(), row.kind.clone())).collect();
-    assert_eq!(written, shown, "docs/reference/metrics.md against /metrics");
-    let kinds: BTreeSet<String> = kind_names().map(str::to_owned).collect();
+    // The generator would miss a metric that is defined outside the module `telemetry`.
+    for (name, _) in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' ')) {
+        assert!(named(DOCUMENT).contains(name), "docs/reference/metrics.md lacks {name}");
+    }
     for (series, labels, _) in samples(&text) {
-        let family = |row: &&Documented| {
-            let rest = series.strip_prefix(&row.name);
-            rest == Some("") || (row.kind == "histogram" && rest.is_some_and(|rest| rest.starts_with('_')))
-        };
-        let row = documented.iter().find(family).unwrap_or_else(|| panic!("{series}"));
-        let names: BTreeSet<String> = labels.iter().map(|(name, _)| name.clone()).filter(|name| name != "le").collect();
-        assert_eq!(names, row.labels, "{series}");
-        // Values come from lists that are written down, save for the version and the kinds of alerts, which have a list elsewhere.
-        for (name, value) in labels.iter().filter(|(name, _)| !["le", "version", "endpoint"].contains(&name.as_str())) {
-            let is_listed = || include_str!("../../../../docs/guides/alerts.md").contains(&format!("| `{value}` |"));
-            let is_known = row.values.contains(value) || (name == "kind" && is_listed());
-            assert!(is_known, "{series}: {name}={value}");
+        for (name, value) in &labels {
+            let is_known = match (series.as_str(), name.as_str()) {
+                (_, "le" | "version" | "endpoint" | "type") => true,
+                // The guide to alerts has a generated table of their kinds and severities.
+                ("surehook_alerts_open" | "surehook_problems", _) => true,
+                _ => documented_values(&series).contains(&value.as_str()),
+            };
+            assert!(is_known, "docs/reference/metrics.md lacks {series}: {name}={value}");
         }
-    }
-    // The alerts that the document names are those of the rules, and those that surehook sends.
-    let rules: BTreeSet<&str> = RULES.lines().filter_map(|line| line.trim().strip_prefix("- alert: ")).collect();
-    let words = |text: &str| -> BTreeSet<String> { text.split([',', ' ', '`']).map(str::to_owned).collect() };
-    let named: BTreeSet<String> = documented.iter().flat_map(|row| words(&row.alerts)).collect();
-    for alert in named.iter().filter(|word| word.chars().next().is_some_and(char::is_alphabetic)) {
-        assert!(rules.contains(alert.as_str()) || kinds.contains(alert), "no such alert: {alert}");
-    }
-    for rule in rules.iter().filter(|rule| **rule != "SurehookDown") {
-        assert!(named.contains(*rule), "docs/reference/metrics.md does not say which metric {rule} uses");
     }
 }
 
