@@ -25,29 +25,19 @@ pub fn kinds() -> Vec<(&'static str, &'static str)> {
     Vec::from(kinds.map(|kind| (kind.as_str(), Profile::of(kind).label)))
 }
 
-/// Numbered steps for the organization `org`.
-pub fn after_adding(org: &str, hook: &HookSetup<'_>) -> String {
-    let steps = list(org, hook);
+/// Numbered steps that add the webhook to the organization `org`.
+pub fn for_webhook(org: &str, hook: &HookSetup<'_>) -> String {
+    let steps = webhook_steps(org, hook);
     let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
     Vec::from_iter(numbered).join("\n\n")
 }
 
-/// The steps for the organization `org`. A line that is to be copied starts with two spaces.
+/// The steps that add the webhook and connect the CI. A line that is to be copied starts with two spaces.
 pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
-    let host = Url::parse(hook.url).ok().and_then(|url| url.host().map(|host| host.to_owned()));
-    let mut steps = Vec::new();
-    if host.as_ref().is_some_and(is_local) {
-        steps.push(
-            "The URL below works only on this machine. If the forge runs elsewhere, set public_url in surehook's\n\
-             configuration, or pass --public-url, restart surehook, and take the new URL from: surehook forge show NAME"
-                .to_owned(),
-        );
+    let mut steps = webhook_steps(org, hook);
+    if let Some(with_secret) = steps.last_mut() {
+        with_secret.push_str("\nThe secret is not shown again.");
     }
-    if let (Some(step), Some(host)) = (Profile::of(hook.kind).hooks.private_host_step, &host) {
-        let name = host.to_string();
-        steps.push(step(if is_local(host) { None } else { Some(name.as_str()) }));
-    }
-    steps.push(webhook(org, hook));
     steps.push(format!(
         "Send the pushes to your CI, unless an endpoint does already:\n  \
          surehook endpoint add ci --repo '{org}/*' --format {kind} --url URL\n\
@@ -63,21 +53,36 @@ pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
     steps
 }
 
+fn webhook_steps(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
+    let host = Url::parse(hook.url).ok().and_then(|url| url.host().map(|host| host.to_owned()));
+    let mut steps = Vec::new();
+    if host.as_ref().is_some_and(is_local) {
+        steps.push(
+            "The URL below works only on this machine. If the forge runs elsewhere, set public_url in surehook's\n\
+             configuration, or pass --public-url, restart surehook, and take the new URL from: surehook forge show NAME"
+                .to_owned(),
+        );
+    }
+    if let (Some(step), Some(host)) = (Profile::of(hook.kind).hooks.private_host_step, &host) {
+        let name = host.to_string();
+        steps.push(step(if is_local(host) { None } else { Some(name.as_str()) }));
+    }
+    steps.push(webhook(org, hook));
+    steps
+}
+
 fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
     let HookSetup { kind, url, secret, is_for_app } = hook;
     if *is_for_app {
         return format!(
-            "Activate the webhook in the app's settings, and subscribe to its events under \"Permissions & events\".\n\
-             The secret is not shown again.\n  URL:    {url}\n  Secret: {secret}\n  \
+            "Activate the webhook in the app's settings, and subscribe to its events under \"Permissions & events\".\n  \
+             URL:    {url}\n  Secret: {secret}\n  \
              Events: Push, Pull request, Repository, Status and Check run"
         );
     }
     let HookProfile { place, form_fields, .. } = &Profile::of(*kind).hooks;
     let (place, fields) = (place(org), form_fields.join("\n  "));
-    format!(
-        "Add a webhook in the settings of {place}.\nThe secret is not shown again.\n  \
-         URL:    {url}\n  Secret: {secret}\n  {fields}"
-    )
+    format!("Add a webhook in the settings of {place}.\n  URL:    {url}\n  Secret: {secret}\n  {fields}")
 }
 
 fn is_local(host: &Host) -> bool {
@@ -104,7 +109,7 @@ mod tests {
             (Gitlab, "0.0.0.0", &["public_url", "GitLab Free"]),
         ] {
             let url = format!("http://{host}/-/hooks/1");
-            let steps = after_adding("acme", &HookSetup { kind, url: &url, secret: "s3cret", is_for_app: false });
+            let steps = list("acme", &HookSetup { kind, url: &url, secret: "s3cret", is_for_app: false }).join("\n");
             assert_eq!(Vec::from_iter(optional.into_iter().filter(|text| steps.contains(text))), expected, "{steps}");
             assert_eq!(steps.matches(&format!("--repo 'acme/*' --format {kind} ")).count(), 2, "{steps}");
             assert!(!steps.contains("--event-type push"), "only one endpoint may receive the pushes: {steps}");

@@ -68,13 +68,17 @@ async fn a_server_adds_a_connection_reads_its_statuses_and_reports_its_failure()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn adding_prints_the_next_steps_and_the_repository_that_it_waits_for() {
+async fn adding_prints_the_next_command_and_the_repository_that_it_waits_for() {
     let site = Site::new(Dialect::Gitea).await;
     site.create("acme/app", &[]);
     let output = site.command("forge add acme {forge} --org acme").output().unwrap();
-    let [steps, progress] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    for text in ["public_url", "ALLOWED_HOST_LIST", "application/json", "All Events", "--format gitea", "own webhook"] {
-        assert!(steps.contains(text), "{text}: {steps}{progress}");
+    let [added, progress] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+    for text in ["is optional", "Secret: ", "forge show acme", "--format gitea", "own webhook"] {
+        assert!(added.contains(text), "{text}: {added}{progress}");
+    }
+    let shown = site.world.run(&["forge", "show", "acme"]);
+    for step in ["public_url", "ALLOWED_HOST_LIST", "application/json", "All Events", "--rotate-hook-secret"] {
+        assert!(shown.contains(step) && !added.contains(step), "{step}: {added}{shown}");
     }
     assert!(progress.contains("0 of 1, waiting for acme/app") && progress.contains("1 of 1"), "{progress}");
 }

@@ -180,7 +180,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
         }
         ForgeCommand::Show { name } => {
             let forge = client.show_forge(&name).await?;
-            out.one(&forge, || text::details(&forge))
+            out.one(&forge, || text::shown(&forge))
         }
         ForgeCommand::Set(SetArgs { name, token_file, org, paused, rotate_hook_secret, settings, wait }) => {
             let request = UpdateForge { org, paused, rotate_hook_secret, ..settings.read(token_file).await? };

@@ -9,15 +9,33 @@ pub(super) const NONE: &str = "There are no forge connections. To add one, see: 
 const LISTED_MAX: usize = 20;
 
 pub(super) fn added(saved: &SavedForge) -> String {
-    let ForgeView { kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
+    let ForgeView { name, kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
     let secret = saved.hook_secret.as_deref().unwrap_or_default();
-    let hook = HookSetup { kind: *kind, url: hook_url, secret, is_for_app: saved.forge.app_id.is_some() };
     format!(
-        "Following {} of {org} at {url}. The server polls each repository every {}, and finds new ones.\n\
-         That needs no further setup. These steps reduce the delay to seconds, and connect your CI:\n\n{}",
+        "Following {} of {org} at {url}. The server polls each repository every {}, and finds new ones.\n\n\
+         A webhook in the forge is optional: it reduces the delay to seconds, and relays pull requests.\n  \
+         URL:    {hook_url}\n  \
+         Secret: {secret}\n\
+         The secret is shown only once. For the steps, run: surehook forge show {name}\n\n\
+         Next, send the pushes to your CI, in place of its own webhook in the forge:\n  \
+         surehook endpoint add ci --repo '{org}/*' --format {kind} --url URL",
         count(*repositories, "repository", "repositories"),
-        span_words(budget.sweep_s.into()),
-        steps::after_adding(org, &hook)
+        span_words(budget.sweep_s.into())
+    )
+}
+
+/// The details, and the steps that add the webhook until one has arrived.
+pub(super) fn shown(forge: &ForgeView) -> String {
+    let ForgeView { name, kind, org, hook_url, .. } = forge;
+    if forge.last_hook_at.is_some() {
+        return details(forge);
+    }
+    let secret = format!("as printed earlier. For a new one, run: surehook forge set {name} --rotate-hook-secret");
+    let hook = HookSetup { kind: *kind, url: hook_url, secret: &secret, is_for_app: forge.app_id.is_some() };
+    format!(
+        "{}\n\nNo webhook has arrived from the forge. It is optional, and reduces the delay to seconds. To add it:\n\n{}",
+        details(forge),
+        steps::for_webhook(org, &hook)
     )
 }
 
