@@ -20,6 +20,8 @@ RUN useradd --uid 10001 --user-group --no-log-init --home-dir /var/lib/surehook 
     && printf '%s\n' 'data_dir = "/var/lib/surehook"' 'public_url = "http://localhost:8080"' \
         '[http]' 'listen = "0.0.0.0:8080"' >/etc/surehook/surehook.toml
 COPY --from=build /src/target/dist/surehook /usr/local/bin/
+# Messages name the pages of this copy.
+COPY --from=build /src/docs /usr/local/share/doc/surehook/docs
 USER 10001
 VOLUME /var/lib/surehook
 EXPOSE 8080

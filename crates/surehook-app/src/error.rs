@@ -218,7 +218,10 @@ impl From<DatabaseError> for AppError {
                  the configuration file), or connect to PostgreSQL directly."
             }
             error if error.is_unavailable() => {
-                "Check that PostgreSQL is running, and check --database-url and the PG* variables. See docs/guides/databases.md."
+                let guide = surehook_core::manual::page("docs/guides/databases.md");
+                &format!(
+                    "Check that PostgreSQL is running, and check --database-url and the PG* variables. See {guide}."
+                )
             }
             _ => "Try again. If the error persists, report it together with PostgreSQL's log.",
         };

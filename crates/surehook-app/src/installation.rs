@@ -7,6 +7,7 @@ use serde_json::json;
 use surehook_capture::repository::hosted::{
     HostingError, STORAGE_DIRECTORY, Storage, forget_database, is_of_another_database,
 };
+use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::internal::has_own_workers;
 use surehook_store::{installation, rewinds};
@@ -48,10 +49,11 @@ fn refuse_if(is_foreign: bool, database: &Database, data: &Path) -> Result<(), A
         data.display(),
         database.settings()
     );
-    Err(AppError::conflict(message).hint(
-        "Check --database-url, --schema and --data. If the database was lost, restore it; see \"After a lost database\" in \
-         docs/guides/backups.md. To start over with this database: surehook storage accept-database",
-    ))
+    Err(AppError::conflict(message).hint(format!(
+        "Check --database-url, --schema and --data. If the database was lost, restore it; see {}. To start over with \
+         this database: surehook storage accept-database",
+        manual::page("docs/guides/backups.md#after-a-lost-database")
+    )))
 }
 
 /// Accepts the database as it is: as the new one of this data directory, and with whatever it has lost. Idempotent.

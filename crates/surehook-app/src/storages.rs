@@ -39,7 +39,7 @@ pub struct StorageView {
     pub hosted: i64,
     /// The number of followed repositories.
     pub followed: i64,
-    /// The number of imported and watched repositories.
+    /// The number of watched repositories.
     pub imported: i64,
 }
 
@@ -94,7 +94,7 @@ pub async fn forget(app: &App, key: &str) -> Result<WithWarnings<StorageView>, A
         warnings.push(format!("restart the server on {}, so that it creates a new storage", view.node).into());
     }
     if storage.imported > 0 {
-        warnings.push("its imported and watched repositories were detached, and send no webhooks".into());
+        warnings.push("its watched repositories were detached, and send no webhooks".into());
     }
     Ok(WithWarnings { value: StorageView { status: StorageState::Forgotten.into(), imported: 0, ..view }, warnings })
 }

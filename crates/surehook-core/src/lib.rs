@@ -8,6 +8,7 @@ pub mod blocking;
 pub mod config;
 pub mod files;
 pub mod listener;
+pub mod manual;
 pub mod model;
 pub mod telemetry;
 pub mod text;

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use jiff::Timestamp;
+use surehook_core::manual;
 use surehook_core::model::problem::{Kind, Problem};
-use surehook_core::model::runbook;
 use surehook_store::alerts::{self, Alert};
 
 use super::Finding;
@@ -32,6 +32,6 @@ fn evaluate(alert: Alert, now: Timestamp) -> Finding {
     let Some(kind) = Kind::parse(&alert.kind) else {
         return Finding::fail("alert", found, "See: surehook alert list");
     };
-    let advice = format!("{}\nMore: {}", kind.advice(&alert.name).join("\n"), runbook::link_to("", kind.name()));
+    let advice = format!("{}\nMore: {}", kind.advice(&alert.name).join("\n"), manual::runbook(kind.name()));
     Finding::problem(Problem::new(kind, alert.subject, alert.name, found)).with_advice(advice)
 }

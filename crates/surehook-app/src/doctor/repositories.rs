@@ -46,7 +46,7 @@ async fn notes(database: &Database) -> Result<Vec<Finding>, AppError> {
 fn rewound(missing: &[RecordedRepository]) -> Problem {
     let mut details = "the database went back in time, and lacks the changes that were made since".to_owned();
     let mut named = Vec::from_iter(missing.iter().take(MISSING_NAMED_MAX).map(|repository| match &repository.path {
-        Some(path) => format!("{} (imported from {path})", repository.name),
+        Some(path) => format!("{} (watched at {path})", repository.name),
         None => repository.name.clone(),
     }));
     if missing.len() > named.len() {

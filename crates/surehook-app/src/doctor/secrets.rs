@@ -1,5 +1,6 @@
 //! Checks the master key and the encrypted secrets.
 
+use surehook_core::manual;
 use surehook_core::model::problem::{Kind, Problem};
 
 use super::Finding;
@@ -8,5 +9,7 @@ use crate::{App, AppError, encryption};
 pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
     let status = encryption::status(app).await?;
     let warnings = status.warnings.iter().map(|found| Problem::new(Kind::SecretsExposed, found, "", found.to_string()));
-    Ok(std::iter::once(Finding::ok("secrets", status.value.summary())).chain(warnings.map(Finding::problem)).collect())
+    let advice = format!("See {}.", manual::page("docs/guides/encryption.md"));
+    let findings = warnings.map(|problem| Finding::problem(problem).with_advice(&advice));
+    Ok(std::iter::once(Finding::ok("secrets", status.value.summary())).chain(findings).collect())
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use surehook_core::manual;
 use surehook_core::model::problem::Kind;
 use surehook_outbox::Database;
 use surehook_store::blockers::{self, Blocker};
@@ -31,7 +32,8 @@ fn evaluate(SelfCheck { node, steps, failure, age_s }: SelfCheck) -> Finding {
     match failure {
         Some(failure) => {
             let passed = if steps.is_empty() { String::new() } else { format!(" (passed: {steps})") };
-            let advice = "An alert opens if it keeps failing. See docs/runbook.md#self_check_failing.";
+            let runbook = manual::page("docs/runbook.md#self_check_failing");
+            let advice = format!("An alert opens if it keeps failing. See {runbook}.");
             Finding::warn(CHECK, format!("{node}, {age} ago: {failure}{passed}"), advice)
         }
         None if age_s > AGE_MAX_S => {

@@ -1,8 +1,8 @@
 //! Converts the errors of saving an endpoint, and names the setting that is at fault.
 
 use surehook_capture::routing::configure::ConfigureError;
-use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
+use surehook_core::{manual, message};
 use surehook_outbox::InvalidSetting;
 use surehook_outbox::internal::endpoints::{EndpointError, SaveError, SettingError};
 
@@ -90,7 +90,8 @@ impl From<ConfigureError> for AppError {
                 invalid.about(Setting::BodyTemplate).code(ErrorCode::MissingSetting).hint(hint)
             }
             ConfigureError::InvalidTemplate { setting, .. } => invalid.about(setting).hint(message![
-                "See docs/guides/templates.md for the variables. A body that is not JSON needs ",
+                format!("See {} for the variables. ", manual::page("docs/guides/templates.md")),
+                "A body that is not JSON needs ",
                 Setting::ContentType,
                 ".",
             ]),

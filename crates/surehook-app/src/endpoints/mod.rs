@@ -15,6 +15,7 @@ mod removal;
 mod save;
 mod scopes;
 mod status;
+mod verification;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -37,6 +38,7 @@ pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, re
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::status::BacklogView;
 pub use self::status::ConcurrencyView;
+pub use self::verification::{receiver_needs_secret, standard_form_advice};
 use super::mask::HIDDEN;
 use super::wording::count;
 use super::{App, AppError};

@@ -1,5 +1,6 @@
 //! Sends test webhooks through the workers' sender, without recording or retrying them.
 
+use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::routing::preview;
@@ -15,7 +16,7 @@ use surehook_outbox::store::operate::database_time;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{find, paused_notice};
+use super::{find, paused_notice, standard_form_advice};
 use crate::mask::Mask;
 use crate::{App, AppError};
 
@@ -152,7 +153,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     Ok(TestReport {
         event_id,
         accepted: failed.is_none(),
-        hint: failed.map(|attempt| hint(name, subject, attempt)),
+        hint: failed.map(|attempt| hint(endpoint, subject, attempt)),
         attempts,
         custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
@@ -168,8 +169,19 @@ fn mask_ping(body: &str, mask: Mask) -> String {
     }
 }
 
-fn hint(name: &str, subject: TestSubject, failed: &TestAttempt) -> String {
-    match (failed.response.as_ref().map(|response| response.status_code), subject) {
+fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -> String {
+    let status = failed.response.as_ref().map(|response| response.status_code);
+    let hint = hint_for_status(&endpoint.name, subject, status);
+    // A receiver that does not catch its library's exception responds with 500.
+    let may_be_signature = matches!(status, Some(400 | 401 | 403 | 422 | 500));
+    match standard_form_advice(&endpoint.format, endpoint.settings.secret.expose_secret()) {
+        Some(advice) if may_be_signature => format!("{hint} {advice}"),
+        _ => hint,
+    }
+}
+
+fn hint_for_status(name: &str, subject: TestSubject, status: Option<u16>) -> String {
+    match (status, subject) {
         (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
         (Some(300..=399), _) => "Redirects are not followed. Set the endpoint's URL to the final location.".into(),
         (Some(401 | 403), _) => "Check that the receiver has the same secret, and any credentials it requires.".into(),

@@ -358,8 +358,10 @@ fn listing_error(error: &ForgeError) -> AppError {
     };
     let message = message!["Cannot list the repositories: ", cause, "."];
     match error {
-        ForgeError::Rejected(_) | ForgeError::NotFound(_) => AppError::invalid(message)
-            .hint("Check the kind, the URL, the organization and the token's permissions. See docs/guides/forges.md."),
+        ForgeError::Rejected(_) | ForgeError::NotFound(_) => AppError::invalid(message).hint(format!(
+            "Check the kind, the URL, the organization and the token's permissions. See {}.",
+            surehook_core::manual::page("docs/guides/forges.md")
+        )),
         ForgeError::RateLimited(_) => AppError::unavailable(message).hint("Try again then."),
         ForgeError::Unreachable(_) => {
             AppError::unavailable(message).hint("Check the kind, the URL and the network, and try again.")

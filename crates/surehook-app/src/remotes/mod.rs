@@ -13,6 +13,7 @@ use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::hosted::HostingError;
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{FollowError, NewMirror, PollMode, Poller, Synced};
+use surehook_core::manual;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
@@ -221,7 +222,8 @@ fn fetch_error(url: &RemoteUrl, error: &PollError) -> AppError {
             AppError::unavailable(message).hint("Check the URL and the network, and try again.")
         }
         RemoteProblem::Rejected => {
-            AppError::invalid(message).hint("Correct the URL or the credentials. See docs/guides/follow.md.")
+            let guide = manual::page("docs/guides/follow.md");
+            AppError::invalid(message).hint(format!("Correct the URL or the credentials. See {guide}."))
         }
         RemoteProblem::RefsMissing => {
             AppError::conflict(format!("Fetched {}, but {error}.", url.as_str())).hint(message![

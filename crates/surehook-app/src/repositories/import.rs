@@ -8,6 +8,7 @@ use surehook_capture::capture::capturer::Baseline;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::imported::{ImportError, Imported, Importer};
 use surehook_capture::repository::service::check_access;
+use surehook_core::manual;
 use surehook_core::model::message::Warning;
 use surehook_git::imported::Hook;
 use surehook_git::owner::Owner;
@@ -119,10 +120,12 @@ pub async fn import(app: &App, request: ImportRepository) -> Result<WithWarnings
 /// Fails unless the server, which runs as `account`, can capture the repositories at or below `root`.
 pub(crate) async fn require_access(account: Owner, root: PathBuf, repositories: Vec<PathBuf>) -> Result<(), AppError> {
     surehook_core::blocking::run(move || check_access(account, &root, &repositories)).await.flatten().map_err(|error| {
-        AppError::forbidden(format!("The server runs as {} and would send no webhooks: {error}.", account.name())).hint(
-            "Nothing was changed. Run the server as the owner of the repositories, or start it as root first; see \
-             \"Another account's repositories\" in docs/guides/deployment.md. A watch can also --exclude them.",
-        )
+        let problem = format!("The server runs as {} and would send no webhooks: {error}.", account.name());
+        AppError::forbidden(problem).hint(format!(
+            "Nothing was changed. Run the server as the owner of the repositories, or start it as root first; see {}. \
+             A watch can also --exclude them.",
+            manual::page("docs/guides/deployment.md#another-accounts-repositories")
+        ))
     })
 }
 
@@ -141,7 +144,7 @@ pub async fn detach(
         && repository.state.is_followed()
         && repository.git_dir(&storage.root).join("HEAD").exists()
     {
-        return Err(AppError::conflict(format!("{name} is in a watched directory, and would be imported again."))
+        return Err(AppError::conflict(format!("{name} is in a watched directory, and would be added again."))
             .hint(format!("Leave it out with: surehook repo watch {} --exclude GLOB", shell_quote(&watched))));
     }
     let mut warnings = Vec::new();

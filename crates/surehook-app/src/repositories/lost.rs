@@ -96,7 +96,7 @@ pub async fn restore(
     let lost = find(app, name).await?;
     let name = &lost.name;
     if lost.origin == Origin::Imported {
-        return Err(AppError::conflict(format!("{name} is imported, and surehook has no copy of it."))
+        return Err(AppError::conflict(format!("{name} is watched, and surehook has no copy of it."))
             .hint("Restore its directory, then import it again."));
     }
     if remotes::is_mirror(&app.database.session().await?, lost.repository_id).await? {

@@ -104,13 +104,24 @@ pub enum ListedState {
 }
 
 /// Where a repository's pushes arrive.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::Display, strum::IntoStaticStr)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum ListedOrigin {
     Hosted,
     Followed,
     Imported,
+}
+
+/// The word for people. JSON keeps the released value `imported`.
+impl std::fmt::Display for ListedOrigin {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(match self {
+            Self::Hosted => "hosted",
+            Self::Followed => "followed",
+            Self::Imported => "watched",
+        })
+    }
 }
 
 /// Creates an empty repository. One that was lost with its storage keeps its id, endpoints and token grants.

@@ -60,7 +60,7 @@ row_view! {
         /// The problems from which `health` is derived, worst first.
         #[serde(default)]
         pub problems: Vec<HealthProblem> = assessment.problems,
-        /// `hosted`, `imported` or `followed`.
+        /// `hosted`, `followed`, or `imported` for a watched repository.
         #[schema(value_type = String)]
         pub origin: OpenEnum<ListedOrigin> = OpenEnum::Known(match repository.origin {
             _ if mirrors.contains(&repository.repository_id) => ListedOrigin::Followed,
@@ -71,7 +71,7 @@ row_view! {
         pub object_format: String,
         /// The storage whose server hosts or watches it.
         pub storage_id: Uuid,
-        /// Relative to the storage if hosted, absolute if imported.
+        /// Relative to the storage if hosted, absolute if watched.
         pub path: String = String::from_utf8_lossy(&repository.path).into_owned(),
         /// The sequence number of its latest event.
         pub last_sequence: i64,

@@ -25,7 +25,7 @@ async fn one_alert_names_the_lost_repositories_until_they_are_added_again() {
     test.execute("DELETE FROM repositories WHERE name = 'app'; UPDATE surehook_installation SET generation = 1").await;
     for _ in 0..2 {
         let open = rewound(&test).await;
-        assert!(open.len() == 1 && open[0].contains("app (imported from ") && !open[0].contains("kept"), "{open:?}");
+        assert!(open.len() == 1 && open[0].contains("app (watched at ") && !open[0].contains("kept"), "{open:?}");
     }
     assert_eq!(import(&test, &path).await["repository_id"], id);
     assert_eq!(rewound(&test).await, Vec::<String>::new());

@@ -90,10 +90,8 @@ fn check_minimums(config: &Config) -> Result<(), InvalidKey> {
 
 fn check_alerts(config: &Config) -> Result<(), InvalidKey> {
     if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
-        return Err(InvalidKey::stating(
-            "alerts.mute",
-            "contains an unknown alert kind; see docs/guides/alerts.md#alert-kinds",
-        ));
+        let kinds = crate::manual::page("docs/guides/alerts.md#alert-kinds");
+        return Err(InvalidKey::stating("alerts.mute", format!("contains an unknown alert kind; see {kinds}")));
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {
         return Err(InvalidKey::stating("alerts.runbook_url", "must be a URL"));

@@ -24,8 +24,8 @@ pub enum EmbeddedError {
     },
     /// The cluster needs a version that is not installed.
     #[error(
-        "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted}) or add its programs to PATH; moving to a newer version needs both (see docs/guides/upgrading.md)",
-        .cluster.display(), version_list(.found)
+        "the data in {} was created by PostgreSQL {wanted}, which is not installed{}; install it again (on Debian and Ubuntu: apt-get install postgresql-{wanted}) or add its programs to PATH; moving to a newer version needs both (see {})",
+        .cluster.display(), version_list(.found), surehook_core::manual::page("docs/guides/upgrading.md")
     )]
     OtherVersion {
         /// The cluster.

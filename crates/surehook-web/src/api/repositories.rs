@@ -164,7 +164,7 @@ async fn recreate(
     ok(lost::recreate(&app, &name).await?)
 }
 
-/// Stop watching an imported repository
+/// Stop watching a repository
 #[utoipa::path(post, path = "/repositories/{name}/detach", params(("name" = String, Path)),
     request_body = DetachRepository, responses((status = 200, body = WithWarnings<DetachedRepository>)))]
 async fn detach(

@@ -3,6 +3,7 @@
 use clap::Subcommand;
 use surehook_app::alerts::{AlertQuery, AlertView};
 use surehook_app::{Page, PageRequest};
+use surehook_core::manual;
 
 use super::client::with_client;
 use super::output::{Out, cell, properties, when, when_or};
@@ -77,6 +78,6 @@ fn describe(alert: &AlertView) -> String {
         ("resolved", when_or(alert.resolved_at, alert.as_of, "no")),
     ];
     rows.extend(alert.what_to_do.iter().map(|step| ("next step", step.clone())));
-    rows.extend(alert.runbook.iter().map(|link| ("runbook", link.clone())));
+    rows.extend(alert.runbook.is_some().then(|| ("runbook", manual::runbook(&alert.kind))));
     properties(&rows)
 }

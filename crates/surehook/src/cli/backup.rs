@@ -33,7 +33,7 @@ pub struct RestoreArgs {
     /// Accept a backup that lacks some hosted repositories, such as those of other servers
     #[arg(long, requires = "directory")]
     partial: bool,
-    /// Contact no receiver, pager or forge, and leave imported and watched repositories alone, until --resume. Without
+    /// Contact no receiver, pager or forge, and leave watched repositories alone, until --resume. Without
     /// DIR, pauses the copy of a database at --database-url
     #[arg(long)]
     paused: bool,

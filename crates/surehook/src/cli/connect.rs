@@ -7,6 +7,7 @@ use surehook_app::migrations::{self, AppliedMigrations};
 use surehook_app::{App, AppError, encryption, installation};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
+use surehook_core::manual;
 use surehook_core::model::problem::Cause;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::{ConnectionSettings, MasterKeys};
@@ -240,7 +241,10 @@ pub(super) fn read_master_keys(path: &Path) -> Result<MasterKeys, CliError> {
         let name = if is_inline_secret(&name) { "(the setting must be a path, not the key)" } else { &*name };
         CliError::new(
             format!("Cannot read the master key file {name}: {error}."),
-            "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See docs/guides/encryption.md.",
+            format!(
+                "Check master_key_file, SUREHOOK_MASTER_KEY_FILE or --master-key-file. See {}.",
+                manual::page("docs/guides/encryption.md")
+            ),
         )
     })
 }

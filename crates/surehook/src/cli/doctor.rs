@@ -135,5 +135,7 @@ fn print(report: &DoctorReport, out: Out) -> Result<ExitCode, CliError> {
 
 fn finding_text(Finding { check, result, found, advice, .. }: &Finding) -> String {
     let advice = advice.as_ref().map(|advice| format!("\n      → {}", advice.replace('\n', "\n        ")));
+    // JSON keeps the released name of the check.
+    let check = if check == "imported" { "watch" } else { check.as_str() };
     format!("{result:<4}  {check}: {found}{}", advice.unwrap_or_default())
 }

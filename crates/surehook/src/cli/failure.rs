@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use surehook_app::AppError;
 use surehook_capture::repository::hosted::HostingError;
 use surehook_capture::repository::imported::ImportError;
+use surehook_core::manual;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::SettingsError;
 use surehook_outbox::store::endpoints::EndpointError;
@@ -61,9 +62,10 @@ from_app_error!(BackfillError, DatabaseError, EndpointError, HostingError, Impor
 
 impl From<SettingsError> for CliError {
     fn from(error: SettingsError) -> Self {
+        let guide = manual::page("docs/guides/databases.md");
         Self::new(
             format!("Invalid database connection settings: {error}."),
-            "Correct --database-url, SUREHOOK_DATABASE_URL, database.url or the PG* variables. See docs/guides/databases.md.",
+            format!("Correct --database-url, SUREHOOK_DATABASE_URL, database.url or the PG* variables. See {guide}."),
         )
     }
 }

@@ -63,11 +63,11 @@ fn report_text(report: &ImportReport) -> String {
     let refs = count(report.refs, "ref", "refs");
     let events = count(report.events, "event", "events");
     let mut text = format!(
-        "Imported repository {name} at {path} ({repository_id}).\n\
+        "Watching repository {name} at {path} ({repository_id}).\n\
          Found {refs} and recorded {events}. Every later ref update sends a webhook."
     );
     if report.resumed {
-        text += "\nIt was imported before, and keeps its id and endpoints.";
+        text += "\nIt was watched before, and keeps its id and endpoints.";
     }
     if report.hook == HookStatus::NotExecutable {
         text += &format!(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use surehook_app::migrations::{self, MigrationScript};
 use surehook_app::wording::count;
+use surehook_core::manual;
 use surehook_store::postgres::Role;
 
 use super::connect::{self, Connected};
@@ -13,10 +14,10 @@ use super::{CliError, Globals};
 
 /// Options of `migrate`.
 #[derive(Clone, Copy, Debug, Args)]
-#[command(after_help = "Examples:\n  \
+#[command(after_help = format!("Examples:\n  \
     surehook migrate --database-url postgres://surehook@db/shop --schema surehook\n  \
     surehook migrate --print --schema surehook > surehook.sql\n\n\
-    Every other command also applies pending migrations. See docs/guides/outbox.md#migrations.")]
+    Every other command also applies pending migrations. See {}.", manual::page("docs/guides/outbox.md#migrations")))]
 pub struct MigrateArgs {
     /// Print an SQL script and change nothing: the pending migrations with --database-url, otherwise all of them
     #[arg(long)]

@@ -29,6 +29,7 @@ mod help;
 mod ids;
 pub mod import;
 mod init;
+mod inline_values;
 mod installation;
 pub mod job;
 mod key;
@@ -198,7 +199,7 @@ pub enum Command {
     Drill(drill::DrillArgs),
     /// Back up the database and hosted repositories without stopping the server
     #[command(after_help = "Example:\n  surehook backup /srv/backups/monday\n\n\
-        DIR must not exist yet. Requires pg_dump. Imported or watched repositories and the receiver's builds are not included.\n\
+        DIR must not exist yet. Requires pg_dump. Watched repositories and the receiver's builds are not included.\n\
         After a restore, webhooks for pushes made during the backup are sent again with their original ids.")]
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty data directory and database
@@ -211,8 +212,8 @@ pub enum Command {
     /// Create and update endpoints, forges, remotes and repositories from a TOML file
     Apply(manifest::ApplyArgs),
     /// Print the endpoints, forges, remotes and hosted repositories as a file for `apply`
-    #[command(after_help = "Example:\n  surehook export > manifest.toml\n\n\
-        Secrets are replaced by references to variables. See docs/guides/apply.md.")]
+    #[command(after_help = format!("Example:\n  surehook export > manifest.toml\n\n\
+        Secrets are replaced by references to variables. See {}.", surehook_core::manual::page("docs/guides/apply.md")))]
     Export,
     /// Follow, watch or host repositories
     #[command(subcommand)]
@@ -258,7 +259,7 @@ pub enum Command {
     /// Run one build (started by the receiver)
     #[command(hide = true)]
     ReceiveRunner(RunnerArgs),
-    /// Notify the server of a push to an imported repository (run by its post-receive hook)
+    /// Notify the server of a push to a watched repository (run by its post-receive hook)
     #[command(hide = true)]
     Ring(import::RingArgs),
     /// Create or upgrade the database tables, or print the SQL that does

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Command, CommandFactory as _};
 use clap_complete::Shell;
 use serde_json::json;
+use surehook_core::manual;
 
 use super::{Cli, CliError, Out};
 
@@ -40,7 +41,9 @@ pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<(), CliErr
 pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<(), CliError> {
     let directory = args.directory.to_string_lossy();
     std::fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(naming_variables(Cli::command()), &args.directory))
+        .and_then(|()| {
+            clap_mangen::generate_to(naming_installed_manual(naming_variables(Cli::command())), &args.directory)
+        })
         .map_err(|error| {
             CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
         })?;
@@ -55,6 +58,15 @@ fn naming_variables(command: Command) -> Command {
         let help = format!("{help} [env: {}]", variable.display());
         argument.long_help(help)
     })
+}
+
+/// Man pages are packaged for other machines, so they must not name the manual of the machine that generates them.
+fn naming_installed_manual(command: Command) -> Command {
+    let command = command.mut_subcommands(naming_installed_manual);
+    let Some((notes, root)) = command.get_after_help().map(ToString::to_string).zip(manual::root()) else {
+        return command;
+    };
+    command.after_help(notes.replace(&*root.join("docs").to_string_lossy(), "/usr[/local]/share/doc/surehook/docs"))
 }
 
 /// The generated scripts would otherwise offer the internal commands too.

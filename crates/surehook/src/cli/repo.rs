@@ -44,7 +44,7 @@ pub enum RepoCommand {
         enables reflogs, adds an id to the config, and installs a post-receive hook. `repo detach` undoes all three.\n\
         After moving a repository, import its new path: it keeps its id and endpoints.")]
     Import(ImportArgs),
-    /// Stop watching an imported repository and undo the import
+    /// Stop watching one repository, and undo the changes of `repo import`
     #[command(after_help = "Example:\n  surehook repo detach team/app\n\n\
         The repository is not deleted. Its recorded events are kept and still delivered.")]
     Detach {

@@ -12,6 +12,7 @@ use surehook_capture::alerting::watchdog::{Role, report_failed_start};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
+use surehook_core::manual;
 use surehook_core::model::problem::Cause;
 use surehook_core::telemetry::logs::{self, Style};
 use surehook_outbox::{Database, error_chain};
@@ -21,7 +22,7 @@ use super::config::Selection;
 use super::connect::{connection_failure, data_dir, open_service};
 use super::installation::IfMissing;
 use super::network::NetworkArgs;
-use super::{CliError, Connected, Globals, LogFormat, Out};
+use super::{CliError, Connected, Globals, LogFormat, Out, inline_values};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 
 const RESUME_POLL_EVERY: Duration = Duration::from_secs(1);
@@ -175,8 +176,15 @@ async fn connect(
     config: &Config,
     role: Role,
 ) -> Result<(Connected, Option<WatchdogSettings>), CliError> {
-    let wrong = |message: String| CliError::new(format!("{message}."), "See docs/reference/configuration.md#watchdog.");
-    let to = config.watchdog.direct().map_err(wrong)?;
+    let to = config.watchdog.direct().map_err(|message| {
+        CliError::new(
+            format!("{message}."),
+            format!("See {}.", manual::page("docs/reference/configuration.md#watchdog")),
+        )
+    })?;
+    if let Some(warning) = inline_values::WATCHDOG_SECRET.warning(&config.watchdog.secret.0) {
+        tracing::warn!("{warning}");
+    }
     let if_missing = if matches!(role, Role::Serve) { IfMissing::CreateForDataDirectory } else { IfMissing::Create };
     let connected = match open_service(globals, &config.database, if_missing).await {
         Ok(connected) => connected,
@@ -341,7 +349,7 @@ impl From<ServeError> for CliError {
             ServeError::Database(error) => error.into(),
             ServeError::Storage(error) => error.into(),
             ServeError::Listen { ref source, .. } if source.kind() == std::io::ErrorKind::InvalidData => {
-                Self::new(format!("{error}."), "See docs/guides/network.md#tls.")
+                Self::new(format!("{error}."), format!("See {}.", manual::page("docs/guides/network.md#tls")))
             }
             ServeError::Listen { .. } => Self::new(
                 format!("{error}."),

@@ -17,7 +17,7 @@ pub enum StorageCommand {
     List,
     /// Give up a storage whose disk or machine is lost for good
     #[command(after_help = "Example:\n  surehook storage forget 5f0c2a1e\n\n\
-        Its alerts resolve, and its imported and watched repositories are detached. Its hosted repositories keep their \
+        Its alerts resolve, and its watched repositories are detached. Its hosted repositories keep their \
         names, endpoints and tokens until you run `repo restore` or `repo delete`. No files are erased.")]
     Forget {
         /// Storage id, a unique prefix, or its host
@@ -62,7 +62,7 @@ fn list_row(storage: &StorageView) -> Row {
         ("STATUS", storage.status.to_string()),
         ("HOSTED", storage.hosted.to_string()),
         ("FOLLOWED", storage.followed.to_string()),
-        ("IMPORTED", storage.imported.to_string()),
+        ("WATCHED", storage.imported.to_string()),
         ("PATH", storage.root.clone()),
     ]
 }

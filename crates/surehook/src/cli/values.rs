@@ -12,7 +12,7 @@ use surehook_core::config::input;
 use surehook_core::model::state::{DEAD_LETTER, StateWord};
 use uuid::Uuid;
 
-use super::CliError;
+use super::{CliError, inline_values};
 
 /// Parses a duration such as `500ms`, `5 min`, `1h30m` or `3 days` into milliseconds, rounding up.
 pub fn parse_duration_ms(text: &str) -> Result<i64, String> {
@@ -97,6 +97,12 @@ impl SecretArgs {
             Some(file) => read_secret_file(file).await.map(Some),
             None => Ok(self.secret.map(SecretString::from)),
         }
+    }
+
+    /// A warning if the secret in use is the name of a file.
+    pub(super) fn warning(&self) -> Option<String> {
+        let inline = self.secret.as_deref().filter(|_| self.secret_file.is_none())?;
+        inline_values::SECRET.warning(inline)
     }
 }
 

@@ -140,9 +140,7 @@ impl Backend {
             && found.origin == repositories::Origin::Imported
             && installation::is_paused(&self.database).await.map_err(refuse)?
         {
-            return Err(Refusal::Unavailable(
-                "this server is a paused copy, and changes no imported repository".into(),
-            ));
+            return Err(Refusal::Unavailable("this server is a paused copy, and changes no watched repository".into()));
         }
         if is_mirror {
             self.mirrors.lock().insert(found.repository_id);
@@ -209,7 +207,7 @@ impl Backend {
             // hooks.
             if owner.relation() != Relation::Same {
                 return Err(Refusal::Unavailable(
-                    "this imported repository belongs to another account: push and fetch at its original URL; its \
+                    "this watched repository belongs to another account: push and fetch at its original URL; its \
                      webhooks are still sent"
                         .into(),
                 ));

@@ -159,11 +159,11 @@ impl HookListener {
         let path = self.path.display();
         match HookSocket::bind(&self.path).and_then(listen) {
             Ok(listening) => {
-                tracing::info!(%path, "listening for hook notifications from imported repositories");
+                tracing::info!(%path, "listening for hook notifications from watched repositories");
                 listening
             }
             Err(error) => {
-                tracing::warn!(%path, %error, "cannot bind the hook socket; only the scan captures imported repositories");
+                tracing::warn!(%path, %error, "cannot bind the hook socket; only the scan captures watched repositories");
                 SocketState::Unavailable
             }
         }

@@ -44,6 +44,8 @@ fn man_pages_cover_the_visible_commands() {
     let page = std::fs::read_to_string(pages.join("surehook-endpoint-add.1")).unwrap();
     assert!(page.contains(r"allow\-private") && page.contains("SUREHOOK_DATA"), "{page}");
     assert!(!page.contains("/dev/null/data"), "the page includes the environment of its build");
+    let page = std::fs::read_to_string(pages.join("surehook-export.1")).unwrap();
+    assert!(page.contains("/share/doc/surehook/docs/guides/apply.md"), "the page names its build's manual: {page}");
     assert!(pages.join("surehook.1").exists() && !pages.join("surehook-ring.1").exists());
 
     let failed = unconfigured(&["man-pages", "/dev/null/man1"]);

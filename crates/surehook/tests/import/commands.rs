@@ -26,6 +26,10 @@ async fn existing_refs_produce_no_events() {
     let listed = fixture.world.json(&["repo", "list"]);
     let origins: Vec<_> = listed.as_array().unwrap().iter().map(|row| row["origin"].as_str().unwrap()).collect();
     assert_eq!(origins, ["hosted", "imported"]);
+    for command in [&["repo", "list"][..], &["repo", "show", "team/app"], &["storage", "list"]] {
+        let text = fixture.world.run(command).to_lowercase();
+        assert!(text.contains("watched") && !text.contains("imported"), "{text}");
+    }
 }
 
 #[tokio::test]

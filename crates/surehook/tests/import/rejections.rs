@@ -61,7 +61,7 @@ async fn duplicate_names_paths_and_ids_are_rejected() {
         [(bare.path(), &[][..]), (bare.path(), &["--name", "b"]), (&link, &[]), (&again, &["--name", "c"])]
     {
         let message = fixture.refused(path, more).await;
-        assert!(message.contains("is already imported as app"), "{path:?}: {message}");
+        assert!(message.contains("is already watched as app"), "{path:?}: {message}");
     }
     let copy = fixture.path("copy.git");
     let copied = std::process::Command::new("cp").arg("-a").args([bare.path(), &copy]).status().unwrap();
@@ -80,9 +80,9 @@ async fn duplicate_names_paths_and_ids_are_rejected() {
     let message = fixture.refused(&hosted, &["--name", "e"]).await;
     assert!(message.contains("directory of hosted repositories"), "{message}");
     let (problem, _) = fixture.fails(&["repo", "detach", "taken"]);
-    assert!(problem.contains("not imported"), "{problem}");
+    assert!(problem.contains("not watched"), "{problem}");
     let (problem, advice) = fixture.fails(&["repo", "delete", "app", "--yes"]);
-    assert!(problem.contains("is imported") && advice.contains("repo detach app"), "{problem} {advice}");
+    assert!(problem.contains("is watched") && advice.contains("repo detach app"), "{problem} {advice}");
 }
 
 #[tokio::test]

@@ -127,7 +127,7 @@ async fn stale_locks_are_reported_and_kept() {
         String::from_utf8(output.stdout).unwrap()
     };
     let doctor = report();
-    assert!(doctor.contains("other.lock") && doctor.contains("never in imported ones"), "{doctor}");
+    assert!(doctor.contains("other.lock") && doctor.contains("never in watched ones"), "{doctor}");
     assert!(lock.exists());
     // The import added no maintenance settings and no lock file.
     assert!(!bare.path().join("surehook.lock").exists());

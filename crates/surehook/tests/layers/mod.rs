@@ -2,6 +2,7 @@
 //! queries its own tables.
 
 mod forge_kinds;
+mod manual_pages;
 mod result_columns;
 mod source;
 mod stars;
@@ -23,7 +24,7 @@ const PRODUCT: &[(&str, Option<Layers>)] = &[
     ("surehook_store", None),
     ("surehook_forge", None),
     ("surehook_git", None),
-    ("surehook_core", Some(&[&["listener"], &["model", "config", "telemetry", "blocking", "files", "text"]])),
+    ("surehook_core", Some(&[&["listener"], &["model", "config", "telemetry", "blocking", "files", "text", "manual"]])),
 ];
 
 const OUTBOX: Layers = &[

@@ -8,7 +8,7 @@ use crate::world::World;
 async fn text_output_hides_credentials_unless_revealed() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     world.endpoint("ci", "*", &receiver.url("/?key=hush1"), &["--header", "X-Team: hush2"]);
-    for (command, credentials) in [(&["list"][..], 1), (&["show", "ci"], 2), (&["set", "ci"], 2), (&["test", "ci"], 2)]
+    for (command, credentials) in [(&["list"][..], 1), (&["show", "ci"], 2), (&["set", "ci"], 0), (&["test", "ci"], 2)]
     {
         let shown = |options: &[&str]| world.run(&[&["endpoint"], command, options].concat()).matches("hush").count();
         assert_eq!([shown(&[]), shown(&["--reveal"]), shown(&["--json"])], [0, credentials, 2], "{command:?}");

@@ -105,3 +105,19 @@ async fn surehook_receive_verifies_a_ping_and_builds_nothing() {
     world.run(&["endpoint", "set", "ci", "--secret", "another secret"]);
     assert!(failure(&world, &["ci"]).contains("< HTTP 401"));
 }
+
+#[tokio::test]
+async fn a_rejection_names_the_form_of_a_plain_secret_for_standard_webhooks() {
+    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    world.endpoint("plain", "*", &receiver.url("/"), &[]);
+    world.endpoint("forge", "*", &receiver.url("/"), &["--format", "gitea"]);
+    world.run(&["endpoint", "add", "generated", "--repo", "*", "--url", &receiver.url("/"), "--allow-private"]);
+    for (name, status, is_advised) in
+        [("plain", 401, true), ("plain", 404, false), ("forge", 401, false), ("generated", 401, false)]
+    {
+        receiver.respond_to_all(MockResponse::status(status));
+        let text = failure(&world, &[name]);
+        assert_eq!(text.contains("Standard Webhooks library"), is_advised, "{name}, {status}: {text}");
+        assert!(!text.contains(SECRET), "{text}");
+    }
+}

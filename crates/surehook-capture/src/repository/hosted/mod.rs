@@ -58,7 +58,7 @@ pub enum HostingError {
     #[error("repository {0} already exists")]
     NameTaken(RepoName),
     /// The repository is imported, not hosted.
-    #[error("{0} is imported, and surehook deletes only repositories that it hosts")]
+    #[error("{0} is watched, and surehook deletes only repositories that it hosts")]
     Imported(String),
     /// The repository belongs to another storage.
     #[error("{name} is not in {root}")]

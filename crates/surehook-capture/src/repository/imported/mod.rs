@@ -44,7 +44,7 @@ pub enum ImportError {
     #[error("repository {0} already exists")]
     NameTaken(String),
     /// The repository is already imported.
-    #[error("{path} is already imported as {name}")]
+    #[error("{path} is already watched as {name}")]
     Already {
         /// Its path.
         path: PathBuf,
@@ -62,7 +62,7 @@ pub enum ImportError {
         elsewhere: String,
     },
     /// The repository has an id that this database does not know.
-    #[error("{path} was imported by another surehook installation (id {id})")]
+    #[error("{path} is watched by another surehook installation (id {id})")]
     Foreign {
         /// Its path.
         path: PathBuf,
@@ -79,10 +79,10 @@ pub enum ImportError {
     #[error("{0} is inside the directory of hosted repositories")]
     Hosted(PathBuf),
     /// The repository is hosted, not imported.
-    #[error("{0} is hosted by surehook, not imported")]
+    #[error("{0} is hosted by surehook, not watched")]
     NotImported(String),
     /// The repository was imported on another machine or with another data directory.
-    #[error("{0} was imported with another data directory")]
+    #[error("{0} is watched with another data directory")]
     Elsewhere(String),
     /// The executable's path, which the hook needs, is unknown.
     #[error("cannot determine the path of the surehook executable")]

@@ -47,7 +47,7 @@ pub(super) enum AdoptError {
     Name(#[from] NameError),
     #[error("another repository has the name {0} or this path; rename or detach it, or watch with --prefix")]
     Taken(String),
-    #[error("another surehook installation imported it; detach it there, or unset surehook.repositoryId in its config")]
+    #[error("another surehook installation watches it; detach it there, or unset surehook.repositoryId in its config")]
     Foreign,
     #[error("it may be a copy of {0}, which is unreachable; mount that volume, or detach that repository")]
     Ambiguous(PathBuf),

@@ -279,7 +279,7 @@ kinds! {
     ];
     /// The creation, import or deletion of a repository has not finished for 10 minutes.
     RepositoryUnfinished = "repository_unfinished", Some(Warning), explained_by: [], remedy: [
-        "Restart its server to finish it. If it was imported: surehook repo detach {name}",
+        "Restart its server to finish it. If it is watched: surehook repo detach {name}",
     ];
     /// The ref updates of a repository cannot be captured, or their capture has stalled for five minutes, or for 35 s on a disk that hangs.
     CaptureFailing = "capture_failing", Some(Error),
@@ -312,7 +312,7 @@ kinds! {
     /// A lock file that is older than a minute makes pushes to an imported or watched repository fail.
     RefLocked = "ref_locked", Some(Warning), explained_by: [], remedy: [
         "Delete the lock file if no git process is using the repository.",
-        "A running server does so in hosted repositories, but never in imported ones.",
+        "A running server does so in hosted repositories, but never in watched ones.",
     ];
     /// Refs of a hosted repository changed outside surehook.
     Drift = "drift", Some(Warning), explained_by: [], remedy: [
@@ -427,7 +427,7 @@ kinds! {
     ];
     /// Stored secrets are not protected as well as they could be.
     SecretsExposed = "secrets_exposed", None, explained_by: [], remedy: [
-        "See docs/guides/encryption.md.",
+        "Show the state of the master key: surehook key status",
     ];
     /// A power failure can lose or corrupt committed data.
     FsyncOff = "fsync_off", None, explained_by: [], remedy: [

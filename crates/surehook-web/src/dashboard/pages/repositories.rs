@@ -15,7 +15,7 @@ use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, events,
 const ENDPOINTS_SHOWN_MAX: usize = 20;
 const STATES: &[(&str, &str)] = &[("", "Any"), ("active", "Active"), ("held", "Held"), ("unavailable", "Unavailable")];
 const ORIGINS: &[(&str, &str)] =
-    &[("", "Any"), ("hosted", "Hosted"), ("followed", "Followed"), ("imported", "Imported")];
+    &[("", "Any"), ("hosted", "Hosted"), ("followed", "Followed"), ("imported", "Watched")];
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -50,7 +50,9 @@ async fn list(visit: Visit) -> PageResult {
         (Field::new("name", "Name").example("team/app").hint("Slashes separate groups.").required().input(""))
         div.row { button.primary { "Create repository" } }
     };
-    Ok(Screen::new("Repositories").subtitle("Every push to these repositories becomes an event.").show_live(html! {
+    let subtitle = "Each push to a hosted or watched repository is an event. \
+        In a followed one, pushes to a branch between two fetches become one event.";
+    Ok(Screen::new("Repositories").subtitle(subtitle).show_live(html! {
         div.split {
             div.stack {
                 (watches)

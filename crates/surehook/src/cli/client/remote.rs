@@ -23,8 +23,8 @@ use surehook_web::api::{PREFIX, Problem, REVEAL_HEADER};
 use tokio::sync::OnceCell;
 use url::Url;
 
-use crate::cli::CliError;
 use crate::cli::values::read_secret_file;
+use crate::cli::{CliError, inline_values};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Long, because the server may be waiting for running pushes or for the receiver of a test.
@@ -195,12 +195,14 @@ async fn read_token(file: Option<PathBuf>) -> Result<SecretString, CliError> {
     if let Some(file) = file {
         return read_secret_file(file).await;
     }
-    surehook_core::config::server_token().ok_or_else(|| {
+    let token = surehook_core::config::server_token().ok_or_else(|| {
         CliError::new(
             "A token is required to use --server.",
             "Set SUREHOOK_TOKEN or pass --server-token-file. To get one, run `token create --admin` on the server.",
         )
-    })
+    })?;
+    inline_values::SERVER_TOKEN.check(token.expose_secret());
+    Ok(token)
 }
 
 fn escape(value: &impl Display) -> String {

@@ -19,12 +19,13 @@ use super::load::{Configuration, Source};
 use crate::cli::connect::{data_dir, read_master_keys};
 use crate::cli::output::Out;
 use crate::cli::services::start_logs;
-use crate::cli::{CliError, Globals};
+use crate::cli::{CliError, Globals, inline_values};
 
 pub(super) async fn run(globals: &Globals, out: Out) -> Result<ExitCode, CliError> {
     // Validates SUREHOOK_LOG.
     start_logs(globals)?;
     let configuration = &globals.configuration;
+    inline_values::WATCHDOG_SECRET.check(&configuration.settings.watchdog.secret.0);
     let problems = problems(globals, &configuration.settings).await;
     for InvalidKey { key, message } in &problems {
         CliError::new(format!("{}{message}.", location(configuration, key).unwrap_or_default()), "").report();

@@ -11,6 +11,7 @@ use surehook_core::config::document::Document;
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
 use surehook_core::config::{self, SYSTEM_FILE};
+use surehook_core::manual;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::select::{Selection, is_configurable, select, system_data_dir};
@@ -202,5 +203,5 @@ fn require_same_database(globals: &Globals, file: &Config) -> Result<(), CliErro
 }
 
 fn invalid(reason: String) -> CliError {
-    CliError::new(format!("Invalid {reason}."), "See docs/reference/configuration.md.")
+    CliError::new(format!("Invalid {reason}."), format!("See {}.", manual::page("docs/reference/configuration.md")))
 }

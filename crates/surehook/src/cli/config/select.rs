@@ -11,6 +11,7 @@ use rustix::io::Errno;
 use surehook_core::config::document::Document;
 use surehook_core::config::file::ConfigError;
 use surehook_core::config::{NO_FILE, SYSTEM_DATA_DIR, SYSTEM_FILE, personal_installation};
+use surehook_core::manual;
 
 use crate::cli::event::EventCommand;
 use crate::cli::key::KeyCommand;
@@ -141,8 +142,10 @@ fn selects_other_directory(globals: &Globals, directory: &Path) -> bool {
 impl From<ConfigError> for CliError {
     fn from(error: ConfigError) -> Self {
         let advice = match error {
-            ConfigError::Read { .. } => "Check the file, and --config or SUREHOOK_CONFIG.",
-            ConfigError::Wrong { .. } => "See docs/reference/configuration.md for all settings.",
+            ConfigError::Read { .. } => "Check the file, and --config or SUREHOOK_CONFIG.".to_owned(),
+            ConfigError::Wrong { .. } => {
+                format!("See {} for all settings.", manual::page("docs/reference/configuration.md"))
+            }
         };
         Self::new(format!("{error}."), advice)
     }

@@ -1,5 +1,6 @@
 //! `surehook endpoint`: manages webhook endpoints.
 
+mod changes;
 mod options;
 mod probe;
 mod purge;
@@ -12,6 +13,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use secrecy::ExposeSecret as _;
 use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch, EndpointQuery};
+use surehook_core::manual;
 
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
@@ -20,7 +22,7 @@ pub use self::set::SetArgs;
 use super::backfill::{self, BackfillArgs};
 use super::client::{Client, with_client};
 use super::endpoint_add::AddArgs;
-use super::output::{Out, count};
+use super::output::{Out, count, warn};
 use super::{CliError, Globals, SecretArgs};
 
 /// Endpoints.
@@ -100,11 +102,11 @@ pub enum EndpointCommand {
         name: String,
     },
     /// Remove an endpoint, erase its credentials and cancel its pending deliveries
-    #[command(after_help = "Examples:\n  \
+    #[command(after_help = format!("Examples:\n  \
         surehook endpoint remove ci\n  \
         surehook endpoint remove ci --purge\n\n\
         Without --purge, its history and its dead letters stay readable. A purge cannot be undone. It keeps ids, counts, \
-        and the payloads that were also sent to another owner. See docs/reference/retention.md.")]
+        and the payloads that were also sent to another owner. See {}.", manual::page("docs/reference/retention.md")))]
     Remove {
         /// The endpoint's name or id
         name: String,
@@ -144,7 +146,9 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
     match command {
         EndpointCommand::Add(args) => {
             let secret_source = args.secret_source(globals);
-            show::added(&client.create_endpoint(args.into_request().await?).await?, secret_source, mask, out)
+            let request = args.into_request().await?;
+            let supplied_secret = request.settings.secret.clone();
+            show::added(&client.create_endpoint(request).await?, secret_source, supplied_secret.as_deref(), mask, out)
         }
         EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,
         EndpointCommand::List { removed, owner } => {
@@ -152,10 +156,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             show::list(&client.list_endpoints(EndpointQuery { removed, owner }).await?, is_filtered, mask, out)
         }
         EndpointCommand::Show { name } => show::detail(&client.show_endpoint(&name).await?, mask, out),
-        EndpointCommand::Set(args) => {
-            let name = args.name.clone();
-            show::saved(&client.update_endpoint(&name, args.into_patch().await?).await?, mask, out)
-        }
+        EndpointCommand::Set(args) => changes::run(client, *args, mask, out).await,
         EndpointCommand::Pause { name, reason } => out.one(&client.pause_endpoint(&name, &reason).await?, || {
             format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
         }),
@@ -174,7 +175,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         }
         EndpointCommand::Test(args) => probe::run(client, args, mask, out).await,
         EndpointCommand::RotateSecret { name, finish: false } => {
-            show::saved(&client.rotate_secret(&name).await?, mask, out)
+            show::rotated(&client.rotate_secret(&name).await?, out)
         }
         EndpointCommand::RotateSecret { name, finish: true } => {
             let settings = EndpointPatch { end_rotation: true, ..EndpointPatch::default() };
@@ -187,5 +188,6 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
 
 /// Reads a secret for a request.
 pub(super) async fn read_secret(args: SecretArgs) -> Result<Option<String>, CliError> {
+    args.warning().as_deref().into_iter().for_each(warn);
     Ok(args.read().await?.map(|secret| secret.expose_secret().to_owned()))
 }

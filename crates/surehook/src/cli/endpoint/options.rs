@@ -13,10 +13,10 @@ use surehook_outbox::internal::endpoints::IDENTITY_BYTES_MAX;
 use surehook_outbox::model::endpoint::OnDead;
 use surehook_outbox::store::options::CA_BYTES_MAX;
 
-use crate::cli::CliError;
 use crate::cli::filter::RefFilterArgs;
 use crate::cli::output::{cell, span_words};
 use crate::cli::values::{parse_header, parse_ms, parse_s};
+use crate::cli::{CliError, inline_values};
 
 /// Retry limits, request options, filters and templates.
 #[derive(Debug, Args)]
@@ -138,6 +138,9 @@ impl OptionArgs {
     pub(in crate::cli) fn into_patch(self) -> Result<EndpointPatch, CliError> {
         let globs = |given: Vec<Pattern>| non_empty(given.into_iter().map(String::from).collect());
         let refs = self.refs.into_filter();
+        if let Some(template) = &self.template {
+            inline_values::TEMPLATE.check(template);
+        }
         Ok(EndpointPatch {
             owner: self.owner,
             timeout_ms: self.timeout,

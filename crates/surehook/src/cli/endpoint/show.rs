@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use serde::Serialize;
-use surehook_app::endpoints::{ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint};
+use surehook_app::endpoints::{
+    ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint, receiver_needs_secret, standard_form_advice,
+};
 use surehook_app::health;
 use surehook_app::mask::Mask;
 use surehook_capture::payload::formats::Format;
@@ -14,7 +16,7 @@ use crate::cli::job::detached_text;
 use crate::cli::output::{Out, cell, count, properties, tabulate, warn, when, when_or};
 
 /// Names and values. Rows with an empty value are not printed.
-type Rows = Vec<(&'static str, String)>;
+pub(super) type Rows = Vec<(&'static str, String)>;
 
 const NO_ENDPOINTS: &str = "There are no endpoints. To add one, see: surehook endpoint add --help";
 
@@ -54,7 +56,13 @@ pub(super) fn detail(detail: &EndpointDetail, mask: Mask, out: Out) -> Result<()
     out.one(detail, || describe(detail, mask))
 }
 
-pub(super) fn added(saved: &SavedEndpoint, secret_source: SecretSource, mask: Mask, out: Out) -> Result<(), CliError> {
+pub(super) fn added(
+    saved: &SavedEndpoint,
+    secret_source: SecretSource,
+    supplied_secret: Option<&str>,
+    mask: Mask,
+    out: Out,
+) -> Result<(), CliError> {
     #[derive(Serialize)]
     struct AddedEndpoint<'a> {
         #[serde(flatten)]
@@ -63,14 +71,30 @@ pub(super) fn added(saved: &SavedEndpoint, secret_source: SecretSource, mask: Ma
     }
     print_warnings(&saved.detail);
     out.one(&AddedEndpoint { saved, secret_source }, || {
-        let description = describe_new(&saved.detail.endpoint.clone().masked(mask));
-        with_consequences(format!("{description}\n\n{}", secret_source.sentence()), saved)
+        let endpoint = saved.detail.endpoint.clone().masked(mask);
+        let format = &endpoint.record.format;
+        let mut parts = vec![describe_new(&endpoint)];
+        if let Some(secret) = supplied_secret {
+            parts.push(secret_source.sentence().into());
+            parts.extend(standard_form_advice(format, secret).map(String::from));
+        } else if receiver_needs_secret(format) {
+            parts.push(secret_source.sentence().into());
+            parts.extend(generated_secret(saved));
+        }
+        with_consequences(parts, saved)
     })
 }
 
-pub(super) fn saved(saved: &SavedEndpoint, mask: Mask, out: Out) -> Result<(), CliError> {
+pub(super) fn rotated(saved: &SavedEndpoint, out: Out) -> Result<(), CliError> {
     print_warnings(&saved.detail);
-    out.one(saved, || with_consequences(describe(&saved.detail, mask), saved))
+    out.one(saved, || {
+        let name = &saved.detail.endpoint.record.name;
+        let mut parts =
+            vec![format!("Started a rotation of endpoint {name}. The old secret stays in use until you finish it.")];
+        parts.extend(generated_secret(saved));
+        parts.push(format!("To finish the rotation, run: surehook endpoint rotate-secret {name} --finish"));
+        with_consequences(parts, saved)
+    })
 }
 
 /// Shows only the settings that differ from their defaults.
@@ -85,12 +109,18 @@ fn describe_new(endpoint: &EndpointView) -> String {
     format!("Added endpoint {name}.\n\n{settings}\n\nFor all its settings, run: surehook endpoint show {name}")
 }
 
-/// Adds the generated secret, and the work that saving has started.
-fn with_consequences(description: String, saved: &SavedEndpoint) -> String {
-    let mut parts = vec![description];
-    if let Some(secret) = &saved.secret {
-        parts.push(format!("secret  {secret}\nThe secret is shown only once. Configure the receiver with it."));
-    }
+fn generated_secret(saved: &SavedEndpoint) -> Option<String> {
+    let secret = saved.secret.as_ref()?;
+    let step = if receiver_needs_secret(&saved.detail.endpoint.record.format) {
+        "Configure the receiver with it."
+    } else {
+        "Receivers of this format do not need it."
+    };
+    Some(format!("secret  {secret}\nThe secret is shown only once. {step}"))
+}
+
+/// Joins the paragraphs, and adds the work that saving has started.
+pub(super) fn with_consequences(mut parts: Vec<String>, saved: &SavedEndpoint) -> String {
     if saved.retried > 0 {
         parts.push("Retrying the waiting deliveries now.".into());
     }
@@ -98,7 +128,7 @@ fn with_consequences(description: String, saved: &SavedEndpoint) -> String {
     parts.join("\n\n")
 }
 
-fn print_warnings(detail: &EndpointDetail) {
+pub(super) fn print_warnings(detail: &EndpointDetail) {
     for warning in &detail.warnings {
         warn(&cell(&warning.to_string(), 1_000));
     }
@@ -107,12 +137,16 @@ fn print_warnings(detail: &EndpointDetail) {
 fn describe(detail: &EndpointDetail, mask: Mask) -> String {
     let endpoint = &detail.endpoint.clone().masked(mask);
     let status = [health_rows(endpoint), backlog_rows(detail)].concat();
-    let settings = [request_rows(endpoint), options::rows(&endpoint.record.options)].concat();
-    let sections = [status, settings].map(|mut rows| {
+    let sections = [status, setting_rows(endpoint)].map(|mut rows| {
         rows.retain(|(_, value)| !value.is_empty());
         properties(&rows)
     });
     sections.join("\n\n")
+}
+
+/// All settings, including those that are not in use.
+pub(super) fn setting_rows(endpoint: &EndpointView) -> Rows {
+    [request_rows(endpoint), options::rows(&endpoint.record.options)].concat()
 }
 
 fn health_rows(endpoint: &EndpointView) -> Rows {

@@ -41,7 +41,7 @@ pub(super) const GROUPS: &[Group] = &[
     },
     Group {
         parent: "surehook repo",
-        heading: "On this machine (watched or imported)",
+        heading: "On this machine (watched)",
         commands: &["watch", "watches", "unwatch", "import", "detach"],
         is_common: true,
     },

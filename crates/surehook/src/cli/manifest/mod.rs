@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use clap::Args;
 use surehook_app::manifest::{Action, Applied, Exported, Kind, ResourceChange};
 use surehook_app::{AppError, ErrorCode};
+use surehook_core::manual;
 
 use self::interruption::Interruption;
 use super::client::{Client, with_client};
@@ -20,10 +21,11 @@ use super::{CliError, Globals, INTERRUPTED};
 
 /// Options of `apply`.
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  surehook apply -f manifest.toml --dry-run\n  \
+#[command(after_help = format!("Examples:\n  surehook apply -f manifest.toml --dry-run\n  \
     surehook apply -f pull-request/manifest.toml --offline\n  \
     surehook apply -f manifest.toml --prune --server https://git.example.com\n\n\
-    The whole file is validated before anything changes. For its format, see docs/guides/apply.md or run surehook export.")]
+    The whole file is validated before anything changes. For its format, see {} or run surehook export.",
+    manual::page("docs/guides/apply.md")))]
 pub struct ApplyArgs {
     /// The TOML manifest, or - for standard input
     #[arg(long, short, value_name = "FILE")]

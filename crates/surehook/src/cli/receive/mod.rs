@@ -218,6 +218,9 @@ async fn read_secrets(primary: SecretArgs, next_file: Option<PathBuf>) -> Result
         Secret::parse(text.expose_secret())
             .map_err(|error| CliError::new(format!("Invalid {name}: {error}."), "Use the endpoint's secret."))
     };
+    if let Some(warning) = primary.warning() {
+        tracing::warn!("{warning}");
+    }
     let primary = primary.read().await?.ok_or_else(|| {
         CliError::new("The receiver needs the secret of its endpoint.", "Pass --secret-file or set SUREHOOK_SECRET.")
     })?;

@@ -20,7 +20,10 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         backfill_since: None,
         settings: fields::changes(form)?,
     };
-    let saved = endpoints::create(app, request).await?;
+    let mut saved = endpoints::create(app, request).await?;
+    if !endpoints::receiver_needs_secret(&saved.detail.endpoint.record.format) {
+        saved.secret = None;
+    }
     Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))
 }
 

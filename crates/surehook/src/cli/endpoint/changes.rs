@@ -1,0 +1,85 @@
+//! `surehook endpoint set`: changes an endpoint, and prints the settings that have changed.
+
+use surehook_app::endpoints::{EndpointPatch, EndpointView, standard_form_advice};
+use surehook_app::mask::Mask;
+
+use super::SetArgs;
+use super::show::{Rows, print_warnings, setting_rows, with_consequences};
+use crate::cli::CliError;
+use crate::cli::client::Client;
+use crate::cli::output::{Out, properties};
+
+const NOT_SET: &str = "(not set)";
+
+pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out) -> Result<(), CliError> {
+    let name = args.name.clone();
+    let patch = args.into_patch().await?;
+    let secret_rows = secret_rows(&patch);
+    let new_secret = patch.secret_next.clone().or_else(|| patch.secret.clone());
+    // The update may repair an endpoint that cannot be read, and reports any other failure itself.
+    let before = if out.is_json() { None } else { client.show_endpoint(&name).await.ok() };
+    let saved = client.update_endpoint(&name, patch).await?;
+    print_warnings(&saved.detail);
+    out.one(&saved, || {
+        let after = &saved.detail.endpoint;
+        let name = &after.record.name;
+        let rows = [changed_rows(before.as_ref().map(|detail| &detail.endpoint), after, mask), secret_rows].concat();
+        let mut parts = vec![format!("Updated endpoint {name}.")];
+        if !rows.is_empty() {
+            parts.push(properties(&rows));
+        }
+        parts.push(format!("For all its settings, run: surehook endpoint show {name}"));
+        if let Some(secret) = &new_secret {
+            parts.extend(standard_form_advice(&after.record.format, secret).map(String::from));
+        }
+        with_consequences(parts, &saved)
+    })
+}
+
+/// An endpoint's view has no secrets, so their changes come from the request.
+fn secret_rows(patch: &EndpointPatch) -> Rows {
+    let mut rows = Rows::new();
+    if patch.secret.is_some() {
+        rows.push(("secret", "replaced".into()));
+    }
+    if patch.secret_next.is_some() {
+        rows.push(("rotation", "in progress; end it with --end-rotation".into()));
+    }
+    if patch.end_rotation {
+        rows.push(("rotation", "ended".into()));
+    }
+    rows
+}
+
+/// Compares the values before they are masked, so that a change to a hidden part is listed too.
+fn changed_rows(before: Option<&EndpointView>, after: &EndpointView, mask: Mask) -> Rows {
+    let old = before.map(comparable_rows).unwrap_or_default();
+    let new = comparable_rows(after);
+    let shown = setting_rows(&after.clone().masked(mask));
+    let mut rows = Rows::new();
+    for &(label, _) in new.iter().chain(&old) {
+        let is_listed = rows.iter().any(|(listed, _)| *listed == label);
+        if is_listed || values(&old, label) == values(&new, label) {
+            continue;
+        }
+        match values(&shown, label).as_slice() {
+            [] => rows.push((label, NOT_SET.into())),
+            current => rows.extend(current.iter().map(|&value| (label, value.to_owned()))),
+        }
+    }
+    rows
+}
+
+fn comparable_rows(endpoint: &EndpointView) -> Rows {
+    let mut rows = setting_rows(endpoint);
+    // This row is a consequence of the filter, which has its own.
+    rows.retain(|(label, _)| *label != "refs");
+    // The row of a long template has only its start.
+    rows.extend(endpoint.template.body.clone().map(|body| ("body template", body)));
+    rows
+}
+
+/// The values that are in use. Only headers have several.
+fn values<'a>(rows: &'a Rows, label: &str) -> Vec<&'a str> {
+    rows.iter().filter(|(name, value)| *name == label && !value.is_empty()).map(|(_, value)| value.as_str()).collect()
+}
