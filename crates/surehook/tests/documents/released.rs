@@ -1,4 +1,4 @@
-//! Links that a release stored in its data or sent to receivers keep resolving. Entries are never removed.
+//! Links that a release published, stored in its data or sent to receivers keep resolving. Entries are never removed.
 
 use super::references::{resolves, root};
 
@@ -79,5 +79,20 @@ fn links_in_released_alerts_and_prometheus_rules_resolve() {
     let to_kinds = ALERT_KINDS.map(|kind| [format!("docs/operating.md#{kind}"), format!("docs/runbook.md#{kind}")]);
     let links = to_kinds.into_iter().flatten().chain(IN_PROMETHEUS_RULES.map(str::to_owned));
     let broken: Vec<String> = links.filter(|link| !resolves(&readme, link)).collect();
+    assert!(broken.is_empty(), "{broken:#?}");
+}
+
+/// Each line has a page of the manual of 0.4.0, and then its anchors.
+const ANCHORS: &str = include_str!("released-anchors.txt");
+
+#[test]
+fn pages_and_anchors_of_the_released_manual_resolve() {
+    let readme = root().join("README.md");
+    let mut broken = Vec::new();
+    for line in ANCHORS.lines() {
+        let (page, anchors) = line.split_once(' ').unwrap();
+        let links = anchors.split(' ').map(|anchor| format!("{page}#{anchor}"));
+        broken.extend(links.filter(|link| !resolves(&readme, link)));
+    }
     assert!(broken.is_empty(), "{broken:#?}");
 }
