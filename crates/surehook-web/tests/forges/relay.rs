@@ -209,6 +209,8 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
     site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
     site.add("gitea", "acme/*", json!({ "format": "gitea" })).await;
     site.add("hosted", "hosted", json!({ "format": "github" })).await;
+    let own_host = json!({ "X-GitHub-Enterprise-Host": "git.internal" });
+    site.add("own-host", "acme/*", json!({ "format": "github", "headers": own_host })).await;
 
     // The second repository has no mirror yet.
     forge.create("acme/new");
@@ -231,9 +233,12 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
     test.push(&work, "HEAD:refs/heads/main").await;
     test.drained().await;
 
-    for (name, count, expected) in
-        [("ci", 4, [Some("127.0.0.1"), Some("3.19.0")]), ("gitea", 1, [None; 2]), ("hosted", 1, [None; 2])]
-    {
+    for (name, count, expected) in [
+        ("ci", 4, [Some("127.0.0.1"), Some("3.19.0")]),
+        ("own-host", 1, [Some("git.internal"), Some("3.19.0")]),
+        ("gitea", 1, [None; 2]),
+        ("hosted", 1, [None; 2]),
+    ] {
         let requests = site.received(name);
         assert_eq!(requests.len(), count, "{name}");
         for request in requests {

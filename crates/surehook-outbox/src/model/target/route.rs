@@ -162,6 +162,7 @@ impl Route {
                 match name.as_str() {
                     ERROR => return Err(value),
                     PATH => path = rendered_path(&self.path_keys.decrypt(&value)?)?,
+                    _ if self.forge.is_some() && names_installation(&name) && headers.contains_key(&name) => {}
                     _ => insert(&mut headers, &name, &value)?,
                 }
             }
@@ -232,6 +233,12 @@ fn secrets(target: &Target) -> Result<Secrets, String> {
             Ok(Secrets { primary, next: secrets.next() })
         }
     }
+}
+
+/// Whether a forge names its installation in this header. An administrator who has set it knows the name that the
+/// receiver expects, so the forge's value does not replace it.
+fn names_installation(header: &str) -> bool {
+    header.starts_with("X-GitHub-Enterprise-")
 }
 
 fn insert(headers: &mut HeaderMap, name: &str, value: &str) -> Result<(), String> {
