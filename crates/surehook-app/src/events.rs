@@ -10,6 +10,7 @@ use surehook_outbox::internal::bodies::{find_event, load_payload};
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
 use surehook_outbox::store::operate::{DeliveryStatus, Event};
+use surehook_store::expected_builds;
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -44,7 +45,7 @@ pub struct EventQuery {
 row_view! {
     /// A recorded event.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EventView from (event: Event, statuses: &HashMap<Uuid, StatusCounts>, push: PushSummary) {
+    pub struct EventView from (event: Event, counts: &EventCounts, push: PushSummary) {
         pub event_id: Uuid,
         pub event_type: String,
         /// The entity that the event is about. For a push, the repository's id.
@@ -57,7 +58,10 @@ row_view! {
         pub payload_bytes: i32,
         /// The number of deliveries, excluding replays.
         pub deliveries: i64,
-        pub statuses: StatusCounts = statuses.get(&event.event_id).copied().unwrap_or_default(),
+        pub statuses: StatusCounts = counts.statuses.get(&event.event_id).copied().unwrap_or_default(),
+        /// The number of endpoints that accepted the webhook, but have missed their build deadline.
+        #[serde(default)]
+        pub missing_builds: i64 = counts.missing_builds.get(&event.event_id).copied().unwrap_or_default(),
         #[serde(flatten)]
         pub push: PushSummary = push,
     }
@@ -73,11 +77,17 @@ pub struct StatusCounts {
     pub cancelled: i64,
 }
 
-impl StatusCounts {
-    async fn load(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid, Self>, AppError> {
-        let mut by_event = HashMap::<Uuid, Self>::new();
+/// The deliveries and the missing builds of several events, by event.
+pub(super) struct EventCounts {
+    statuses: HashMap<Uuid, StatusCounts>,
+    missing_builds: HashMap<Uuid, i64>,
+}
+
+impl EventCounts {
+    async fn load(app: &App, event_ids: &[Uuid]) -> Result<Self, AppError> {
+        let mut statuses = HashMap::<Uuid, StatusCounts>::new();
         for (event_id, status, count) in history::count_statuses(&app.database, event_ids).await? {
-            let counts = by_event.entry(event_id).or_default();
+            let counts = statuses.entry(event_id).or_default();
             match status {
                 DeliveryStatus::Pending => counts.pending = count,
                 DeliveryStatus::Published => counts.published = count,
@@ -86,7 +96,7 @@ impl StatusCounts {
                 DeliveryStatus::Cancelled => counts.cancelled = count,
             }
         }
-        Ok(by_event)
+        Ok(Self { statuses, missing_builds: expected_builds::count_missing(&app.database, event_ids).await? })
     }
 }
 
@@ -158,12 +168,12 @@ pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) 
 pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest) -> Result<Page<EventView>, AppError> {
     let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
     let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
-    let statuses = StatusCounts::load(app, &ids).await?;
+    let counts = EventCounts::load(app, &ids).await?;
     let pushes = Pushes::load(app, ids).await?;
     let page = Page { items: history::events(&app.database, &keys).await?, next_cursor };
     Ok(page.map(|event| {
         let push = pushes.summary(event.event_id);
-        EventView::new(event, &statuses, push)
+        EventView::new(event, &counts, push)
     }))
 }
 
@@ -172,10 +182,10 @@ pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
     let event =
         event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
-    let statuses = StatusCounts::load(app, &[event_id]).await?;
+    let counts = EventCounts::load(app, &[event_id]).await?;
     let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
     Ok(EventDetail {
-        event: EventView::new(event, &statuses, PushSummary::of(&bytes)),
+        event: EventView::new(event, &counts, PushSummary::of(&bytes)),
         endpoints,
         payload: Document::or_base64(&bytes),
     })

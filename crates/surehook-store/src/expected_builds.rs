@@ -262,6 +262,15 @@ pub async fn dismiss(
     Ok((row.try_get(0)?, row.try_get(1)?))
 }
 
+/// The number of endpoints at which the build of each event is missing. Events without any are left out.
+pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<Uuid, i64>, DatabaseError> {
+    let sql = "
+        SELECT event_id, count(*) FROM expected_builds
+         WHERE event_id = ANY($1) AND state = 'missing' GROUP BY event_id";
+    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
 pub(super) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
     let state = read_state(row)?;

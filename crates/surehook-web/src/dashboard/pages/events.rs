@@ -4,6 +4,7 @@ use maud::{Markup, Render as _, html};
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::events::{EventDetail, EventQuery, EventView};
+use surehook_app::wording::count;
 use surehook_app::{AppError, Page};
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::state::StateWord as _;
@@ -22,17 +23,17 @@ pub(super) fn table(events: &[EventView]) -> Markup {
         @for event in events {
             tr data-key=(event.event_id) {
                 (status::event_cell(&links::event(event.event_id), &event.aggregate_name, &event.push, &event.event_type))
-                td { div.row { (delivery_counts(event)) } }
+                td { div.row { (missing_builds(event)) (delivery_counts(event)) } }
                 td { (ui::time(event.created_at)) }
             }
         }
     };
-    ui::table("Events", &["Event", "Deliveries", "Recorded"], rows)
+    ui::table("Events", &["Event", "Outcome", "Recorded"], rows)
 }
 
 async fn list(visit: Visit) -> PageResult {
     let params = visit.params();
-    let screen = Screen::new("Events").subtitle("Every push, and whether its webhooks arrived.");
+    let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
     let fields = html! {
         (Field::new("repository", "Repository").input(params.text("repository")))
         (Field::new("ref", "Branch or tag").input(params.text("ref")))
@@ -83,6 +84,11 @@ async fn show(visit: Visit) -> PageResult {
             (ui::card("Details", details(&event, push.as_ref())))
         }
     }))
+}
+
+fn missing_builds(event: &EventView) -> Markup {
+    let text = count(event.missing_builds, "missing build", "missing builds");
+    html! { @if event.missing_builds > 0 { (ui::badge(Tone::Bad, text)) } }
 }
 
 fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
