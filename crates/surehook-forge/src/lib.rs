@@ -33,6 +33,7 @@ use serde_json::Value;
 use surehook_core::model::forge::{
     ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl, parse_owner,
 };
+use surehook_core::model::message::{Message, Part};
 use uuid::Uuid;
 
 use self::api::Api;
@@ -114,16 +115,17 @@ impl Client {
         let listed = match self.list(&[dialect.organization_route(org)]).await {
             Err(ForgeError::NotFound(_)) if !org.contains('/') => match self.repositories_of_user().await {
                 // A token for an organization need not read users, so the name is the likelier cause.
-                Err(ForgeError::Rejected(cause)) => Err(ForgeError::NotFound(format!("as a user: {cause}"))),
+                Err(ForgeError::Rejected(cause)) => Err(ForgeError::NotFound(format!("as a user: {cause}").into())),
                 listed => listed,
             },
             listed => listed,
         };
         let mut listed = listed.map_err(|error| match error {
-            ForgeError::NotFound(cause) => ForgeError::NotFound(format!(
-                "the token can see no organization, group or user named {org} at {} ({cause})",
-                api_url(&self.settings)
-            )),
+            ForgeError::NotFound(cause) => {
+                let url = api_url(&self.settings);
+                let text = format!("the token can see no organization, group or user named {org} at {url}");
+                ForgeError::NotFound(Message::from(text).then(Part::Evidence(cause.to_string())))
+            }
             error => error,
         })?;
         listed.retain(|repository| repository.name_in(org).is_some());

@@ -28,6 +28,8 @@ pub struct Profile {
     pub limits_git_with_api: bool,
     /// If each repository needs its own request for pull requests, each this many add one interval between comparisons.
     pub compared_repositories_per_interval: usize,
+    /// The scopes of a token that can follow an organization.
+    pub token_scopes: &'static str,
     /// What a token needs to see private repositories.
     pub visibility_advice: &'static str,
     /// Its webhooks.

@@ -34,8 +34,21 @@ impl<'a> Browser<'a> {
         self.send("POST", path, form).await
     }
 
+    /// Posts a form that must be refused, and returns the page with the error.
+    pub(crate) async fn refusal(&self, path: &str, form: &str) -> String {
+        let response = self.respond("POST", path, form).await;
+        assert!(response.status >= 400, "{path}: {response:?}");
+        String::from_utf8_lossy(&response.body).into_owned()
+    }
+
     /// The request must succeed or redirect.
     async fn send(&self, method: &str, path: &str, form: &str) -> TestResponse {
+        let response = self.respond(method, path, form).await;
+        assert!(response.status < 400, "{path}: {response:?}");
+        response
+    }
+
+    async fn respond(&self, method: &str, path: &str, form: &str) -> TestResponse {
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -43,8 +56,6 @@ impl<'a> Browser<'a> {
             .header("sec-fetch-site", "same-origin")
             .header("content-type", "application/x-www-form-urlencoded")
             .header("cookie", &self.cookie);
-        let response = self.test.send(request.body(Body::from(form.to_owned())).unwrap()).await;
-        assert!(response.status < 400, "{path}: {response:?}");
-        response
+        self.test.send(request.body(Body::from(form.to_owned())).unwrap()).await
     }
 }

@@ -66,10 +66,18 @@ async fn a_forge_is_added_without_showing_its_token() {
     let form = browser.page("/-/add-forge").await;
     let csrf = form.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
     let fields = format!("csrf={csrf}&kind=gitea&url={}&org=acme&token={TOKEN}&allow_private=on", mock.url());
+    assert!(form.contains("read:organization") && form.contains("read_api"), "{form}");
+    let refused = browser.refusal("/-/add-forge", &fields.replace(TOKEN, "wrong")).await;
+    assert!(refused.contains("the forge rejected the token.") && refused.contains("read:issue"), "{refused}");
+    assert!(!refused.contains("HTTP 401") && !refused.contains("/api/v1"), "{refused}");
     let added = String::from_utf8(browser.submit("/-/add-forge", &fields).await.body.to_vec()).unwrap();
     let forge = forges::show(&test.app, "acme").await.unwrap();
     assert_eq!(forge.repositories, 1);
-    for step in [forge.hook_url.as_str(), "Secret: ", "ALLOWED_HOST_LIST", "every push is built twice"] {
+    let copyable = Vec::from_iter(added.split("<pre tabindex=\"0\">").skip(1).map(|rest| rest.split("</pre>").next()));
+    assert_eq!(copyable[0], Some(forge.hook_url.as_str()));
+    assert!(copyable[1].is_some_and(|secret| secret.len() > 30 && !secret.contains(' ')), "{copyable:?}");
+    assert!(!added.contains("--"), "the page names no flags: {added}");
+    for step in ["ALLOWED_HOST_LIST", "every push is built twice"] {
         assert!(added.contains(step), "{step}: {added}");
     }
     let mut shown = added;

@@ -25,9 +25,9 @@ use surehook_capture::repository::remote::PollMode;
 use surehook_core::message;
 use surehook_core::model::budget::Priority;
 use surehook_core::model::first_fetch::FirstFetch;
-use surehook_core::model::forge::{ForgeError, ForgeSettings};
-use surehook_core::model::message::{Setting, Warning};
-use surehook_forge::{Client, Credential};
+use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeSettings};
+use surehook_core::model::message::{Message, Setting, Warning};
+use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::internal::admission;
 use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, silence};
 use surehook_store::storages::{self, StorageStatus};
@@ -63,8 +63,9 @@ pub async fn add(app: &App, request: AddForge) -> Result<WithWarnings<SavedForge
     let hook_secret = generate_secret()?;
     let insert = async {
         let now = super::time::now(app).await?;
-        let listing =
-            Listing::read(&Client::new(&settings, &credential), now).await.map_err(|error| listing_error(&error))?;
+        let listing = Listing::read(&Client::new(&settings, &credential), now)
+            .await
+            .map_err(|error| listing_error(&error, settings.kind))?;
         let existing = listing
             .repositories
             .iter()
@@ -121,8 +122,10 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
                 Some(credential) => credential.clone(),
                 None => stored_credential(app, id).await?,
             };
-            let listed =
-                Client::new(&settings, &credential).repositories().await.map_err(|error| listing_error(&error))?;
+            let listed = Client::new(&settings, &credential)
+                .repositories()
+                .await
+                .map_err(|error| listing_error(&error, settings.kind))?;
             visibility = access::visibility_warning(&settings, &credential, &listed);
         }
         let mut session = app.database.session().await?;
@@ -263,7 +266,7 @@ pub(crate) async fn preview(settings: &ForgeSettings, credential: &Credential) -
     let listed = Client::new(settings, credential).repositories().await;
     let coverage = Coverage::of(settings);
     let names = listed
-        .map_err(|error| listing_error(&error))?
+        .map_err(|error| listing_error(&error, settings.kind))?
         .into_iter()
         .filter(|found| found.has_code)
         .map(|found| found.full_name);
@@ -351,17 +354,22 @@ fn exposure(settings: &ForgeSettings) -> Option<Warning> {
     is_plain.then(|| "the token is sent unencrypted; use an https:// URL if possible".into())
 }
 
-fn listing_error(error: &ForgeError) -> AppError {
+fn listing_error(error: &ForgeError, kind: ForgeKind) -> AppError {
     let cause = match error {
-        ForgeError::Rejected(cause) => cause.clone(),
-        other => other.to_string().into(),
+        ForgeError::Rejected(cause) | ForgeError::NotFound(cause) | ForgeError::Unreachable(cause) => cause.clone(),
+        ForgeError::RateLimited(_) => error.to_string().into(),
     };
     let message = message!["Cannot list the repositories: ", cause, "."];
     match error {
-        ForgeError::Rejected(_) | ForgeError::NotFound(_) => AppError::invalid(message).hint(format!(
-            "Check the kind, the URL, the organization and the token's permissions. See {}.",
-            surehook_core::manual::page("docs/guides/forges.md")
-        )),
+        ForgeError::Rejected(cause) if cause.setting() == Some(Setting::Token) => {
+            let scopes = Profile::of(kind).token_scopes;
+            AppError::invalid(message).hint(format!("Use an unexpired token with these scopes: {scopes}."))
+        }
+        ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
+            let guide = format!(" See {}.", surehook_core::manual::page("docs/guides/forges.md"));
+            let checks = "Check the kind, the URL, the organization and the token's permissions.";
+            AppError::invalid(message).hint(message![checks, Message::command_line_only(guide)])
+        }
         ForgeError::RateLimited(_) => AppError::unavailable(message).hint("Try again then."),
         ForgeError::Unreachable(_) => {
             AppError::unavailable(message).hint("Check the kind, the URL and the network, and try again.")

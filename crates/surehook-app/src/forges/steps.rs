@@ -1,7 +1,7 @@
 //! The steps that complete a new connection, in the words of its forge. Pure.
 
 use surehook_core::model::forge::ForgeKind;
-use surehook_forge::{HookProfile, Profile};
+use surehook_forge::Profile;
 use url::{Host, Url};
 
 /// A connection's webhook.
@@ -25,64 +25,67 @@ pub fn kinds() -> Vec<(&'static str, &'static str)> {
     Vec::from(kinds.map(|kind| (kind.as_str(), Profile::of(kind).label)))
 }
 
-/// Numbered steps that add the webhook to the organization `org`.
-pub fn for_webhook(org: &str, hook: &HookSetup<'_>) -> String {
-    let steps = webhook_steps(org, hook);
-    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
-    Vec::from_iter(numbered).join("\n\n")
+/// Names the scopes that a token needs on each kind of forge.
+pub fn token_scopes() -> String {
+    let scopes = ForgeKind::ALL.map(Profile::of).map(|profile| format!("{}: {}.", profile.label, profile.token_scopes));
+    scopes.join(" ")
 }
 
-/// The steps that add the webhook and connect the CI. A line that is to be copied starts with two spaces.
-pub fn list(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
-    let mut steps = webhook_steps(org, hook);
-    if let Some(with_secret) = steps.last_mut() {
-        with_secret.push_str("\nThe secret is not shown again.");
+impl HookSetup<'_> {
+    /// Whether the URL works only on this machine.
+    pub fn is_local(&self) -> bool {
+        self.host().as_ref().is_some_and(is_local)
     }
-    steps.push(format!(
-        "Send the pushes to your CI, unless an endpoint does already:\n  \
-         surehook endpoint add ci --repo '{org}/*' --format {kind} --url URL\n\
-         For pull requests, add a second endpoint, so that each can expect its own build status:\n  \
-         surehook endpoint add ci-pull-requests --repo '{org}/*' --format {kind} --event-type pull_request --url URL",
-        kind = hook.kind
-    ));
-    steps.push(
-        "Turn off the CI's own webhook in the forge, or every push is built twice. If the CI registers it by itself, as\n\
-         Jenkins does with \"Manage hooks\", turn that off too."
-            .to_owned(),
-    );
-    steps
+
+    /// The step that lets the forge send to a private address, if it needs one. A line that is to be copied starts with
+    /// two spaces.
+    pub fn private_host_step(&self) -> Option<String> {
+        let step = Profile::of(self.kind).hooks.private_host_step?;
+        let host = self.host()?;
+        let name = host.to_string();
+        Some(step(if is_local(&host) { None } else { Some(name.as_str()) }))
+    }
+
+    /// Says where to enter the URL and the secret for the organization `org`.
+    pub fn instruction(&self, org: &str) -> String {
+        if self.is_for_app {
+            "Activate the webhook in the app's settings, and subscribe to its events under \"Permissions & events\"."
+                .into()
+        } else {
+            format!("Add a webhook in the settings of {}.", (Profile::of(self.kind).hooks.place)(org))
+        }
+    }
+
+    /// The values to enter besides the URL and the secret, each as `LABEL: VALUE`.
+    pub fn other_fields(&self) -> &'static [&'static str] {
+        if self.is_for_app {
+            &["Events: Push, Pull request, Repository, Status and Check run"]
+        } else {
+            Profile::of(self.kind).hooks.form_fields
+        }
+    }
+
+    fn host(&self) -> Option<Host> {
+        Some(Url::parse(self.url).ok()?.host()?.to_owned())
+    }
 }
 
-fn webhook_steps(org: &str, hook: &HookSetup<'_>) -> Vec<String> {
-    let host = Url::parse(hook.url).ok().and_then(|url| url.host().map(|host| host.to_owned()));
+/// Numbered steps that add the webhook to the organization `org`, for the command line.
+pub fn for_webhook(org: &str, hook: &HookSetup<'_>) -> String {
     let mut steps = Vec::new();
-    if host.as_ref().is_some_and(is_local) {
+    if hook.is_local() {
         steps.push(
             "The URL below works only on this machine. If the forge runs elsewhere, set public_url in surehook's\n\
              configuration, or pass --public-url, restart surehook, and take the new URL from: surehook forge show NAME"
                 .to_owned(),
         );
     }
-    if let (Some(step), Some(host)) = (Profile::of(hook.kind).hooks.private_host_step, &host) {
-        let name = host.to_string();
-        steps.push(step(if is_local(host) { None } else { Some(name.as_str()) }));
-    }
-    steps.push(webhook(org, hook));
-    steps
-}
-
-fn webhook(org: &str, hook: &HookSetup<'_>) -> String {
-    let HookSetup { kind, url, secret, is_for_app } = hook;
-    if *is_for_app {
-        return format!(
-            "Activate the webhook in the app's settings, and subscribe to its events under \"Permissions & events\".\n  \
-             URL:    {url}\n  Secret: {secret}\n  \
-             Events: Push, Pull request, Repository, Status and Check run"
-        );
-    }
-    let HookProfile { place, form_fields, .. } = &Profile::of(*kind).hooks;
-    let (place, fields) = (place(org), form_fields.join("\n  "));
-    format!("Add a webhook in the settings of {place}.\n  URL:    {url}\n  Secret: {secret}\n  {fields}")
+    steps.extend(hook.private_host_step());
+    let HookSetup { url, secret, .. } = hook;
+    let fields = hook.other_fields().join("\n  ");
+    steps.push(format!("{}\n  URL:    {url}\n  Secret: {secret}\n  {fields}", hook.instruction(org)));
+    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {}", step.replace('\n', "\n   ")));
+    Vec::from_iter(numbered).join("\n\n")
 }
 
 fn is_local(host: &Host) -> bool {
@@ -109,10 +112,8 @@ mod tests {
             (Gitlab, "0.0.0.0", &["public_url", "GitLab Free"]),
         ] {
             let url = format!("http://{host}/-/hooks/1");
-            let steps = list("acme", &HookSetup { kind, url: &url, secret: "s3cret", is_for_app: false }).join("\n");
+            let steps = for_webhook("acme", &HookSetup { kind, url: &url, secret: "s3cret", is_for_app: false });
             assert_eq!(Vec::from_iter(optional.into_iter().filter(|text| steps.contains(text))), expected, "{steps}");
-            assert_eq!(steps.matches(&format!("--repo 'acme/*' --format {kind} ")).count(), 2, "{steps}");
-            assert!(!steps.contains("--event-type push"), "only one endpoint may receive the pushes: {steps}");
             assert!(steps.contains(&url) && steps.contains("Secret: s3cret"), "{steps}");
         }
     }

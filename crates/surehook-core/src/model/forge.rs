@@ -258,7 +258,7 @@ pub enum ForgeError {
     Rejected(Message),
     /// It does not exist, or the token cannot see it.
     #[error("{0}")]
-    NotFound(String),
+    NotFound(Message),
     /// The client sends no request for this long.
     #[error("the forge's rate limit is reached; requests resume in {} s", .0.as_secs() + 1)]
     RateLimited(Duration),

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::ForgeError;
-use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_core::model::problem::Cause;
 
 use super::response::{Content, reason};
@@ -115,7 +115,7 @@ impl Api {
         let not_installed = |error: ForgeError| match error {
             ForgeError::NotFound(failure) => rejected(
                 format!("the app is not installed in {org} at {}; install it, or check the name", self.base),
-                &failure,
+                &failure.to_string(),
             ),
             error => error,
         };
@@ -196,10 +196,9 @@ pub(super) fn permission_error(response: &Response<Content>, failure: &str) -> O
 }
 
 fn missing_permission(name: &str, details: &str, cause: Cause) -> ForgeError {
-    let text = format!(
-        "the app lacks the permission {name:.100}; add it to the app, and accept it in the installation ({details})"
-    );
-    ForgeError::Rejected(Message::from(text).because(cause))
+    let text =
+        format!("the app lacks the permission {name:.100}; add it to the app, and accept it in the installation");
+    ForgeError::Rejected(Message::from(text).then(Part::Evidence(details.to_owned())).because(cause))
 }
 
 fn rejected(problem: impl AsRef<str>, details: &str) -> ForgeError {
@@ -208,7 +207,7 @@ fn rejected(problem: impl AsRef<str>, details: &str) -> ForgeError {
 
 /// Its cause holds the connection's polls, as a revoked token does.
 fn refusal(problem: impl AsRef<str>, details: &str) -> Message {
-    Message::from(format!("{} ({details})", problem.as_ref())).because(Cause::CredentialsRejected)
+    Message::from(problem.as_ref()).then(Part::Evidence(details.to_owned())).because(Cause::CredentialsRejected)
 }
 
 fn is_suspended(response: &Response<Content>) -> bool {

@@ -364,7 +364,9 @@ impl Api {
         let failure = call.failure(&response);
         Err(match status.as_u16() {
             // GitHub has no such commit, or does not let the token search this owner.
-            422 if route.contains("/commits/") || allowance == Allowance::Search => ForgeError::NotFound(failure),
+            422 if route.contains("/commits/") || allowance == Allowance::Search => {
+                ForgeError::NotFound(failure.into())
+            }
             status => permission_error(&response, &failure).unwrap_or_else(|| status_error(status, failure)),
         })
     }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
 use surehook_core::model::forge::ForgeError;
-use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiError};
@@ -54,14 +54,14 @@ impl Content {
 
 /// Classifies a response that is neither a success nor a rate limit. `failure` describes it.
 pub(super) fn status_error(status: u16, failure: String) -> ForgeError {
-    let rejected = |text: &str, cause| Message::from(format!("{text} ({failure})")).because(cause);
+    let explained = |text: &str, cause| Message::from(text).then(Part::Evidence(failure.clone())).because(cause);
     ForgeError::Rejected(match status {
-        401 => rejected("the forge rejected the token", Cause::CredentialsRejected).about(Setting::Token),
-        403 => rejected("the token lacks a permission", Cause::Http(status)).about(Setting::Token),
-        451 => rejected("the forge has blocked access", Cause::Http(status)),
-        300..=399 => rejected("redirects are not followed; check the URL and the name", Cause::Http(status)),
-        404 | 410 => return ForgeError::NotFound(failure),
-        _ => return ForgeError::Unreachable(Message::from(failure).because(Cause::Http(status))),
+        401 => explained("the forge rejected the token", Cause::CredentialsRejected).about(Setting::Token),
+        403 => explained("the token lacks a permission", Cause::Http(status)).about(Setting::Token),
+        451 => explained("the forge has blocked access", Cause::Http(status)),
+        300..=399 => explained("redirects are not followed; check the URL and the name", Cause::Http(status)),
+        404 | 410 => return ForgeError::NotFound(failure.into()),
+        _ => return ForgeError::Unreachable(explained("the forge responded with an error", Cause::Http(status))),
     })
 }
 

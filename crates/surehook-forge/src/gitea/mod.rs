@@ -22,6 +22,7 @@ const PROFILE: Profile = Profile {
     has_apps: false,
     limits_git_with_api: true,
     compared_repositories_per_interval: 50,
+    token_scopes: "read:organization, read:repository, read:issue and read:user",
     visibility_advice: "the token must not be limited to public ones, and its account must be able to read them",
     hooks: hooks::PROFILE,
 };

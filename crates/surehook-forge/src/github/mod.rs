@@ -29,6 +29,7 @@ const PROFILE: Profile = Profile {
     has_apps: true,
     limits_git_with_api: false,
     compared_repositories_per_interval: 50,
+    token_scopes: "repo",
     visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
         a classic one the scope repo",
     hooks: hooks::PROFILE,

@@ -23,6 +23,7 @@ const PROFILE: Profile = Profile {
     limits_git_with_api: true,
     // Comparisons must leave most of the connection's request budget to the polls.
     compared_repositories_per_interval: 15,
+    token_scopes: "read_api and read_repository",
     visibility_advice: "the token's account needs the role Reporter",
     hooks: hooks::PROFILE,
 };

@@ -110,7 +110,10 @@ async fn organizations_and_users_are_listed_with_their_private_repositories() {
         assert_eq!(listed("ada").await, "ada/private ada/public");
         assert_eq!(listed("bob").await, "bob/public");
         let unknown = client_of(&forge, dialect, "nobody").repositories().await;
-        assert!(matches!(&unknown, Err(ForgeError::NotFound(text)) if text.contains("named nobody")), "{unknown:?}");
+        assert!(
+            matches!(&unknown, Err(ForgeError::NotFound(text)) if text.to_string().contains("named nobody")),
+            "{unknown:?}"
+        );
     }
 }
 

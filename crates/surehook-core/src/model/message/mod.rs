@@ -54,6 +54,8 @@ pub enum Part {
     Value(Setting, String),
     /// `--tag 'v*'`, `tags = ["v*"]`, `'v*' in “Tags”`.
     List(Setting, Vec<String>),
+    /// Another program's raw response, in parentheses. The dashboard's forms leave it out.
+    Evidence(String),
     /// Advice that is a different action outside the command line.
     Either {
         command_line: Message,
@@ -143,6 +145,8 @@ impl Part {
                 let items = Vec::from_iter(items.iter().map(|item| format!("'{item}'")));
                 format!("{} in {}", items.join(" and "), setting.spell(Dashboard))
             }
+            (Self::Evidence(text), CommandLine | Manifest) => format!(" ({text})"),
+            (Self::Evidence(_), Dashboard) => String::new(),
             (Self::Either { command_line, .. }, CommandLine) => command_line.spell(interface),
             (Self::Either { elsewhere, .. }, Manifest | Dashboard) => elsewhere.spell(interface),
         }

@@ -35,6 +35,12 @@ fn advice_for_the_command_line_is_replaced_elsewhere() {
 }
 
 #[test]
+fn the_dashboard_leaves_out_a_raw_response() {
+    let message = message!["Refused", Part::Evidence("GET /: HTTP 401".into()), "."];
+    assert_eq!(spellings(message), ["Refused (GET /: HTTP 401).", "Refused (GET /: HTTP 401).", "Refused."]);
+}
+
+#[test]
 fn text_that_looks_like_a_flag_is_unchanged() {
     assert_eq!(spellings("a--allow-private"), ["a--allow-private"; 3]);
 }

@@ -6,15 +6,15 @@ use surehook_app::forges::{self, AddForge, SavedForge};
 use surehook_app::wording::count;
 use surehook_app::{AppError, ErrorKind, WithWarnings};
 
-use super::ui::{self, Field};
+use super::ui::{self, Field, Tone};
 use super::{PageResult, Params, Screen, Visit, links};
 
 pub(super) async fn form(visit: Visit) -> PageResult {
     visit.admin()?;
     let url = Field::new("url", "URL").hint("Leave empty for github.com or gitlab.com.");
     let org = Field::new("org", "Organization").hint("A GitLab group or a user name also works.");
-    let token =
-        Field::new("token", "Access token").hint("It must list and clone the repositories. It is never shown again.");
+    let token_hint = format!("It needs these scopes. {} It is never shown again.", steps::token_scopes());
+    let token = Field::new("token", "Access token").hint(&token_hint);
     let private = Field::new("allow_private", "Allow private addresses")
         .hint("For a forge on this machine or on your own network.");
     let kinds = steps::kinds();
@@ -66,8 +66,8 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         })?;
     let secret = hook_secret.as_deref().unwrap_or_default();
     let hook = HookSetup { kind: forge.kind, url: &forge.hook_url, secret, is_for_app: forge.app_id.is_some() };
-    let next_steps = html! {
-        ol.steps { @for text in steps::list(&forge.org, &hook) { li { div.stack { (step(&text)) } } } }
+    let connect_ci = html! {
+        p { "Add an endpoint for your CI server. Then turn off its own webhook in the forge, or every push is built twice." }
         div.row {
             a.button.primary href=(super::forges::add_endpoint_path(&forge)) { "Add endpoint" }
             a.button href=(links::forge(&forge.name)) { "Done" }
@@ -77,8 +77,28 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     let screen =
         Screen::new("Forge added").subtitle(format!("Following {followed} of {} at {}.", forge.org, forge.url));
     Ok(screen.show(html! {
-        div.stack.narrow { (ui::warnings(&ui::spelled(&warnings))) (ui::card("Next steps", next_steps)) }
+        div.stack.narrow {
+            (ui::warnings(&ui::spelled(&warnings)))
+            (ui::card("Add a webhook in the forge", webhook(&forge.org, &hook)))
+            (ui::card("Connect your CI", connect_ci))
+        }
     }))
+}
+
+fn webhook(org: &str, hook: &HookSetup<'_>) -> Markup {
+    let local_url = "This URL works only on surehook's machine. If the forge runs elsewhere, set public_url in \
+        surehook's configuration and restart it. The connection's page then shows the new URL.";
+    html! {
+        p { "A webhook is optional. It reduces the delay to seconds, and relays pull requests." }
+        p { (hook.instruction(org)) }
+        strong { "URL" }
+        (ui::code(hook.url))
+        @if hook.is_local() { (ui::notice(Tone::Warning, ui::prose(local_url))) }
+        p { strong { "Secret" } " (shown only once)" }
+        (ui::code(hook.secret))
+        @for field in hook.other_fields() { p { (field) } }
+        @if let Some(text) = hook.private_host_step() { (step(&text)) }
+    }
 }
 
 /// The fields for the id and the private key of a GitHub App.
