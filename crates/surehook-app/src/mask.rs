@@ -38,6 +38,23 @@ impl Mask {
     }
 }
 
+/// Whether a value is a URL, or Git's short form `USER@HOST:PATH`.
+pub fn is_url(value: &str) -> bool {
+    let is_server = |server: &str| server.contains('@') && !server.contains('/');
+    value.contains("://") || value.split_once(':').is_some_and(|(server, _)| is_server(server))
+}
+
+/// Prepares a rejected value for an error message. It may be a URL in the wrong place, with or without a scheme.
+pub fn argument(value: &str) -> String {
+    if value.contains("://") {
+        return mask::url(value);
+    }
+    match value.rsplit_once('@') {
+        Some((userinfo, location)) if userinfo.contains(':') => format!("{HIDDEN}@{location}"),
+        _ => value.to_owned(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

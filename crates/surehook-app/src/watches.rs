@@ -21,6 +21,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::repositories::import::{release, require_access};
+use super::repositories::locations::require_path;
 use super::wording::shell_quote;
 use super::{App, AppError, WithWarnings};
 use crate::warnings::dropped_exclusion;
@@ -105,6 +106,7 @@ pub struct UnwatchedDirectory {
 
 /// Starts watching a directory, or changes the settings of a watched one and repairs its hooks.
 pub async fn watch(app: &App, request: WatchDirectory) -> Result<WithWarnings<WatchView>, AppError> {
+    require_path(&request.path)?;
     let storage = &app.open_storage().await?;
     let database = &app.database;
     let path = check_directory(&request.path, storage)?;

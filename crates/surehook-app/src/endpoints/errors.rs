@@ -56,7 +56,12 @@ impl From<SettingError> for AppError {
         };
         let message =
             message![Message::command_line_only("Cannot save the endpoint: "), heading(column), ": ", problem, "."];
-        let hint = Message::command_line_only("Correct that setting. For all options: surehook endpoint add --help");
+        // The message has the name of the column, which can differ from the option's. An endpoint's name has no option.
+        let option = match message.setting() {
+            Some(setting) if setting != Setting::Name => setting.flag(),
+            _ => "that setting",
+        };
+        let hint = Message::command_line_only(format!("Check {option}. For all options: surehook endpoint add --help"));
         Self { key, ..Self::invalid(message).hint(hint) }
     }
 }
@@ -123,6 +128,7 @@ mod tests {
             let converted = AppError::from(error.clone());
             assert_eq!(converted.to_string(), format!("Cannot save the endpoint: {}.", InvalidSetting::from(error)));
             assert_eq!(converted.setting(), Some(setting));
+            assert!(converted.hint.unwrap().to_string().starts_with(&format!("Check {}.", setting.flag())));
         }
     }
 

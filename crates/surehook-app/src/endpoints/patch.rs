@@ -228,7 +228,7 @@ impl EndpointPatch {
         let Some(certificate) = self.client_certificate.clone() else {
             if self.client_key.is_some() {
                 return Err(AppError::missing(Setting::ClientCertificate, "A client key needs its certificate.")
-                    .hint("Pass both together."));
+                    .hint(message!["Give ", Setting::ClientCertificate, " too."]));
             }
             return Ok(self.clear_client_certificate.then_some(None));
         };

@@ -1,7 +1,7 @@
 //! Converts the repository names and globs of a request into an endpoint's scopes.
 
 use surehook_core::message;
-use surehook_core::model::message::{Message, Setting};
+use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{MULTIPLE, SCOPES_MAX, Selector};
 
 use super::EndpointPatch;
@@ -47,6 +47,9 @@ impl EndpointPatch {
                 Err(error) if error.kind == ErrorKind::NotFound && self.owner.is_some() => {
                     return Err(error.about(Setting::Repositories).hint("Name a repository, GROUP/* or a glob."));
                 }
+                Err(error) if error.kind == ErrorKind::NotFound => {
+                    return Err(explain_unknown(app, name, error).await?.about(Setting::Repositories));
+                }
                 Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
                 scope => scope.map_err(|error| error.about(Setting::Repositories))?,
             };
@@ -54,6 +57,20 @@ impl EndpointPatch {
         }
         Ok(Some(scopes))
     }
+}
+
+/// Replaces the hint for an unknown repository if its name is a list or a group.
+async fn explain_unknown(app: &App, name: &str, error: AppError) -> Result<AppError, AppError> {
+    if name.contains(',') {
+        let repeat = message!["Repeat ", Setting::Repositories, " for each repository."];
+        return Ok(error.hint(Message::either(repeat, "List each repository separately.")));
+    }
+    let group = name.trim_end_matches('/');
+    if repositories::is_group(app, group).await? {
+        let glob = Part::List(Setting::Repositories, vec![format!("{group}/*")]);
+        return Ok(error.hint(message!["For all repositories of this group, use ", glob, "."]));
+    }
+    Ok(error)
 }
 
 async fn scope(app: &App, name: &str) -> Result<Selector, AppError> {

@@ -202,8 +202,13 @@ pub(super) fn warnings(settings: &RemoteSettings, credential: Option<&SecretStri
 
 /// Only a command on the server itself may name a local path, and only it reaches private addresses by default.
 fn defaults(app: &App, url: &str, has_token: bool) -> Result<RemoteSettings, AppError> {
-    let (url, username) = RemoteUrl::parse_displayed(url)
-        .map_err(|reason| AppError::invalid(format!("Invalid remote URL: {reason}.")).about(Setting::Url))?;
+    let (url, username) = RemoteUrl::parse_displayed(url).map_err(|reason| {
+        let error = AppError::invalid(format!("Invalid remote URL: {reason}.")).about(Setting::Url);
+        if url.starts_with("http") && url.contains('@') {
+            return error.hint(message!["Give credentials in ", Setting::Token, " and ", Setting::Username, "."]);
+        }
+        error
+    })?;
     let is_local = matches!(app.actor().channel, Channel::Cli);
     if url.transport() == Transport::File && !is_local {
         return Err(AppError::forbidden("A file:// remote can be added only by a command on the server itself.")

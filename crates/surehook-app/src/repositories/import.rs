@@ -88,6 +88,7 @@ pub struct DetachedRepository {
 
 /// Starts watching a repository. One that was moved or detached resumes under its earlier id.
 pub async fn import(app: &App, request: ImportRepository) -> Result<WithWarnings<ImportReport>, AppError> {
+    super::locations::require_path(&request.path)?;
     let storage = app.open_storage().await?;
     if let Some((account, path)) = storage.service_account().zip(request.path.canonicalize().ok()) {
         require_access(account, path.clone(), vec![path]).await?;

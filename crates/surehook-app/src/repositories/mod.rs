@@ -3,6 +3,7 @@
 mod errors;
 pub mod import;
 pub mod lifecycle;
+pub(crate) mod locations;
 pub mod lost;
 #[cfg(test)]
 mod tests;
@@ -27,8 +28,8 @@ use uuid::Uuid;
 pub use self::views::{RepositoryDetails, RepositoryStatus, RepositorySummary, TrashedRepository};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
 use crate::error::similar_name;
-use crate::health;
 use crate::warnings::unmatched_scope;
+use crate::{health, mask};
 
 const PROTECTED_PATTERNS_MAX: usize = 100;
 
@@ -126,7 +127,7 @@ impl std::fmt::Display for ListedOrigin {
 
 /// Creates an empty repository. One that was lost with its storage keeps its id, endpoints and token grants.
 pub async fn create(app: &App, request: CreateRepository) -> Result<WithWarnings<RepositoryDetails>, AppError> {
-    let name = parse_name(&request.name)?;
+    let name = parse_name(&request.name).map_err(|error| locations::explain_new_name(error, &request.name))?;
     let format = parse_object_format(request.object_format.as_deref().unwrap_or("sha1"))?;
     if lost::list(app).await?.iter().any(|lost| lost == name.as_str()) {
         return lost::recreate(app, name.as_str()).await;
@@ -234,7 +235,10 @@ pub(super) async fn unknown(app: &App, name: &str) -> AppError {
         Ok(names) => names,
         Err(error) => return error,
     };
-    let error = AppError::unknown_name("repository", name, &names, "surehook repo list");
+    let error = AppError::unknown_name("repository", &mask::argument(name), &names, "surehook repo list");
+    if mask::is_url(name) {
+        return error.hint("Use the repository's name, not its URL. List the names with: surehook repo list");
+    }
     match RepoName::parse(name) {
         Ok(name) if names.is_empty() => error.hint(format!("Create it with: surehook repo create {name}")),
         _ => error,
@@ -244,6 +248,12 @@ pub(super) async fn unknown(app: &App, name: &str) -> AppError {
 /// The name of the repository that `name` probably misspells.
 pub(super) async fn similar(app: &App, name: &str) -> Result<Option<String>, AppError> {
     Ok(similar_name(name, &names(app).await?).map(str::to_owned))
+}
+
+/// Whether `name` is a group that contains a repository.
+pub(super) async fn is_group(app: &App, name: &str) -> Result<bool, AppError> {
+    let prefix = format!("{name}/");
+    Ok(names(app).await?.iter().any(|known| known.starts_with(&prefix)))
 }
 
 async fn names(app: &App) -> Result<Vec<String>, AppError> {
@@ -256,7 +266,7 @@ fn without_suffix(name: &str) -> &str {
 
 pub(super) fn parse_name(name: &str) -> Result<RepoName, AppError> {
     RepoName::parse(name).map_err(|error| {
-        AppError::invalid(format!("{name:?} is not a valid repository name: {error}."))
+        AppError::invalid(format!("{:?} is not a valid repository name: {error}.", mask::argument(name)))
             .about(Setting::Name)
             .hint("For example: team/app")
     })

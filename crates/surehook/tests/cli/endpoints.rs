@@ -71,6 +71,10 @@ async fn invalid_settings_and_unknown_names_are_rejected() {
     let add = |name, repo, url| world.fails(&["endpoint", "add", name, "--repo", repo, "--url", url]);
     let (problem, advice) = add("ci", "team/ap", "https://ci.example.com/");
     assert!(problem.contains("team/ap") && advice == "Did you mean team/app?", "{problem} {advice}");
+    assert!(add("ci", "team", "https://ci.example.com/").1.ends_with("use --repo 'team/*'."));
+    assert!(add("ci", "team/app,web", "https://ci.example.com/").1.starts_with("Repeat --repo"));
+    let (problem, advice) = add("ci", "https://bot:hunter2@git.example.com/team/app.git", "https://ci.example.com/");
+    assert!(!problem.contains("hunter2") && advice.contains("not its URL"), "{problem} {advice}");
     assert!(add("ci", "*", "http://127.0.0.1:9000/").0.contains("--allow-private"));
     assert!(add("ci", "*", "http://[::1]/").0.contains("not a public address"));
     assert!(add("ci", "*", "ftp://ci.example.com/").0.contains("http"));
