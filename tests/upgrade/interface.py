@@ -57,6 +57,9 @@ def is_still_available(site, line, current):
         return openapi.is_implied(line, current)
     if line.endswith(" null"):
         return any(other.startswith(line.removesuffix("null")) for other in current)
+    # The variable of a global option applies to every command, although only the first page of the help lists it.
+    if line.startswith("env "):
+        return f"env {line.split()[-1]}" in current
     # An alias or a deprecated name is accepted although the help no longer lists it.
     if line.startswith("cli "):
         words = line.split()[1:]

@@ -34,6 +34,7 @@ pub(super) struct Abbreviated {
 pub(super) fn parse() -> (Cli, Option<Abbreviated>) {
     let (cli, matches) = parse_with(Uuid::nil());
     super::suggestions::remember(&matches);
+    super::hints::warn_of_expansion(&matches);
     (cli, Abbreviated::find(&matches))
 }
 

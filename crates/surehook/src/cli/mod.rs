@@ -26,6 +26,7 @@ mod filter;
 mod follow;
 mod forge;
 mod help;
+mod hints;
 mod ids;
 pub mod import;
 mod init;

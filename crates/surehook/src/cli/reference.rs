@@ -8,6 +8,7 @@ use clap_complete::Shell;
 use serde_json::json;
 use surehook_core::manual;
 
+use super::help::globals;
 use super::{Cli, CliError, Out};
 
 /// Options of `surehook completions`.
@@ -40,10 +41,9 @@ pub(super) fn completions(args: &CompletionsArgs, out: Out) -> Result<(), CliErr
 
 pub(super) fn man_pages(args: &ManPagesArgs, out: Out) -> Result<(), CliError> {
     let directory = args.directory.to_string_lossy();
+    let pages = globals::hide_in_commands(naming_installed_manual(naming_variables(Cli::command())));
     std::fs::create_dir_all(&args.directory)
-        .and_then(|()| {
-            clap_mangen::generate_to(naming_installed_manual(naming_variables(Cli::command())), &args.directory)
-        })
+        .and_then(|()| clap_mangen::generate_to(globals::refer_to("surehook(1).", pages), &args.directory))
         .map_err(|error| {
             CliError::new(format!("Cannot write man pages to {directory}: {error}."), "Choose a writable directory.")
         })?;

@@ -67,8 +67,8 @@ pub(super) fn state_choices<State: StateWord + FromStr>(values: &[&'static str])
 
 /// `Name: value`.
 pub(super) fn parse_header(text: &str) -> Result<(String, String), String> {
-    let (name, value) =
-        text.split_once(':').ok_or_else(|| format!("{text:?} is not a header; expected \"Name: value\""))?;
+    // The error does not quote the text, which may contain a token.
+    let (name, value) = text.split_once(':').ok_or("expected \"Name: value\", with a colon and in quotes")?;
     Ok((name.trim().into(), value.trim().into()))
 }
 

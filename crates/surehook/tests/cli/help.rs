@@ -28,12 +28,16 @@ fn check(command: &Command, path: &[&str]) {
     assert!(short.lines().count() <= SHORT_HELP_LINES_MAX, "{path:?} -h is too long:\n{short}");
     let long = help(path, "--help");
     let options = command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(clap::Arg::get_long);
-    for name in options.chain(["json", "database-url"]) {
-        let flag = format!("--{name}");
-        let is_listed =
-            |line: &str| line.get(FLAG_COLUMN..).and_then(|rest| rest.split(' ').next()) == Some(flag.as_str());
-        assert!(long.lines().any(is_listed), "{path:?} --help lacks {flag}:\n{long}");
+    let is_listed = |name: &str| {
+        let mut flags = long.lines().filter_map(|line| line.get(FLAG_COLUMN..)?.split(' ').next());
+        flags.any(|flag| flag.strip_prefix("--") == Some(name))
+    };
+    for name in options {
+        assert!(is_listed(name), "{path:?} --help lacks --{name}:\n{long}");
     }
+    // Only the first page lists the global options, and the others refer to it.
+    assert_eq!(is_listed("database-url"), path.is_empty(), "{path:?}:\n{long}");
+    assert_eq!(long.contains("others; see surehook --help"), !path.is_empty(), "{path:?}:\n{long}");
     for child in command.get_subcommands() {
         let name = child.get_name();
         assert_eq!(long.contains(&format!("\n  {name}  ")), !child.is_hide_set(), "{name}:\n{long}");
@@ -58,6 +62,17 @@ fn a_missing_command_prints_the_help() {
         assert_eq!(usage_error(program().env("SUREHOOK_DATA", "/dev/null/data").args(path)), expected);
         assert_eq!(usage_error(program().args(path).arg("--json")), expected);
     }
+}
+
+#[test]
+fn global_options_parse_at_every_level_although_the_help_omits_them() {
+    help(&["--reveal", "forge", "--data", "/dev/null/data", "add", "--json"], "--help");
+}
+
+#[test]
+fn a_usage_error_has_a_hint_and_no_credentials() {
+    let error = usage_error(program().args(["--json", "endpoint", "add", "ci", "https://bot:hunter2@ci.test/"]));
+    assert!(error.contains("tip: pass the URL with --url") && !error.contains("hunter2"), "{error}");
 }
 
 #[test]

@@ -1,8 +1,11 @@
-//! Lays out the help and the usage errors. `-h` fits on one screen, and `--help` shows everything.
+//! Lays out the help and the usage errors. `-h` fits on one screen, and `--help` shows all of a command's own
+//! options.
 
+pub(super) mod globals;
 mod groups;
 
 use std::io::Write as _;
+use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};
@@ -23,7 +26,7 @@ pub(super) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
     if let Ok(matches) = parser().try_get_matches() {
         return matches;
     }
-    let arranged = || arrange(parser(), "surehook");
+    let arranged = || globals::refer_to("surehook --help", globals::hide_in_commands(arrange(parser(), "surehook")));
     arranged().try_get_matches().unwrap_or_else(|error| {
         // The parser prints the help itself only if no option is set, even in the environment.
         if error.kind() == ErrorKind::MissingSubcommand
@@ -33,7 +36,8 @@ pub(super) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
             let _ = write!(std::io::stderr(), "{}", help.render());
             std::process::exit(USAGE_ERROR);
         }
-        without_hidden_commands(error, &parser()).exit()
+        let words = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+        super::hints::add(without_hidden_commands(error, &parser()), parser(), &words, Path::new(".")).exit()
     })
 }
 
@@ -86,7 +90,10 @@ fn shorten(command: Command, path: &str) -> Command {
         let is_hidden = is_rare || argument.is_global_set();
         argument.hide_short_help(is_hidden)
     });
-    let more = format!("For details and all options, such as --data and --json: {path} --help");
+    let more = match path {
+        "surehook" => "For details and the global options, such as --data and --json: surehook --help".to_owned(),
+        _ => format!("For details: {path} --help. For global options: surehook --help"),
+    };
     let Some(long) = command.get_after_help().map(ToString::to_string) else {
         return command.after_help(more).after_long_help("");
     };
@@ -111,10 +118,6 @@ fn without_hidden_commands(mut error: clap::Error, root: &Command) -> clap::Erro
                 error.insert(kind, ContextValue::Strings(names));
             }
         }
-    }
-    // An empty list of further tips would be printed as an empty line.
-    if matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips)) if tips.is_empty()) {
-        error.remove(ContextKind::Suggested);
     }
     error
 }
