@@ -204,3 +204,16 @@ def test_every_route_is_called_by_many_clients_at_once(site: Site) -> None:
         if not (is_answered and is_readable):
             failures[str(operation)] = dict(statuses)
     assert not failures, site.log_tail()
+
+
+def test_a_push_that_matches_hundreds_of_the_largest_filters_is_recorded(site: Site) -> None:
+    """Runs last, because every later push would leave its filters to hundreds of jobs."""
+    copied = "aggregate_group, scopes, routing"
+    site.sql(f"""
+        INSERT INTO endpoints (name, url, secret, allow_private, {copied})
+        SELECT 'filtered-' || n, url, 'secret', true, {copied}
+          FROM endpoints, generate_series(1, {BUNDLES}) AS n WHERE name = 'crowded-0'""")
+    site.deliver_push()
+    held = "SELECT count(*) FROM outbox_lanes WHERE held_since IS NOT NULL"
+    wait_for("the jobs", lambda: site.process.poll() is not None or site.sql(held) == "0", pause_s=1)
+    site.assert_alive("the jobs")

@@ -38,6 +38,29 @@ async fn ref_filters_pass_only_the_refs_that_they_select() {
 }
 
 #[tokio::test]
+async fn a_push_leaves_the_largest_filters_to_the_job_service_and_loses_no_webhook() {
+    let site = Site::new().await;
+    let mut branches = Vec::from_iter((1..256).map(|number| format!("{number:x<1000}")));
+    branches.push("main".into());
+    for number in 0..6 {
+        site.add(&format!("large-{number}"), json!({ "branches": branches })).await;
+    }
+    site.add("small", json!({ "branches": ["main"] })).await;
+    let work = site.checkout().await;
+    let first = site.push_file(&work, "a").await;
+    site.push(&work, "HEAD:refs/heads/other").await;
+    let second = site.push_file(&work, "b").await;
+
+    let held = "SELECT count(*) FROM outbox_lanes JOIN endpoints USING (endpoint_id) WHERE held_since IS NOT NULL";
+    assert!(site.app.count(held).await >= 2, "only four of the large filters fit in a mebibyte");
+    assert_eq!(site.app.count(&format!("{held} AND name = 'small'")).await, 0);
+    site.settled(3).await;
+    for name in (0..6).map(|number| format!("large-{number}")).chain(["small".into()]) {
+        assert_eq!(site.field(&name, "after"), [&*first, &*second], "{name}");
+    }
+}
+
+#[tokio::test]
 async fn path_filters_consider_every_commit_of_a_push() {
     let site = Site::new().await;
     site.add("source", json!({ "paths": ["./src/", "!*.md"] })).await;

@@ -12,6 +12,10 @@ use super::{DatabaseError, Transaction};
 use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
 
+/// The routing settings that one decision loads, the smallest first. The job service routes the events of the remaining
+/// endpoints, one endpoint at a time.
+const ROUTING_BYTES_MAX: usize = 1024 * 1024;
+
 /// Events that are routed, but not recorded yet.
 #[derive(Debug, Default)]
 pub struct RoutedBatch {
@@ -112,10 +116,14 @@ async fn decide(
     // Endpoints with routing settings come last, because only they can be left to the job service. The subquery hides
     // the values from the planner, which would otherwise plan every call anew, at 20 times the cost of running it.
     let sql = format!(
-        "SELECT {COLUMNS}, e.name, now()
-           FROM (SELECT $1::text AS type, $2::text AS id, $3::text AS name, $4::text[] AS formats OFFSET 0) AS given,
-                outbox_subscribed_endpoints(given.type, given.id, given.name) AS s JOIN endpoints AS e USING (endpoint_id)
-          WHERE s.routed OR s.format = ANY (given.formats) ORDER BY s.routed"
+        "SELECT {COLUMNS}, e.name, now() FROM (
+             SELECT e.endpoint_id, e.name, e.format, e.event_types, e.routing, e.key_id, e.template_secrets, e.template_safe,
+                    sum(size.bytes) OVER (ORDER BY size.bytes, e.endpoint_id ROWS UNBOUNDED PRECEDING) AS total_bytes
+               FROM (SELECT $1::text AS type, $2::text AS id, $3::text AS name, $4::text[] AS formats OFFSET 0) AS given,
+                    outbox_subscribed_endpoints(given.type, given.id, given.name) AS s JOIN endpoints AS e USING (endpoint_id),
+                    LATERAL (SELECT coalesce(octet_length(e.routing::text), 0) AS bytes) AS size
+              WHERE s.routed OR s.format = ANY (given.formats)
+         ) AS e WHERE total_bytes <= {ROUTING_BYTES_MAX} ORDER BY total_bytes"
     );
     let rows = transaction.query(&sql, &[&event_type, &aggregate_id, &aggregate_name, &router.formats()]).await?;
     let Some(first) = rows.first() else { return Ok(Default::default()) };
