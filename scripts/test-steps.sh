@@ -315,9 +315,12 @@ step_interop_long() {
     tests/interop/run long
 }
 
+# With the release profile, because an unoptimized binary needs minutes to read this much data.
 step_capacity() {
     binaries
-    tests/interop/run capacity
+    cargo build --locked --quiet --release --package surehook
+    ln -sf "$target/debug/surehook-mock-forge" "$target/release/"
+    SUREHOOK_BINARY="$target/release/surehook" tests/interop/run capacity
 }
 
 step_timeouts() {
