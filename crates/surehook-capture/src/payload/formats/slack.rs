@@ -1,6 +1,8 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::{Value, json};
+use surehook_core::manual;
+use surehook_core::model::runbook;
 use surehook_core::telemetry::terminal;
 use surehook_core::text::shortened;
 use surehook_outbox::model::routing::Webhook;
@@ -52,8 +54,13 @@ pub(crate) fn alert(alert: &Value) -> Webhook {
     let steps = alert["what_to_do"].as_array().into_iter().flatten().filter_map(Value::as_str);
     lines.extend(steps.map(|step| format!("• {step}")));
     lines.extend(alert["dashboard_url"].as_str().map(|url| format!("Dashboard: {url}")));
-    lines.extend(alert["runbook"].as_str().map(|runbook| format!("Runbook: {runbook}")));
+    lines.extend(alert["runbook"].as_str().map(|link| format!("Runbook: {}", openable_runbook(link, field("kind")))));
     message(&lines.join("\n"))
+}
+
+/// The default link is relative to the source code, so a reader gets the copy of the manual on the server instead.
+fn openable_runbook(link: &str, kind: &str) -> String {
+    if link == runbook::link_to("", kind) { manual::runbook(kind) } else { link.to_owned() }
 }
 
 /// The subject and the members of a resolved alert, on one line.
@@ -89,5 +96,15 @@ mod tests {
         let webhook = message("a\u{202e}b\x1b[2J\rc\r\n<d>");
         let body: Value = serde_json::from_slice(&webhook.body).unwrap();
         assert_eq!(body["text"], "a\\u202eb\\u001b[2J\\u000dc\\u000d\n&lt;d&gt;");
+    }
+
+    #[test]
+    fn an_alert_names_a_runbook_that_its_reader_can_open() {
+        let text = |link: &str| {
+            let body = alert(&json!({ "kind": "drift", "state": "open", "runbook": link })).body;
+            serde_json::from_slice::<Value>(&body).unwrap()["text"].as_str().unwrap().to_owned()
+        };
+        assert!(text(&runbook::link_to("", "drift")).ends_with(&format!("Runbook: {}", manual::runbook("drift"))));
+        assert!(text("https://wiki.example.com#drift").ends_with("Runbook: https://wiki.example.com#drift"));
     }
 }
