@@ -28,7 +28,7 @@ pub(super) fn table(events: &[EventView]) -> Markup {
             }
         }
     };
-    ui::table("Events", &["Event", "Outcome", "Recorded"], rows)
+    ui::table("Events", &["Event", "Deliveries", "Recorded"], rows)
 }
 
 async fn list(visit: Visit) -> PageResult {
