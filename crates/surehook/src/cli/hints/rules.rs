@@ -2,6 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 use surehook_app::mask::is_url;
+use surehook_core::model::forge::ForgeKind;
 
 use super::line::{Line, find_option, value_name, visible_children};
 use super::table::SIMILAR_VERBS;
@@ -20,6 +21,9 @@ pub(super) fn other_command(line: &Line<'_>, word: &str) -> Option<String> {
     if line.parent.is_some() {
         let commands = Vec::from_iter(similar_verbs(line.command, word).map(|verb| line.spell(0, verb)));
         return (!commands.is_empty()).then(|| format!("use{}", alternatives(&commands)));
+    }
+    if ForgeKind::ALL.iter().any(|kind| kind.as_str() == word) {
+        return Some("see `surehook forge add --help`".to_owned());
     }
     // In `surehook list endpoints`, the next word is the noun.
     let named = line.rest.first().and_then(|next| find_noun(line.command, next));

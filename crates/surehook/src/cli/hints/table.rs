@@ -76,7 +76,7 @@ pub(super) const ROWS: &[Row] = &[
          --server URL and set SUREHOOK_TOKEN",
     ),
     (ROOT, Command(&["repository", "repositories"]), "use `surehook repo`"),
-    (ROOT, Command(&["github", "gitlab", "gitea", "forgejo", "org"]), "see `surehook forge add --help`"),
+    (ROOT, Command(&["forgejo", "org"]), "see `surehook forge add --help`"),
     (ROOT, Command(&["listen"]), "to receive webhooks and run a command for each, use `surehook receive`"),
     (
         ROOT,
