@@ -27,7 +27,7 @@ def test_a_failed_push_is_found_fixed_and_replayed(page, project, receiver_url):
     check_page(page)
 
     follow(page, "Events")
-    see(page, "Every push")
+    see(page, "whether their webhooks arrived")
     project.push(f"Fix {MARKUP}\n\n{MARKUP}", "<b>bold</b>")
     expect(page.get_by_role("row").filter(has_text=project.full_name)).to_contain_text("1 dead letter")
     see(page, "<b>bold</b>")
