@@ -4,7 +4,7 @@ import json
 import re
 import time
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
@@ -46,6 +46,15 @@ def wait_for_health_checks(site: Site, is_broken: bool) -> None:
     wait_for("the health checks", has_changed, pause_s=1)
 
 
+def wait_until_none_remain(site: Site, what: str, remaining: Callable[[], int]) -> None:
+    """Fails if the number stops falling. The total time depends on the machine."""
+    left = remaining()
+    while left:
+        wait_for(what, lambda before=left: site.process.poll() is not None or remaining() < before, pause_s=1)
+        site.assert_alive(what)
+        left = remaining()
+
+
 def test_the_periodic_tasks_fit_after_each_restart(site: Site) -> None:
     """A slow check rests for minutes, but every task runs after a start."""
     for routing, is_broken in (("""'{"unknown": 1}'""", True), ("NULL", False)):
@@ -61,8 +70,7 @@ def test_endpoints_with_large_settings_take_turns(site: Site, limit: int) -> Non
     assert len(bundle(site)) * BUNDLES > limit
     site.api("POST", "/events", {"event_type": "a", "aggregate_id": "a", "aggregate_name": "bundles/a", "payload": {}})
     site.deliver_push()
-    wait_for("the deliveries", lambda: site.process.poll() is not None or len(site.tls_paths) == BUNDLES)
-    site.assert_alive("the deliveries")
+    wait_until_none_remain(site, "the deliveries", lambda: BUNDLES - len(site.tls_paths))
 
 
 def test_lists_and_manifests_work_with_large_settings(site: Site) -> None:
@@ -215,5 +223,4 @@ def test_a_push_that_matches_hundreds_of_the_largest_filters_is_recorded(site: S
           FROM endpoints, generate_series(1, {BUNDLES}) AS n WHERE name = 'crowded-0'""")
     site.deliver_push()
     held = "SELECT count(*) FROM outbox_lanes WHERE held_since IS NOT NULL"
-    wait_for("the jobs", lambda: site.process.poll() is not None or site.sql(held) == "0", pause_s=1)
-    site.assert_alive("the jobs")
+    wait_until_none_remain(site, "the jobs", lambda: int(site.sql(held)))
