@@ -61,8 +61,7 @@ async fn list(visit: Visit) -> PageResult {
         .subtitle("The URLs that receive webhooks.")
         .actions(html! { a.button.primary href="add-endpoint" { "Add endpoint" } });
     if !has_endpoints {
-        let advice =
-            html! { p { "Add your CI server's webhook URL. It then receives signed webhooks, in order." } };
+        let advice = html! { p { "Add your CI server's webhook URL. It then receives signed webhooks, in order." } };
         return Ok(screen.show_live(ui::empty("No endpoints yet", advice)));
     }
     Ok(screen.show_live(html! {
