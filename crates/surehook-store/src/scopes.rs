@@ -15,12 +15,13 @@ use uuid::Uuid;
 /// The event types that select ref updates, in all formats. No other glob does.
 pub(super) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
-/// The CTE `matches`: the repositories in each element of `$1`, which [`distinct_scopes`] builds. Globs are joined by
+/// The CTE `matches`: the repositories in each scope of `$1`, which [`distinct_scopes`] builds. Globs are joined by
 /// their prefix, so the cost does not grow with scopes times repositories.
 pub(super) const MATCHES: &str = "
     live AS MATERIALIZED (SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')),
     scopes AS MATERIALIZED (SELECT nth - 1 AS scope_id, scope, scope ->> 'prefix' AS prefix
-                              FROM jsonb_array_elements($1::text::jsonb) WITH ORDINALITY AS s (scope, nth)),
+                              FROM jsonb_array_elements($1::text::jsonb -> 'scopes') WITH ORDINALITY AS s (scope, nth)),
+    exclusions AS MATERIALIZED (SELECT $1::text::jsonb -> 'exclusions' AS lists),
     keys AS (SELECT repository_id, name, key, n
                FROM live, (SELECT DISTINCT coalesce(length(prefix), -1) AS n FROM scopes) AS lengths,
                     LATERAL (SELECT CASE WHEN n < 0 THEN repository_id::text ELSE lower(left(name, n)) END AS key) AS k
@@ -30,8 +31,14 @@ pub(super) const MATCHES: &str = "
           FROM keys AS k JOIN scopes AS s ON coalesce(lower(s.prefix), s.scope ->> 'aggregate_id') = k.key
          WHERE (outbox_scope_matches(s.scope, k.repository_id::text, k.name)
                 OR (outbox_scope_matches_any_case(s.scope, k.name) AND outbox_ignores_case(k.name)))
-           AND CASE WHEN s.scope ? 'except' THEN NOT outbox_is_excluded(s.scope -> 'except', k.repository_id::text, k.name)
+           AND CASE WHEN s.scope ? 'except'
+                    THEN NOT outbox_is_excluded((SELECT lists FROM exclusions) -> (s.scope ->> 'except')::int,
+                                                k.repository_id::text, k.name)
                     ELSE true END)";
+
+/// The most globs without a match that are reported for one endpoint. The reports of all endpoints are held together,
+/// and each repeats its glob.
+const EMPTY_GLOBS_MAX: usize = 10;
 
 /// A scope that is not an exclusion, with the id of its endpoint, whose exclusions apply to it.
 pub(super) type ScopeKey<'a> = (Uuid, &'a Selector);
@@ -114,7 +121,16 @@ pub async fn unmatched(
         if !has_other_matches && own.iter().all(is_glob) && !asks_for_pushes(endpoint) {
             undecided.insert(endpoint.endpoint_id);
         }
-        found.extend(own.into_iter().filter(is_reported).map(|cause| describe(endpoint, cause, has_other_matches)));
+        let mut empty_globs = 0;
+        for cause in own.into_iter().filter(is_reported) {
+            if matches!(cause, Cause::Empty(_)) {
+                empty_globs += 1;
+                if empty_globs > EMPTY_GLOBS_MAX {
+                    continue;
+                }
+            }
+            found.push(describe(endpoint, cause, has_other_matches));
+        }
     }
     if found.is_empty() {
         return Ok(found);
@@ -378,19 +394,28 @@ pub(super) fn inclusions(endpoint: &StoredEndpoint) -> impl Iterator<Item = Scop
     included.map(|scope| (endpoint.endpoint_id, scope))
 }
 
-/// The distinct [`inclusions`] of these endpoints as a JSON array, and the position of each in it. The field `except`
-/// has the exclusions.
+/// The distinct [`inclusions`] of these endpoints as JSON, and the position of each in its array `scopes`. The field
+/// `except` of a scope is a position in the array `exclusions`, so that a long list is not repeated for each scope.
 pub(super) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<ScopeKey<'a>, i64>, String) {
     let mut ids = HashMap::new();
     let mut scopes = Vec::new();
     let mut positions = HashMap::new();
+    let mut lists = Vec::new();
+    let mut list_positions = HashMap::new();
     for &endpoint in endpoints {
         let exclusions = Vec::from_iter(endpoint.settings.scopes.iter().filter(|scope| scope.is_exclusion()));
+        let mut except = None;
+        if !exclusions.is_empty() {
+            except = Some(*list_positions.entry(exclusions).or_insert_with_key(|exclusions| {
+                lists.push(Value::from_iter(exclusions.iter().filter_map(|excluded| excluded.to_json().ok())));
+                lists.len() - 1
+            }));
+        }
         for key in inclusions(endpoint) {
-            let position = positions.entry((key.1, exclusions.clone())).or_insert_with(|| {
+            let position = positions.entry((key.1, except)).or_insert_with(|| {
                 let mut scope = key.1.to_json().unwrap_or_default();
-                if !exclusions.is_empty() {
-                    scope["except"] = exclusions.iter().filter_map(|excluded| excluded.to_json().ok()).collect();
+                if let Some(list) = except {
+                    scope["except"] = list.into();
                 }
                 scopes.push(scope);
                 scopes.len() as i64 - 1
@@ -398,7 +423,7 @@ pub(super) fn distinct_scopes<'a>(endpoints: &[&'a StoredEndpoint]) -> (HashMap<
             ids.insert(key, *position);
         }
     }
-    (ids, Value::from(scopes).to_string())
+    (ids, json!({ "scopes": scopes, "exclusions": lists }).to_string())
 }
 
 fn describe(endpoint: &StoredEndpoint, cause: &Cause, has_other_matches: bool) -> UnmatchedEndpoint {

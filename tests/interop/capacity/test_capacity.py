@@ -13,7 +13,16 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 import pytest
-from harness.largest import ATTEMPTS, BROKEN_ENDPOINT, BUNDLES, REPOSITORY, Site, bundle, largest_site
+from harness.largest import (
+    ATTEMPTS,
+    BROKEN_ENDPOINT,
+    BUNDLES,
+    CROWDED_ENDPOINTS,
+    REPOSITORY,
+    Site,
+    bundle,
+    largest_site,
+)
 from harness.limits import LIMITS, MIB, Route, covers
 from harness.network import fetch
 from harness.processes import TIMEOUT_S, wait_for
@@ -214,13 +223,20 @@ def test_every_route_is_called_by_many_clients_at_once(site: Site) -> None:
     assert not failures, site.log_tail()
 
 
-def test_a_push_that_matches_hundreds_of_the_largest_filters_is_recorded(site: Site) -> None:
+def test_checks_and_pushes_fit_with_hundreds_of_the_largest_scopes_and_filters(site: Site) -> None:
     """Runs last, because every later push would leave its filters to hundreds of jobs."""
     copied = "aggregate_group, scopes, routing"
     site.sql(f"""
         INSERT INTO endpoints (name, url, secret, allow_private, {copied})
         SELECT 'filtered-' || n, url, 'secret', true, {copied}
           FROM endpoints, generate_series(1, {BUNDLES}) AS n WHERE name = 'crowded-0'""")
+    names = [f"{number}-".ljust(LIMITS["Scope glob"] - 20, "x") for number in range(LIMITS["Scopes per endpoint"] // 2)]
+    for number in range(CROWDED_ENDPOINTS):
+        scopes = [f"{sign}{number}-{name}*" for sign in ("a", "!b") for name in names]
+        site.add_endpoint(f"excluding-{number}", repositories=scopes)
+    site.sql(f"""UPDATE endpoints SET routing = '{{"unknown": 1}}' WHERE name = '{BROKEN_ENDPOINT}'""")
+    site.restart()
+    wait_for_health_checks(site, is_broken=True)
     site.deliver_push()
     held = "SELECT count(*) FROM outbox_lanes WHERE held_since IS NOT NULL"
     wait_until_none_remain(site, "the jobs", lambda: int(site.sql(held)))

@@ -11,6 +11,15 @@ use crate::operations::{HOUR_AGO, set_endpoint, show_endpoint, warnings};
 const SCOPES: [&str; 4] = ["team/svc-*", "web/*", REPOSITORY, "*/app"];
 
 #[tokio::test]
+async fn only_ten_globs_without_a_match_are_reported_for_an_endpoint() {
+    let site = Site::new().await;
+    let mut scopes = Vec::from_iter((0..30).map(|number| format!("group-{number}/*")));
+    scopes.push(REPOSITORY.into());
+    let warnings = site.add("ci", json!({ "repositories": scopes })).await;
+    assert_eq!(warnings.matches("there is no repository in group-").count(), 10, "{warnings}");
+}
+
+#[tokio::test]
 async fn pushes_published_events_and_backfills_follow_the_same_scopes() {
     let site = Site::new().await;
     let warning = site.add("ci", json!({ "repositories": SCOPES })).await;
