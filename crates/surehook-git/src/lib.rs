@@ -32,7 +32,7 @@ pub mod remote;
 pub mod scope;
 mod spawn;
 pub mod stale;
-mod stderr;
+pub mod stderr;
 pub mod version;
 pub mod working_copy;
 

@@ -21,6 +21,11 @@ const PHRASES: [(Cause, &[&str]); 12] = [
     (Cause::ConnectionLost, &["connection reset", "connection closed", "empty reply", "hung up unexpectedly"]),
 ];
 
+/// Whether `git upload-pack` failed because its input was not in Git's protocol.
+pub fn is_protocol_error(stderr: &str) -> bool {
+    stderr.contains("protocol error")
+}
+
 /// [`Cause::Corrupt`] means that the local repository is damaged. Git marks the errors of the other side with `remote:`.
 pub(crate) fn cause(stderr: &str) -> Cause {
     let text = stderr.to_lowercase();

@@ -201,6 +201,8 @@ async fn run(service: GitService, reading: Reading, body: Option<(RequestBody, B
     tracing::warn!(repository = %granted.repository.name, ?status, stderr, "git failed to serve a fetch");
     if client.has_begun() && sent.is_whole_refusal() {
         client.end();
+    } else if surehook_git::stderr::is_protocol_error(&stderr) {
+        client.refuse(BodyFault::Refused("it does not follow the protocol").into());
     } else {
         client.refuse(Refused::internal("git could not read this repository"));
     }

@@ -116,6 +116,7 @@ async fn damaged_and_oversized_bodies_are_rejected() {
         ("x/git-upload-pack", vec![zipped], b"not gzip at all".to_vec(), "400"),
         ("x/git-upload-pack", vec!["Content-Encoding: br"], b"0000".to_vec(), "415"),
         ("x/git-upload-pack", vec![], vec![], "400"),
+        ("x/git-upload-pack", vec![], b"GET / HTTP/1.1".to_vec(), "400"),
         ("x/git-receive-pack", vec![zipped], b"not gzip at all".to_vec(), "400"),
         ("x/git-receive-pack", vec![], vec![], "400"),
         ("x/git-receive-pack", vec![], b"GET / HTTP/1.1".to_vec(), "400"),
