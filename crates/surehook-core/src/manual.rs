@@ -48,7 +48,8 @@ mod tests {
 
     #[test]
     fn the_installed_copy_is_preferred_to_the_checkout() {
-        let (installed, checkout) = ("/usr/share/doc/surehook/docs/README.md", "/src/docs/README.md");
+        let installed = "/usr/share/doc/surehook/docs/README.md";
+        let checkout = "/src/docs/README.md";
         let fallback = "docs/README.md in surehook's source code";
         for (files, expected) in [(&[installed, checkout][..], installed), (&[checkout], checkout), (&[], fallback)] {
             let exists = |path: &Path| files.iter().any(|file| Path::new(file) == path);

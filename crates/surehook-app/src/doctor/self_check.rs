@@ -32,7 +32,7 @@ fn evaluate(SelfCheck { node, steps, failure, age_s }: SelfCheck) -> Finding {
     match failure {
         Some(failure) => {
             let passed = if steps.is_empty() { String::new() } else { format!(" (passed: {steps})") };
-            let runbook = manual::page("docs/runbook.md#self_check_failing");
+            let runbook = manual::runbook(Kind::SelfCheckFailing.name());
             let advice = format!("An alert opens if it keeps failing. See {runbook}.");
             Finding::warn(CHECK, format!("{node}, {age} ago: {failure}{passed}"), advice)
         }

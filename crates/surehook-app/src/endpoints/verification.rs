@@ -1,9 +1,7 @@
 //! Advice on how an endpoint's receiver verifies its signatures. Pure.
 
 use surehook_capture::payload::formats::Format;
-
-/// The prefix of a secret in the form that Standard Webhooks specifies.
-const STANDARD_PREFIX: &str = "whsec_";
+use surehook_webhook::secret::STANDARD_PREFIX;
 
 /// The libraries decode their secret from base64, whereas surehook signs with the text of a plain secret.
 const STANDARD_FORM_ADVICE: &str = "If the receiver uses a Standard Webhooks library, give it the secret as whsec_ \

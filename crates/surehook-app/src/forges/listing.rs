@@ -90,21 +90,18 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
     let (recorded, wait, reported) = match outcome {
         Ok(listed) => return Ok(claim.record_success(database, &listed).await?),
         Err(ReconcileError::Local(error)) => (PollError::unreachable(error.message.clone()), None, error),
-        Err(ReconcileError::Forge(error)) => match &error {
-            ForgeError::Rejected(_) | ForgeError::NotFound(_) => (
-                PollError::rejected(error.to_string()).because(error.cause()),
-                None,
-                listing_error(&error, forge.settings.kind),
-            ),
-            ForgeError::RateLimited(wait) => (
-                PollError::unreachable(error.to_string()).because(error.cause()),
-                Some(*wait),
-                listing_error(&error, forge.settings.kind),
-            ),
-            ForgeError::Unreachable(message) => {
-                (PollError::unreachable(message.clone()), None, listing_error(&error, forge.settings.kind))
-            }
-        },
+        Err(ReconcileError::Forge(error)) => {
+            let (recorded, wait) = match &error {
+                ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
+                    (PollError::rejected(error.to_string()).because(error.cause()), None)
+                }
+                ForgeError::RateLimited(wait) => {
+                    (PollError::unreachable(error.to_string()).because(error.cause()), Some(*wait))
+                }
+                ForgeError::Unreachable(message) => (PollError::unreachable(message.clone()), None),
+            };
+            (recorded, wait, listing_error(&error, forge.settings.kind))
+        }
     };
     claim.record_failure(database, &recorded, wait, alert_after).await?;
     Err(reported)
