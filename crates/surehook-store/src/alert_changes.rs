@@ -86,6 +86,13 @@ pub async fn list_open(client: &impl Sql) -> Result<Vec<OpenProblem>, DatabaseEr
     read_open(client, "true", &[]).await
 }
 
+/// The open alerts of these kinds, as problems.
+pub async fn open_of_kinds(client: &impl Sql, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
+    let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
+    let open = read_open(client, "kind = ANY ($1)", &[&names]).await?;
+    Ok(open.into_iter().map(|open| open.problem).collect())
+}
+
 /// The open alerts of these kinds from `source`, as problems.
 pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
     let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));

@@ -5,6 +5,7 @@ use surehook_app::{alerts, endpoints};
 use surehook_store::alert_pages;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};
+use tokio_util::sync::CancellationToken;
 
 use crate::operations::payloads;
 
@@ -36,6 +37,29 @@ impl Site {
         let sql = format!(
             r#"SELECT outbox_enqueue_many(ARRAY['RepositoryPushed'], ARRAY['{repository}'],
                                           ARRAY['{{"ref":"refs/heads/main"}}'::bytea], aggregate_names => ARRAY['{repository}'])"#
+        );
+        self.test.execute(&sql).await;
+    }
+
+    /// Waits for a failed attempt, and keeps the start of that failure two minutes in the past.
+    async fn keep_api_failing(&self) {
+        self.test.until("EXISTS (SELECT FROM outbox_lanes WHERE last_error IS NOT NULL)").await;
+        // The worker writes the time of the first attempt again with each later one.
+        self.test
+            .execute(
+                "CREATE FUNCTION age() RETURNS trigger LANGUAGE plpgsql AS
+                 $$ BEGIN NEW.first_tried_at := now() - interval '2 minutes'; RETURN NEW; END $$;
+             CREATE TRIGGER age BEFORE UPDATE ON outbox_lanes FOR EACH ROW
+                 WHEN (NEW.ordering_key = 'api' AND NEW.first_tried_at IS NOT NULL) EXECUTE FUNCTION age();
+             UPDATE outbox_lanes SET first_tried_at = first_tried_at",
+            )
+            .await;
+    }
+
+    /// Makes the repository's deliveries older than the threshold of `oldest_pending`.
+    async fn make_overdue(&self, repository: &str) {
+        let sql = format!(
+            "UPDATE outbox_deliveries SET created_at = created_at - interval '20 minutes' WHERE aggregate_id = '{repository}'"
         );
         self.test.execute(&sql).await;
     }
@@ -109,16 +133,7 @@ async fn a_failure_is_sent_once_as_it_becomes_a_dead_letter_that_blocks_its_lane
     let _worker = test.start_worker();
     site.enqueue("api").await;
     site.enqueue("api").await;
-    test.until("EXISTS (SELECT FROM outbox_lanes WHERE last_error IS NOT NULL)").await;
-    // The worker writes the time of the first attempt again with each later one.
-    test.execute(
-        "CREATE FUNCTION age() RETURNS trigger LANGUAGE plpgsql AS
-             $$ BEGIN NEW.first_tried_at := now() - interval '2 minutes'; RETURN NEW; END $$;
-         CREATE TRIGGER age BEFORE UPDATE ON outbox_lanes FOR EACH ROW
-             WHEN (NEW.ordering_key = 'api' AND NEW.first_tried_at IS NOT NULL) EXECUTE FUNCTION age();
-         UPDATE outbox_lanes SET first_tried_at = first_tried_at",
-    )
-    .await;
+    site.keep_api_failing().await;
     let page = site.page("endpoint_failing", "http_413", &["api"]).await;
     assert!(page["details"].as_str().unwrap().ends_with("in api; later pushes are waiting"), "{page}");
 
@@ -126,12 +141,43 @@ async fn a_failure_is_sent_once_as_it_becomes_a_dead_letter_that_blocks_its_lane
     endpoints::update(&test.app, "ci", request(changes)).await.unwrap();
     test.until("EXISTS (SELECT FROM outbox_dlq)").await;
     site.assert_silent().await;
-    test.execute(
-        "UPDATE outbox_deliveries SET created_at = created_at - interval '20 minutes' WHERE aggregate_id = 'api'",
-    )
-    .await;
+    site.make_overdue("api").await;
     site.assert_silent().await;
     assert_eq!(test.count("SELECT count(*) FROM alerts WHERE kind IN ('dead_letters', 'oldest_pending')").await, 2);
+}
+
+#[tokio::test]
+async fn pushes_that_waited_behind_a_failure_send_no_second_page() {
+    let site = Site::new(json!({ "max_attempts": 1000 })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    site.enqueue("api").await;
+    site.enqueue("api").await;
+    site.keep_api_failing().await;
+    site.page("endpoint_failing", "http_413", &["api"]).await;
+    site.make_overdue("api").await;
+    site.assert_silent().await;
+
+    // The receiver accepts the first push, and is slow to accept those that follow.
+    let release = CancellationToken::new();
+    let mut responses = [MockResponse::status(200)].into_iter();
+    let slow = MockResponse::status(200).held_until(&release);
+    site.ci.set_script(move |_| responses.next().unwrap_or_else(|| slow.clone()));
+    endpoints::update(&test.app, "ci", request(json!({ "url": site.ci.url("/again") }))).await.unwrap();
+    test.until("EXISTS (SELECT FROM outbox_lanes WHERE ordering_key = 'api' AND done_seq = 1)").await;
+    site.assert_silent().await;
+    site.assert_silent().await;
+
+    // No failure explains why this push is late.
+    site.enqueue("web").await;
+    site.make_overdue("web").await;
+    let [page] = <[Value; 1]>::try_from(site.messages().await).unwrap();
+    assert_eq!((&page["kind"], &page["members"]), (&json!("oldest_pending"), &json!(["ci"])));
+
+    release.cancel();
+    test.drained().await;
+    let states = Vec::from_iter(site.messages().await.iter().map(|message| message["state"].clone()));
+    assert_eq!(states, ["resolved", "resolved"]);
 }
 
 #[tokio::test]

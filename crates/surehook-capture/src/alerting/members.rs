@@ -8,6 +8,7 @@ use std::time::Duration;
 use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::internal::stuck::{self, FailureGroup, StuckEvent, Undelivered};
 use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::alert_changes;
 use uuid::Uuid;
 
 use super::affected::{NAME_CHARS_MAX, describe};
@@ -23,18 +24,20 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
     let pending = read(client, problems, &pending_kinds, Undelivered::Pending).await?;
     let dead =
         read(client, problems, &[Kind::AlertEndpointFailing, Kind::DeadLetters], Undelivered::DeadLetters).await?;
+    let earlier = read_earlier(client, problems, &[Kind::CircuitOpen, Kind::OldestPending]).await?;
     for problem in problems {
         let pending = pending.get(&problem.subject).map_or(&[][..], Vec::as_slice);
         let dead = dead.get(&problem.subject).map_or(&[][..], Vec::as_slice);
+        let earlier = earlier.get(&(problem.kind, problem.subject.clone()));
         match problem.kind {
             Kind::EndpointGone if pending.iter().any(|group| cause(group) == GONE) => problem.cause = GONE,
             // It was disabled after other failures.
             Kind::EndpointGone => problem.cause = latest_cause(pending).or(GONE),
-            Kind::CircuitOpen => problem.cause = latest_cause(pending).or(Cause::Unreachable),
+            Kind::CircuitOpen => problem.cause = circuit_cause(pending, earlier),
             Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
             Kind::DeadLetters => problem.members = dead_letters(problem, dead),
             Kind::EndpointFailing => problem.members = failing(problem, pending),
-            Kind::OldestPending => problem.members = overdue(problem, pending, pending_max),
+            Kind::OldestPending => problem.members = overdue(problem, pending, earlier, pending_max),
             _ => {}
         }
     }
@@ -55,6 +58,24 @@ async fn read(
         by_subject.entry(group.endpoint_id.to_string()).or_default().push(group);
     }
     Ok(by_subject)
+}
+
+/// The problems of these kinds as the previous check stored them, by kind and subject.
+async fn read_earlier(
+    client: &impl Sql,
+    problems: &[Problem],
+    kinds: &[Kind],
+) -> Result<HashMap<(Kind, String), Problem>, DatabaseError> {
+    if !problems.iter().any(|problem| kinds.contains(&problem.kind)) {
+        return Ok(HashMap::new());
+    }
+    let stored = alert_changes::open_of_kinds(client, kinds).await?;
+    Ok(stored.into_iter().map(|problem| ((problem.kind, problem.subject.clone()), problem)).collect())
+}
+
+/// A circuit keeps its cause while it closes, when no delivery is failing any longer.
+fn circuit_cause(groups: &[FailureGroup], earlier: Option<&Problem>) -> Cause {
+    latest_cause(groups).or(earlier.map(|problem| problem.cause).unwrap_or_default()).or(Cause::Unreachable)
 }
 
 fn dead_letters(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
@@ -83,17 +104,29 @@ fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
     with_unlisted(problem, groups, groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect())
 }
 
-/// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog.
-fn overdue(problem: &Problem, groups: &[FailureGroup], pending_max: Duration) -> Vec<Member> {
+/// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog, unless its
+/// repository is among the `earlier` members. It has then waited behind a failure, and the repository is catching up.
+fn overdue(
+    problem: &Problem,
+    groups: &[FailureGroup],
+    earlier: Option<&Problem>,
+    pending_max: Duration,
+) -> Vec<Member> {
+    let ids = earlier.into_iter().flat_map(|earlier| &earlier.members).map(|member| &member.id);
+    let earlier_repositories: BTreeSet<&String> = ids.filter(|id| **id != problem.subject).collect();
     let overdue = groups.iter().filter(|group| group.age_s >= pending_max.as_secs_f64());
-    let (failed, untried): (Vec<&FailureGroup>, Vec<&FailureGroup>) = overdue.partition(|group| group.cause.is_some());
+    let (of_repositories, of_endpoint): (Vec<&FailureGroup>, Vec<&FailureGroup>) =
+        overdue.partition(|group| group.cause.is_some() || earlier_repositories.contains(&group.source));
     let of_group = |group: &FailureGroup| {
+        let state = if group.cause.is_some() { "failing" } else { "pending" };
         let since = group.failed_at.strftime("%Y-%m-%d %H:%M UTC");
         let cause = in_parentheses(cause(group));
-        member(group, &format!("endpoint {} has had a delivery failing since {since}{cause}; it is", problem.name))
+        member(group, &format!("endpoint {} has had a delivery {state} since {since}{cause}; it is", problem.name))
     };
-    let mut members = Vec::from_iter(failed.into_iter().map(of_group));
-    if members.is_empty() || !untried.is_empty() {
+    let mut members = Vec::from_iter(of_repositories.into_iter().map(of_group));
+    // Events that await fan-out are in no group. Neither are earlier members that ended after the problem was read.
+    let is_outside_groups = members.is_empty() && earlier_repositories.is_empty();
+    if is_outside_groups || !of_endpoint.is_empty() {
         members.push(Member::new(&problem.subject, &problem.name));
     }
     with_unlisted(problem, groups, members)
@@ -142,4 +175,25 @@ fn latest_cause(groups: &[FailureGroup]) -> Cause {
 
 pub(super) fn in_parentheses(cause: Cause) -> String {
     cause.describe().map(|cause| format!(" ({cause})")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overdue_delivery_that_ends_during_a_check_is_not_a_backlog() {
+        let problem = Problem::new(Kind::OldestPending, "id", "ci", "");
+        let pending_max = Duration::from_mins(15);
+        let earlier = Problem { members: vec![Member::new("repository", "api")], ..problem.clone() };
+        assert_eq!(overdue(&problem, &[], Some(&earlier), pending_max), [Member::unlisted("id")]);
+        assert_eq!(overdue(&problem, &[], None, pending_max), [Member::new("id", "ci")]);
+    }
+
+    #[test]
+    fn a_circuit_that_closes_during_a_check_keeps_its_cause() {
+        let earlier = Problem { cause: Cause::Http(429), ..Problem::new(Kind::CircuitOpen, "id", "ci", "") };
+        assert_eq!(circuit_cause(&[], Some(&earlier)), Cause::Http(429));
+        assert_eq!(circuit_cause(&[], None), Cause::Unreachable);
+    }
 }
