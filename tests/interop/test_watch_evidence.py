@@ -151,8 +151,8 @@ def test_updates_come_from_the_refs_once_the_records_are_full(watcher, root, lim
     watcher.surehook("repo", "watch", root)
     watcher.expect("full", push(clone))
     with watcher.killed():
-        with (bare / "surehook-pushes" / "1").open("wb") as records:
-            records.truncate(limit)
+        # Each zero byte would be a field, and an unoptimized binary needs minutes to parse that many.
+        (bare / "surehook-pushes" / "1").write_bytes(b"x" * limit)
         # Only the records could show this tag.
         clone.git("push", "origin", "main:refs/tags/brief")
         clone.git("push", "origin", ":refs/tags/brief")
