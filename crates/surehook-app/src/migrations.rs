@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use super::AppError;
 
 /// The oldest release whose processes keep working on this release's schema.
-const PREVIOUS_RELEASE: &str = "0.4.0";
+const PREVIOUS_RELEASE: &str = "0.5.0";
 
 /// The result of migrating.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
