@@ -167,13 +167,7 @@ async fn a_purge_waits_for_whatever_could_add_or_send_a_payload() {
     let job_id = start(&outbox, endpoint_id).await;
     until_waiting_for(&outbox, job_id, "transaction that began before").await;
 
-    let old_worker = "INSERT INTO outbox_workers (worker_id, node, version, heartbeat_at)
-                      VALUES (gen_random_uuid(), 'old', '0.4.0', now() + interval '1 hour')";
-    execute(&outbox, old_worker).await;
     producer.batch_execute("COMMIT").await.unwrap();
-    until_waiting_for(&outbox, job_id, "the upgrade of old").await;
-
-    execute(&outbox, "DELETE FROM outbox_workers").await;
     until_waiting_for(&outbox, job_id, "published events").await;
 
     let _worker = outbox.worker();

@@ -15,7 +15,6 @@ pub static SCHEDULED_TIMES: LazyLock<[TimeColumns; 4]> = LazyLock::new(|| {
     let sweep_s =
         "greatest(t.interval_s, (SELECT b.sweep_s FROM forge_budgets AS b WHERE b.connection_id = t.connection_id))";
     let interval_s = "(SELECT f.interval_s FROM forges AS f WHERE f.connection_id = t.connection_id)";
-    let members = "(SELECT count(*) FROM remotes AS m WHERE m.connection_id = t.connection_id)";
     let remotes = vec![
         ("next_poll_at", due(longest_wait(Work::Poll, sweep_s, "1", "t.failures > 0"), Some("last_poll_at"))),
         ("last_poll_at", Past),
@@ -36,7 +35,7 @@ pub static SCHEDULED_TIMES: LazyLock<[TimeColumns; 4]> = LazyLock::new(|| {
         ("created_at", Past),
     ];
     let comparisons = vec![
-        ("next_run_at", due(longest_wait(Work::Comparison, interval_s, members, "true"), None)),
+        ("next_run_at", due(longest_wait(Work::Comparison, interval_s, "1", "true"), None)),
         ("tracked_since", Past),
         ("baseline_at", Past),
         ("failing_since", Past),

@@ -408,7 +408,6 @@ mod tests {
         for access in [Access::Read, Access::Push] {
             assert_eq!(authorize(&database, &text, "acme", access).await.unwrap(), Verdict::Forbidden);
         }
-        assert_ne!(text.len(), 46, "releases up to 0.4.0 look up only tokens of this length");
         let admin = NewToken { is_admin: true, ..NewToken::default() };
         assert!(matches!(create_with(&database, admin, extras).await, Err(TokenError::Database(_))));
     }

@@ -91,9 +91,9 @@ mod tests {
         }
     }
 
-    /// A running 0.4.0 withholds every push from an endpoint whose settings have a field that it does not know.
+    /// The previous release withholds every push from an endpoint whose settings have a field that it does not know.
     #[test]
-    fn the_stored_settings_have_only_the_fields_of_release_0_4_0() {
+    fn the_stored_settings_have_only_the_fields_of_the_previous_release() {
         let released = json!({
             "filter": { "branches": [], "tags": [], "refs": [], "paths": [], "skip_ci": false, "skip_deletions": false },
             "template": { "path": null, "body": null, "content_type": null },

@@ -62,7 +62,7 @@ async fn a_connection_changes_between_a_token_and_an_app_and_keeps_one_secret() 
     let site = installed().await;
     assert_eq!(site.connect(json!({})).await["app_id"], Value::Null);
     assert_eq!(site.update(json!({ "app_id": APP_ID, "app_key": APP_KEY })).await["app_id"], APP_ID);
-    assert_eq!(stored_kinds(&site).await, "app_key hook", "release 0.4.0 would send a credential as a token");
+    assert_eq!(stored_kinds(&site).await, "app_key hook");
     site.mock.set_token("another");
     site.push(APP).await;
 

@@ -119,8 +119,6 @@ impl Work {
                 // GitHub allows 30 searches a minute.
                 interval_min: Duration::from_secs(5),
                 interval_max: FIVE_MINUTES,
-                // Only release 0.4.0 waits longer for more repositories. Its waits must not look like a wrong clock.
-                repositories_per_interval: Some(15),
                 first_retry_max: MINUTE,
                 ..common
             },

@@ -1,17 +1,11 @@
 //! Runs one step of the next due purge. A step is one transaction that erases a page of rows and advances the cursor.
 
-use std::time::Duration;
-
 use uuid::Uuid;
 
 use super::erase::{self, Cursor, ErasedPage, IS_OWN_EVENT, PayloadCounts};
 use crate::error::error_chain;
 use crate::store::jobs::FAILURES_MAX;
-use crate::store::worker_records::workers_before;
 use crate::store::{Database, DatabaseError, Session, Transaction, maintenance, read_row};
-
-/// A backfill of an earlier release would send an erased payload.
-const FIRST_RELEASE: &str = "0.5.0";
 
 /// The result of [`step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -164,9 +158,6 @@ async fn obstacle(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<Opt
     }
     if found.try_get("has_older_transaction")? {
         return Ok(Some("the end of a transaction that began before the purge".into()));
-    }
-    if let Some((node, _)) = workers_before(transaction, FIRST_RELEASE, Duration::ZERO).await?.first() {
-        return Ok(Some(format!("the upgrade of {node}, which runs an earlier release")));
     }
     if purge.phase == Phase::UnsentPayloads && has_staged_events(transaction, purge.job_id).await? {
         return Ok(Some("a worker to pick up published events in the endpoint's scope".into()));
