@@ -7,6 +7,8 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/migrate/functions.sql"
 MIGRATION_LIST = re.compile(r"const (\w+): &\[Migration\] =\s*migrations!\[(.*?)\];", re.DOTALL)
+# The migrations up to release 0.5.0 have dates in their names. The numbers of later ones continue from this count.
+DATED_MIGRATIONS = 115
 
 
 def read_components() -> dict[str, list[Path]]:
@@ -22,7 +24,21 @@ def read_components() -> dict[str, list[Path]]:
             sys.exit(f"{path} is listed as a migration but does not exist.")
         if listed.count(path) != 1:
             sys.exit(f"{path} must appear exactly once in the list OUTBOX, REPOSITORIES, SUREHOOK_SERVER or INBOX.")
+    check_numbers(components)
     return components
+
+
+def check_numbers(components: dict[str, list[Path]]) -> None:
+    """Exits unless each later migration has its own number, and each list ends with those in ascending order."""
+    numbers: list[str] = []
+    for component, paths in components.items():
+        prefixes = [path.name.partition("_")[0] for path in paths]
+        numbered = [prefix for prefix in prefixes if re.fullmatch(r"m\d{4}", prefix)]
+        if prefixes[len(prefixes) - len(numbered) :] != sorted(numbered):
+            sys.exit(f"The list {component.upper()} must end with its numbered migrations, in ascending order.")
+        numbers += numbered
+    if sum(map(len, components.values())) != DATED_MIGRATIONS + len(set(numbers)):
+        sys.exit(f"Name a new migration mNNNN_NAME.sql, with a number after {max(numbers)}.")
 
 
 def view_query(name: str, migrations: list[Path]) -> str:

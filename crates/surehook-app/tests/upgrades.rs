@@ -1,4 +1,4 @@
-//! The settings with which data keeps the behavior of its release, and the warning about processes that are too old.
+//! The settings and history that data keeps from its release, and processes of earlier releases that still run.
 
 use std::time::Duration;
 
@@ -6,15 +6,16 @@ use serde_json::{Value, json};
 use surehook_app::migrations;
 use surehook_outbox::Database;
 use surehook_outbox::store::migrate::{Component, migrate_all};
-use surehook_store::COMPONENTS;
 use surehook_store::postgres::Role;
+use surehook_store::{COMPONENTS, alert_monitors, alert_pages, outages};
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 
-/// The migrations of a release have names before these dates.
+/// The migrations of a release have names that sort before these.
 const RELEASE_0_2_0: &str = "20261228";
 const RELEASE_0_3_0: &str = "20261231";
 const RELEASE_0_4_0: &str = "20270101";
-const THIS_RELEASE: &str = "99991231";
+const RELEASE_0_5_0: &str = "m0116";
+const THIS_RELEASE: &str = "m9999";
 const ALL_SETS: &[&str] = &["outbox", "repositories", "surehook_server"];
 
 const TEMPLATES: &str = r#"
@@ -147,6 +148,44 @@ async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
     installation.migrate(RELEASE_0_4_0, ALL_SETS).await;
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
     assert_eq!(installation.settings().await, json!({ "builds": { "expect_build_per": "commit" } }));
+}
+
+#[tokio::test]
+async fn retention_keeps_the_alerts_of_0_4_0_whether_or_not_0_5_0_has_run() {
+    for next_release in [RELEASE_0_5_0, THIS_RELEASE] {
+        let installation = Installation::empty().await;
+        for release in [RELEASE_0_4_0, next_release] {
+            installation.migrate(release, ALL_SETS).await;
+            let alert = format!("INSERT INTO alerts (kind, subject, details) VALUES ('drift', '{release}', '')");
+            installation.execute(&alert).await;
+        }
+        installation.migrate(THIS_RELEASE, ALL_SETS).await;
+        installation.execute("UPDATE alerts SET opened_at = '2020-01-01', resolved_at = '2020-01-02'").await;
+        alert_pages::prune(&installation.database.session().await.unwrap(), 30).await.unwrap();
+        let kept = installation.sql.query_one("SELECT subject FROM alerts", &[]).await.unwrap();
+        assert_eq!(kept.get::<_, &str>(0), RELEASE_0_4_0);
+    }
+}
+
+#[tokio::test]
+async fn an_earlier_release_decides_about_alerts_only_while_it_checks_for_them() {
+    let installation = Installation::empty().await;
+    installation.migrate(RELEASE_0_5_0, ALL_SETS).await;
+    let old_check = "INSERT INTO alert_checks (due_at) VALUES (now() + interval '10 min') ON CONFLICT DO NOTHING";
+    installation.execute(old_check).await;
+    installation.migrate(THIS_RELEASE, ALL_SETS).await;
+    let session = installation.database.session().await.unwrap();
+    for (change, expected) in [
+        ("SELECT", true),
+        ("UPDATE alert_monitors SET due_at = now() - interval '21 s'", false),
+        (old_check, true),
+        ("UPDATE alert_monitors SET checked_at = now() + interval '5 min'", false),
+        ("INSERT INTO alert_monitors (release, due_at) VALUES ('0.100.0', now() + interval '10 min')", false),
+    ] {
+        installation.execute(change).await;
+        outages::record_check(&session, Duration::from_secs(600)).await.unwrap();
+        assert_eq!(alert_monitors::is_earlier_release_deciding(&session).await.unwrap(), expected, "{change}");
+    }
 }
 
 #[tokio::test]

@@ -95,10 +95,9 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
         "DELETE FROM alert_pages WHERE page_id = ANY (ARRAY(
              SELECT page_id FROM alert_pages
               WHERE coalesce(resolved_at, 'infinity') < now() - $1::integer * interval '1 day' LIMIT $2))",
-        // An incident of an earlier release stays until it has been taken over and resolved.
         "DELETE FROM alerts WHERE alert_id = ANY (ARRAY(
              SELECT alert_id FROM alerts AS a
-              WHERE resolved_at < now() - $1::integer * interval '1 day' AND told IS DISTINCT FROM 'open'
+              WHERE resolved_at < now() - $1::integer * interval '1 day' AND NOT is_permanent
                 AND NOT EXISTS (SELECT FROM alert_pages AS p WHERE p.alert_id = a.alert_id) LIMIT $2))",
         "DELETE FROM alert_page_numbers WHERE (kind, subject) IN (
              SELECT kind, subject FROM alert_page_numbers AS n
@@ -110,8 +109,8 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
     Ok(has_more)
 }
 
-/// Keeps a running process of an earlier release from sending the alerts that it has not finished with. Returns those
-/// whose trigger it has sent, with `true`, and the open ones that it may have withheld.
+/// Takes over the alerts that a release before 0.5.0 left unfinished. Returns those whose trigger it has sent, with
+/// `true`, and the open ones that it may have withheld.
 async fn take_over(transaction: &impl Sql) -> Result<Vec<(Alert, bool)>, DatabaseError> {
     let sql = "
         WITH unfinished AS (
@@ -125,7 +124,7 @@ async fn take_over(transaction: &impl Sql) -> Result<Vec<(Alert, bool)>, Databas
             RETURNING a.alert_id, kind, subject, name, details, opened_at, resolved_at, is_sent
         )
         SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, is_sent
-          FROM taken WHERE is_sent OR (resolved_at IS NULL AND opened_at < now()) ORDER BY opened_at";
+          FROM taken WHERE is_sent OR resolved_at IS NULL ORDER BY opened_at";
     let rows = transaction.query(sql, &[&Vec::from_iter(kind_names())]).await?;
     rows.iter().map(|row| Ok((read_alert(row)?, row.try_get("is_sent")?))).collect()
 }

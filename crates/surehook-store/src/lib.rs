@@ -8,6 +8,7 @@
 
 pub mod access;
 pub mod alert_changes;
+pub mod alert_monitors;
 pub mod alert_pages;
 pub mod alert_scopes;
 pub mod alerts;
@@ -126,6 +127,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270103_github_apps",
     "20270103_pull_reads",
     "20270103_site_headers",
+    "m0116_alert_upgrades",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

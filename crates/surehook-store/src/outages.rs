@@ -9,8 +9,10 @@ use jiff::Timestamp;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
+use crate::alert_monitors::RELEASE;
+
 /// A check for alerts that is later than this shows an outage.
-const LATE_MAX_S: f64 = 20.0;
+pub(crate) const LATE_MAX_S: f64 = 20.0;
 const CATCH_UP_MAX_S: f64 = 90.0;
 
 /// Whether surehook has been running.
@@ -26,13 +28,13 @@ pub enum Continuity {
 /// keeps crashing still alerts.
 pub async fn record_check(client: &impl Sql, next_in: Duration) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO alert_checks AS c (due_at) VALUES (now() + make_interval(secs => $1))
+        INSERT INTO alert_checks AS c (due_at, release) VALUES (now() + make_interval(secs => $1), $4)
             ON CONFLICT (singleton) DO UPDATE SET due_at = excluded.due_at, caught_up_at = CASE
                WHEN c.due_at < now() - make_interval(secs => $2) AND c.due_at > coalesce(c.caught_up_at, '-infinity')
                THEN now() + least(now() - c.due_at, make_interval(secs => $3))
                WHEN c.caught_up_at <= now() + make_interval(secs => $3) THEN c.caught_up_at END
          WHERE abs(extract(epoch FROM excluded.due_at - c.due_at)) > 5";
-    client.execute(sql, &[&next_in.as_secs_f64(), &LATE_MAX_S, &CATCH_UP_MAX_S]).await.map(drop)
+    client.execute(sql, &[&next_in.as_secs_f64(), &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
 }
 
 /// The end of a storage's last lease, or its creation if it has had none. Read it before taking the lease.
@@ -47,12 +49,12 @@ pub async fn served_until(client: &impl Sql, storage_id: Uuid) -> Result<Option<
 /// further time.
 pub async fn record_server_start(client: &impl Sql, served_until: Timestamp) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO alert_checks AS c (due_at, caught_up_at)
-        SELECT now(), now() + least(now() - $1::timestamptz, make_interval(secs => $3))
+        INSERT INTO alert_checks AS c (due_at, caught_up_at, release)
+        SELECT now(), now() + least(now() - $1::timestamptz, make_interval(secs => $3)), $4::text
          WHERE $1 < now() - make_interval(secs => $2)
             ON CONFLICT (singleton) DO UPDATE SET due_at = greatest(c.due_at, now()), caught_up_at = excluded.caught_up_at
          WHERE ($1 BETWEEN c.caught_up_at - make_interval(secs => $3) AND c.caught_up_at) IS NOT TRUE";
-    client.execute(sql, &[&served_until, &LATE_MAX_S, &CATCH_UP_MAX_S]).await.map(drop)
+    client.execute(sql, &[&served_until, &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
 }
 
 /// Whether a server is running, and has not yet had the time to do the work that an outage left.

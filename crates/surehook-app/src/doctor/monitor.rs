@@ -7,9 +7,9 @@ use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions;
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::capacity;
 use surehook_store::lookup::{self, Health};
 use surehook_store::outages::{self, Continuity};
+use surehook_store::{alert_monitors, capacity};
 use uuid::Uuid;
 
 use super::{Check, Purpose};
@@ -185,6 +185,10 @@ async fn run_check(app: &App, check: Check, round: &Round) -> Result<(), AppErro
         return Ok(());
     }
     let session = app.database.session().await?;
+    // Every process runs a check that is not local, so two releases could undo each other's results.
+    if !check.is_local() && alert_monitors::is_earlier_release_deciding(&session).await? {
+        return Ok(());
+    }
     if !unchecked.is_empty() {
         let mut kept = alert_changes::open_problems(&session, &source, &unchecked).await?;
         kept.retain(|old| !problems.iter().any(|new| new.kind == old.kind && new.subject == old.subject));

@@ -41,7 +41,7 @@ const HARMLESS: &[(&str, &str)] = &[
          inbox_builds.finished_at inbox_reports.failing_since forge_pull_requests.recorded_at forge_pushers.received_at
          alert_page_numbers.used_at outbox_unmatched_events.last_at tokens.last_push_at",
     ),
-    ("only release 0.4.0 uses it", "missing_builds.missed_at build_alerts.missed_at build_alerts.shared_at"),
+    ("it is unused", "missing_builds.missed_at build_alerts.missed_at build_alerts.shared_at"),
     (
         "it is compared with the forge's clock",
         "forge_hooks.changed_at forge_hooks.sent_at forge_recovery.repointed_at forge_recovery.listed_until
@@ -52,6 +52,7 @@ const HARMLESS: &[(&str, &str)] = &[
          forge_pull_reads.changed_at",
     ),
     ("its query ignores a time that is too far ahead", "inbox_reports.due_at self_checks.checked_at alert_checks.due_at alert_checks.caught_up_at
+         alert_monitors.checked_at alert_monitors.due_at
          manifest_lock.expires_at"),
 ];
 
@@ -186,9 +187,7 @@ async fn comparisons_and_status_reads_are_due_again() {
 #[tokio::test]
 async fn no_wait_that_a_schedule_chooses_is_taken_for_a_wrong_clock() {
     let site = ForgeSite::new(TestApp::new().await, Dialect::Gitlab).await;
-    for number in 0..16 {
-        site.mock.create(&format!("acme/{number}"));
-    }
+    site.mock.create("acme/app");
     site.connect(json!({})).await;
     let test = &site.test;
     test.execute("INSERT INTO forge_comparisons (connection_id) SELECT connection_id FROM forges").await;
@@ -200,11 +199,10 @@ async fn no_wait_that_a_schedule_chooses_is_taken_for_a_wrong_clock() {
             "UPDATE forges SET interval_s = {interval_s}; UPDATE remotes SET interval_s = {interval_s}"
         ))
         .await;
-        // Release 0.4.0 waits two intervals after it has compared 16 projects one by one.
         for (work, repositories, table, column) in [
             (Work::Listing, 1000, "forges", "next_listing_at"),
             (Work::Poll, 1, "remotes", "next_poll_at"),
-            (Work::Comparison, 16, "forge_comparisons", "next_run_at"),
+            (Work::Comparison, 1, "forge_comparisons", "next_run_at"),
         ] {
             let schedule = Schedule::new(work, interval_s, 99);
             let wait = schedule.after_success(repositories).max(schedule.after_refusal(&limited, Some(Duration::MAX)));

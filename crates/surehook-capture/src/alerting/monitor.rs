@@ -13,7 +13,7 @@ use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
 use surehook_store::alert_changes::{self, Scope};
 use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_pages, alerts};
+use surehook_store::{alert_monitors, alert_pages, alerts};
 
 use super::{affected, members};
 pub use crate::payload::alert::RenderedAlert;
@@ -62,7 +62,8 @@ pub struct Vitals {
     pub is_work_without_workers: bool,
 }
 
-/// Runs one check in one transaction. Does nothing while another process is checking. Idempotent.
+/// Runs one check in one transaction. Does nothing while another process is checking, or while an earlier release
+/// is running. Idempotent.
 ///
 /// `render` gets each page as an alert. The trigger and the resolve of a page have the same `alert_id`.
 pub async fn watch(
@@ -80,7 +81,7 @@ pub(super) async fn check(
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    if !alerts::try_lock(&transaction).await? {
+    if alert_monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
     surehook_outbox::internal::mark_outdated_letters(&transaction, crate::payload::subject::subject_of).await?;
