@@ -95,8 +95,8 @@ step_units() {
     fi
 }
 
-# The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits, and
-# the crates whose tests would compile a dependency again with other features.
+# The step `clippy` reports the dependencies that a crate does not use. This reports those that no crate inherits, the
+# crates whose tests `cargo test` would omit, and those whose tests would compile a dependency again with other features.
 step_dependencies() {
     sed -n '/^\[workspace.dependencies]/,/^\[/s/^\([a-z0-9_-]*\) = .*/\1/p' Cargo.toml | while read -r name; do
         if ! grep -lE "^$name(\.workspace| = \{ workspace)" crates/*/Cargo.toml | grep -qv surehook-test-features; then
@@ -106,6 +106,10 @@ step_dependencies() {
     done
     selected_features --workspace --all-features >"$target/workspace-features.txt"
     for directory in crates/*; do
+        if grep -rqE '#\[(tokio::)?test' "$directory" && ! grep -qxF "    \"$directory\"," Cargo.toml; then
+            echo "$directory has tests, and is not in default-members"
+            exit 1
+        fi
         if selected_features --package "${directory#crates/}" | grep -vxFf "$target/workspace-features.txt"; then
             echo "the tests of $directory compile these packages again; see crates/surehook-test-features"
             exit 1
