@@ -2,6 +2,7 @@
 
 The released server keeps running while the new binary replaces its file, migrates the database and starts a standby.
 It then stops, and the standby takes over. No request may fail, and no webhook may be lost or out of order.
+Each open incident has one page and one resolve.
 """
 
 import json
@@ -16,6 +17,7 @@ from contextlib import contextmanager
 
 import forge
 import formats
+import incidents
 import scenario_2
 import scenario_3
 from installation import TIMEOUT_S, Installation, http, wait_for
@@ -202,8 +204,11 @@ def set_up(site, address):
 def upgrade(site, new_binary):
     """Returns the clients, after they have stopped."""
     balancer = Balancer()
-    old_server, old_address = site.start(SERVE)
+    config = (site.root / "surehook.toml").read_text()
+    (site.root / "release.toml").write_text(config.replace("mute = []", f'mute = ["{incidents.MUTED_KIND}"]'))
+    old_server, old_address = site.start("serve --config release.toml")
     set_up(site, old_address)
+    open_incidents = incidents.Incidents(site, old_address)
     balancer.add(old_address)
     with Clients(site, balancer) as clients:
         clients.run_phase("the release runs alone")
@@ -218,11 +223,13 @@ def upgrade(site, new_binary):
         assert http(f"http://{new_address}/readyz/git")[0] == 503, "the new server took the release's lease"
         balancer.add(new_address)
         clients.run_phase("the new server is a standby")
+        open_incidents.check_that_the_release_decides()
 
         balancer.drain(old_address)
         old_server.send_signal(signal.SIGTERM)
         assert old_server.wait(TIMEOUT_S) == 0
         clients.run_phase("the new server runs alone")
+    open_incidents.check_that_the_new_server_continues()
     return clients
 
 
@@ -230,7 +237,7 @@ def check_webhooks(site, clients):
     for commits in clients.commits.values():
         scenario_2.wait_for_push(site, commits[-1])
     site.wait_for_rows(0, "outbox_staged_events")
-    site.wait_for_rows(0, "outbox_status WHERE status <> 'published'")
+    site.wait_for_rows(0, f"outbox_status WHERE status <> 'published' AND endpoint_name NOT IN {incidents.ENDPOINTS}")
 
     for name, commits in clients.commits.items():
         pushes = [push for push in arrivals(site, "healthy") if push["repository"]["name"] == name]
@@ -242,13 +249,14 @@ def check_webhooks(site, clients):
     titles = [body["title"] for body in arrivals(site, "relay")]
     assert titles == [f"pull-{number}" for number in range(clients.rounds["send_hook"])]
     assert [body["number"] for body in arrivals(site, "counter")] == list(range(clients.rounds["publish"]))
-    ids = Counter(request["headers"]["x-webhook-id"] for request in site.receiver.requests)
+    requests = [request for request in site.receiver.requests if request["endpoint"] not in incidents.ENDPOINTS]
+    ids = Counter(request["headers"]["x-webhook-id"] for request in requests)
     assert set(ids.values()) == {1}, "a webhook was repeated, although the release stopped gracefully"
 
 
 def check_health(site, clients):
     site.wait_for_rows(len(clients.commits["ci/app"]), "expected_builds WHERE state = 'finished'")
-    assert site.cli("alert list --all") == []
+    assert [alert for alert in site.cli("alert list --all") if alert["name"] not in incidents.ENDPOINTS] == []
     # A background loop retries, so its failures show only here.
     failures = re.findall(r".*(?:Z ERROR |cached plan must not change).*", (site.root / "log").read_text())
     assert not failures, failures
