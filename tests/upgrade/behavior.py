@@ -6,9 +6,9 @@ import json
 import re
 import time
 import uuid
-from dataclasses import dataclass
 
 from comparison import differences
+from corrections import alert_fields
 from probe import Probe
 from scenario_1 import NEXT_SECRET, SECRET
 
@@ -22,39 +22,6 @@ UNSTABLE_PATHS = re.compile(r"alert .*\.(details|what_to_do|what to do|summary|s
 UUID = re.compile(r"(?<![0-9a-f])[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}(?![0-9a-f])")
 # Every stored time is years older than a run.
 RECENT_S = 24 * 3600
-
-
-@dataclass(frozen=True)
-class Correction:
-    """A deliberate change of a released value. CHANGELOG.md lists each one."""
-
-    formats: tuple[int, ...]
-    difference: str
-    reason: str
-
-
-CORRECTIONS = (
-    Correction(
-        (2,),
-        r"RepositoryPushed of .*\.body\.repository\.has_pull_requests: false became true",
-        "With false in the gitea format, Woodpecker hid the pull requests of the repository.",
-    ),
-    Correction(
-        (3,),
-        r"RepositoryPushed of \w+/app at .* became .*(forge-pusher|4711).*",
-        "The pusher of a forge's repository was a placeholder. It is now the account that the forge's webhook names.",
-    ),
-    Correction(
-        (4,),
-        r"alert build_missing of [\w-]+ at \w+(: had 1 entries, and has 0|.*\.repositories: had 1 entries, .*)",
-        "Each endpoint sent its own page about missing builds. Those of one host now share one.",
-    ),
-    Correction(
-        (3, 4),
-        r'alert hooks_lost of .*: "(.*)/-1" became "\1"',
-        "The subject ended in the time of the outage. That outage is now a member of the connection's alert.",
-    ),
-)
 
 
 def observe(fixture, old_root):
@@ -88,13 +55,12 @@ def title(alert):
     return f"alert {alert['kind']} of {alert['name'] or 'the installation'}"
 
 
-def changes(number, released, current):
-    """The differences that no correction explains. A further webhook or alert is a difference too."""
-    corrections = [each.difference for each in CORRECTIONS if number in each.formats]
+def changes(expected, current):
+    """Describes each difference. A further webhook or alert is one too."""
     found = []
-    for cause in sorted(released.keys() | current.keys()):
-        found += differences(released.get(cause, []), current.get(cause, []), cause, UNSTABLE_PATHS.fullmatch)
-    return [line for line in found if not any(re.fullmatch(pattern, line) for pattern in corrections)]
+    for cause in sorted(expected.keys() | current.keys()):
+        found += differences(expected.get(cause, []), current.get(cause, []), cause, UNSTABLE_PATHS.fullmatch)
+    return found
 
 
 class Normalizer:
@@ -113,11 +79,17 @@ class Normalizer:
         for signature, description in signatures(request).items():
             headers = {name: value.replace(signature, description) for name, value in headers.items()}
         body = self.text(request["body"])
+        if event_type in EXTENSIBLE_EVENTS:
+            body = json.loads(body)
+        if event_type == ALERT_EVENT:
+            # These are in the order of failures that happen at once.
+            for field in ("members", "subjects", "repositories"):
+                alert_fields(body).get(field, []).sort()
         return {
             "path": self.text(request["path"]),
             "client": request.get("client"),
             "headers": {name: self.text(value) for name, value in headers.items()},
-            "body": json.loads(body) if event_type in EXTENSIBLE_EVENTS else body,
+            "body": body,
         }
 
     def text(self, text):

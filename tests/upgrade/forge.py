@@ -14,6 +14,14 @@ from datetime import UTC, datetime
 TOKEN = "fixture-forge-token"
 STATE_FILE = "forges.json"
 HOOK_ID = 7
+APP_PERMISSIONS = dict.fromkeys(("metadata", "contents", "pull_requests", "statuses", "checks"), "read")
+
+
+def is_authorized(path, credential):
+    """The routes of a GitHub App take a JWT, whose signature this forge does not verify."""
+    if re.fullmatch(r"/api/v3/(app(/.*)?|orgs/\w+/installation)", path):
+        return credential.count(".") == 2
+    return credential == TOKEN
 
 
 class Forge:
@@ -28,8 +36,8 @@ class Forge:
     def time(self):
         return time.time() + self.clock_offset_s
 
-    def timestamp(self):
-        return datetime.fromtimestamp(self.time(), UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    def timestamp(self, ahead_s=0):
+        return datetime.fromtimestamp(self.time() + ahead_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
     def read(self):
         if not self.file.exists():
@@ -84,6 +92,10 @@ class Forge:
             case "GET", ["repos", _, _, "commits", commit, "check-runs"]:
                 runs = [run | {"completed_at": self.timestamp()} for run in state.get("check_runs", {}).get(commit, [])]
                 return {"total_count": len(runs), "check_runs": runs}
+            case "GET", ["orgs", _, "installation"]:
+                return {"id": 1, "repository_selection": "all", "permissions": APP_PERMISSIONS, "events": []}
+            case "POST", ["app", "installations", _, "access_tokens"]:
+                return {"token": TOKEN, "expires_at": self.timestamp(ahead_s=3600), "permissions": APP_PERMISSIONS}
             case "GET", ["orgs", _, "hooks"]:
                 return [{"id": HOOK_ID, "active": True, "config": {"url": state["hook_url"]}}]
             case "GET", ["orgs", _, "hooks", _, "deliveries"]:

@@ -6,7 +6,7 @@ import re
 import openapi
 from installation import DATABASES
 
-WEBHOOK_ENDPOINTS = ("rotating", "alerts", "pager", "github", "gitea", "gitlab", "slack", "invoices")
+WEBHOOK_ENDPOINTS = ("rotating", "alerts", "pager", "github", "gitea", "gitlab", "slack", "invoices", "notices")
 SQL_OBJECTS = """
 SELECT format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid))
   FROM pg_proc WHERE pronamespace = 'public'::regnamespace;

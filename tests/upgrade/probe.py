@@ -4,18 +4,21 @@ The recorder runs these steps with the release's binary, and the gate with the c
 interface of the format's release. A change of what they send needs a new recording of every format that it affects.
 """
 
+import subprocess
+from contextlib import contextmanager
 from functools import partial
 
 import scenario_2
 import scenario_3
 import scenario_4
+import scenario_5
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
-# One has a detached repository. The others select only the event that made their dead letters.
-UNREACHED_ENDPOINTS = {"orphaned", *scenario_2.FAILING}
+# One has a detached repository, and one is disabled. The others select only the events of a failure.
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", *scenario_2.FAILING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
     "safe-block": '{% set build %}{"ref": "{{ ref_name }}"}{% endset %}{"build": {{ build | safe }}}',
@@ -70,6 +73,26 @@ class Probe:
     def run(self):
         """Starts a server, and returns when the events have caused all their webhooks and alerts."""
         site = self.site
+        with self.pages_held():
+            self.send_events()
+
+        # This push opens the last alert. The check that sends it also sends those that opened earlier.
+        site.receiver.statuses = {"rejecting": 400}
+        self.push_hosted("team/app")
+        site.wait_for_rows(1, f"{LAST_ALERT_MESSAGES} WHERE resolved_at IS NULL")
+        wait_for_deliveries(site)
+
+    @contextmanager
+    def pages_held(self):
+        """Takes the monitor's lock, so that the machine's speed does not decide which alerts share a page."""
+        session = self.site.spawn("psql", "-XqAt", self.site.url("surehook"), stdin=subprocess.PIPE)
+        with session.stdin:
+            print("SELECT pg_advisory_lock(hashtext('surehook.alerts'));", file=session.stdin, flush=True)
+            session.stdout.readline()
+            yield
+
+    def send_events(self):
+        site = self.site
         pushes = int(site.sql(f"SELECT count(*) FROM {PUSH_EVENTS}"))
         if self.number >= 3:
             self.add_new_upstream("tea/new")
@@ -84,12 +107,6 @@ class Probe:
         if self.number >= 3:
             site.wait_for_rows(1, f"build_checks WHERE checked_at > '{site.sql('SELECT now()')}'")
             site.wait_for_rows(0, UNDECIDED_BUILDS)
-
-        # This push opens the last alert. The check that sends it also sends those that opened earlier.
-        site.receiver.statuses = {"rejecting": 400}
-        self.push_hosted("team/app")
-        site.wait_for_rows(1, f"{LAST_ALERT_MESSAGES} WHERE resolved_at IS NULL")
-        wait_for_deliveries(site)
 
     def start_server(self):
         self.address = self.site.start(SERVE)[1]
@@ -145,6 +162,8 @@ class Probe:
             passed = {"id": 1, "state": "success", "status": "success", "context": "ci/test", "name": "ci/test"}
             state["statuses"][commit] = [passed]
         scenario_4.report_push(site, self.address, name, commit)
+        # The oldest alert gives a shared page its subject.
+        site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
         scenario_4.change_pull_request(site, self.address, name, "opened", 7, PULL_REQUEST_HEAD)
 
     def publish(self):
@@ -154,3 +173,6 @@ class Probe:
             self.site.sql("""SELECT outbox_publish('Noted', 'note-1', '{"text": "[1, 2]"}')""")
         if self.number >= 4:
             self.site.sql("""SELECT outbox_publish('shipment.returned', 'shipment-1', '{"shipment": 1}')""")
+        if self.number >= 5:
+            for owner in scenario_5.OWNERS:
+                scenario_5.publish(self.site, owner, 3)

@@ -42,7 +42,7 @@ class Handler(BaseHTTPRequestHandler):
             self.respond(status)
 
     def serve_api(self):
-        if self.headers.get("authorization", "").rpartition(" ")[2] != forge.TOKEN:
+        if not forge.is_authorized(self.path, self.headers.get("authorization", "").rpartition(" ")[2]):
             return self.respond(401)
         body = self.server.forge.respond(self.command, self.path)
         if body is None:

@@ -207,7 +207,7 @@ def operate(site, address):
 def wait_for_alert(site, name, is_resolved):
     def has_arrived():
         alerts = [json.loads(request["body"]) for request in site.receiver.received("alerts")]
-        return any(alert["name"] == name and bool(alert["resolved_at"]) == is_resolved for alert in alerts)
+        return any(alert.get("name") == name and bool(alert["resolved_at"]) == is_resolved for alert in alerts)
 
     wait_for(f"an alert about {name}", has_arrived)
 

@@ -9,6 +9,7 @@ import unittest
 from pathlib import Path
 
 import behavior
+import corrections
 import formats
 import openapi
 from rust_api import Api
@@ -163,11 +164,11 @@ class OpenApiRules(unittest.TestCase):
 class BehaviorRules(unittest.TestCase):
     PUSH = "RepositoryPushed of acme/app at healthy"
 
-    def changes(self, edit, number=3):
+    def changes(self, edit):
         released = {self.PUSH: [{"body": {"ref": "main", "pusher": None, "commits": [{"id": "1"}], "build": "{}"}}]}
         current = copy.deepcopy(released)
         edit(current, current[self.PUSH][0]["body"])
-        return behavior.changes(number, released, current)
+        return behavior.changes(released, current)
 
     def test_added_fields_pass(self):
         self.assertEqual(self.changes(lambda _, body: body.update(note="new")), [])
@@ -185,7 +186,19 @@ class BehaviorRules(unittest.TestCase):
             [change] = self.changes(edit)
             self.assertTrue(change.endswith(expected), change)
 
-    def test_a_correction_covers_only_its_value_and_formats(self):
-        self.assertEqual(self.changes(lambda _, body: body.update(pusher={"name": "forge-pusher"})), [])
-        self.assertNotEqual(self.changes(lambda _, body: body.update(pusher={"name": "another"})), [])
-        self.assertNotEqual(self.changes(lambda _, body: body.update(pusher={"name": "forge-pusher"}), number=4), [])
+    def test_a_correction_requires_its_new_value(self):
+        for correction, numbers in corrections.CORRECTIONS.items():
+            for number in numbers:
+                expected = self.recording(number)
+                correction(expected)
+                self.assertNotEqual(behavior.changes(expected, self.recording(number)), [], (correction, number))
+
+    def test_the_loss_of_the_pages_about_missing_builds_fails(self):
+        for number in formats.numbers()[2:]:
+            expected = corrections.corrected(number, self.recording(number))
+            current = {cause: each for cause, each in expected.items() if not cause.startswith("alert build_missing")}
+            lost = "alert build_missing of unbuilt at pager: had 1 entries, and has 0"
+            self.assertIn(lost, behavior.changes(expected, current))
+
+    def recording(self, number):
+        return json.loads((formats.directory(number) / behavior.RECORDING).read_text())["results"]

@@ -14,7 +14,9 @@ import scenario_1
 import scenario_2
 import scenario_3
 import scenario_4
+import scenario_5
 from comparison import differences
+from corrections import corrected
 from fixture import Fixture
 from installation import DATABASES, Installation, concurrently, http, wait_for
 from scenario import SERVE
@@ -198,7 +200,7 @@ class SinceFormat1:
     def test_the_same_events_cause_the_same_webhooks_and_alerts(self):
         released = json.loads((self.fixture.directory / behavior.RECORDING).read_text())
         current = behavior.observe(self.fixture, released["root"])
-        changes = behavior.changes(self.number, released["results"], current)
+        changes = behavior.changes(corrected(self.number, released["results"]), current)
         self.assertEqual(len(changes), 0, "\n" + "\n".join(changes))
 
     def test_backup_restores(self):
@@ -454,6 +456,27 @@ class SinceFormat4(SinceFormat3):
         self.assertEqual([each for each in site.receiver.received("reviews") if outdated in each["body"]], [])
 
 
+class SinceFormat5(SinceFormat4):
+    def repository_checks(self):
+        return [*super().repository_checks(), self.assert_app_is_followed, self.assert_owners_continue]
+
+    def assert_app_is_followed(self, _address):
+        name = scenario_5.INSTALLED
+        before = self.clone(self.site.root / f"{name}.git", f"work-{name}")
+        self.assert_continues(scenario_5.push_installed(self.site), name, before)
+
+    def assert_owners_continue(self, address):
+        site = self.site
+        _, endpoints = scenario_5.read_as_owner(site, address, "endpoints")
+        self.assertEqual([each["name"] for each in endpoints["items"]], ["customer"])
+        self.assertIsNotNone(site.cli("endpoint show departed")["disabled_at"])
+        # The first has a stored idempotency key.
+        for number in (1, 3):
+            scenario_5.publish(site, "customer", number)
+        self.arrivals("customer", "3")
+        self.assertEqual([json.loads(each["body"])["order"] for each in site.receiver.received("customer")], [2, 3])
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -470,6 +493,10 @@ class Format4(SinceFormat4, unittest.TestCase):
     number = 4
 
 
+class Format5(SinceFormat5, unittest.TestCase):
+    number = 5
+
+
 class Formats(unittest.TestCase):
     def test_every_recorded_format_is_checked(self):
-        self.assertEqual([case.number for case in (Format1, Format2, Format3, Format4)], formats.numbers())
+        self.assertEqual([case.number for case in (Format1, Format2, Format3, Format4, Format5)], formats.numbers())
