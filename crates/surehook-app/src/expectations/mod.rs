@@ -25,7 +25,6 @@ use uuid::Uuid;
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
 pub(crate) use self::forge::{ExtraRead, refresh};
-pub(crate) use self::queues::is_behind_stalled_build;
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, builds_of};
 use super::time::{self, TimeSpec};

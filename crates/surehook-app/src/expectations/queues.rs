@@ -77,13 +77,6 @@ pub(super) async fn places(
     Ok(places)
 }
 
-/// Whether a build that was delivered to the same host before this one has started, and has no result.
-pub(crate) async fn is_behind_stalled_build(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
-    let deadlines = endpoints::build_deadlines(database).await?;
-    let queues = Queues::read(database, &deadlines, &[build], database_time(database).await?).await?;
-    Ok(queues.of(build).is_some_and(|(queue, awaited)| queue.is_stalled(awaited)))
-}
-
 fn deadline_of<'a>(deadlines: &'a [BuildDeadline], build: &ExpectedBuild) -> Option<&'a BuildDeadline> {
     deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id)
 }

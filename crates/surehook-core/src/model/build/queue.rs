@@ -1,8 +1,9 @@
 //! Decides whether a build waits in its CI server's queue, which postpones its deadlines.
 //!
 //! A CI server does not show its queue, so the statuses of the builds *ahead* stand for it: those that were delivered
-//! earlier to an endpoint on the same host. While they report, the queue moves. Later deliveries postpone nothing, so a
-//! build that the CI server has passed becomes missing one deadline after the last build ahead, however busy the server is.
+//! earlier to an endpoint on the same host. While they start and end, the queue moves. Later deliveries postpone
+//! nothing, so a build that the CI server has passed becomes missing one deadline after the last build ahead,
+//! however busy the server is.
 
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
@@ -125,12 +126,6 @@ impl Queue {
         }
     }
 
-    /// Whether a build ahead has started and has no result, as when its worker was lost.
-    pub fn is_stalled(&self, build: AwaitedBuild<'_>) -> bool {
-        let is_unfinished = |state| matches!(state, ExpectationState::Running | ExpectationState::Missing);
-        self.ahead(build).any(|entry| entry.started_at.is_some() && is_unfinished(entry.state))
-    }
-
     /// Adds the time in the queue to the deadlines. One that an outage has restarted since then stays as it is.
     fn postpone(&self, build: AwaitedBuild<'_>) -> Expectation {
         let AwaitedBuild { expectation, delivered_at, .. } = build;
@@ -147,8 +142,10 @@ impl Queue {
     fn moved_at(&self, build: AwaitedBuild<'_>) -> Option<Timestamp> {
         let passed_by = self.passed_by(build);
         let worked_until = |entry: &QueueEntry| {
-            let progressed_at = entry.progressed_at?;
-            let started_at = entry.started_at.unwrap_or(progressed_at).min(progressed_at);
+            let reported_at = entry.progressed_at?;
+            let started_at = entry.started_at.unwrap_or(reported_at).min(reported_at);
+            // A build that keeps restarting also keeps reporting, so only its first status and its result are progress.
+            let progressed_at = if entry.state == ExpectationState::Finished { reported_at } else { started_at };
             let closeness = build.closeness(entry);
             let duration = match entry.state {
                 // The deadline for a result allows for the length of a build.

@@ -44,6 +44,7 @@ fn a_build_is_queued_while_earlier_ones_report() {
             .expect(499, Expected)
             .expect_queued(500, None)
             .expect(500, Missing),
+        behind_two("a restart is no progress").starts(-20, 10).starts(-20, 290).expect(310, Missing),
         behind_two("a CI that reports only results").ends(-20, 200).expect(499, Expected).expect(500, Missing),
         behind_two("a status from before the delivery postpones nothing").ends(-20, -1).expect(300, Missing),
         behind_two("another endpoint of the host").with(-20, at_other_endpoint).starts(-20, 200).expect(499, Expected),
@@ -143,9 +144,13 @@ fn the_deadline_for_a_result_allows_for_a_queue_that_moves() {
             .ends(-20, 500)
             .expect(1099, Running)
             .expect(1100, Missing),
+        pending("a build ahead keeps restarting").starts(-10, 590).expect(600, Missing),
         pending("a later result does not shorten the wait").other(30).ends(30, 90).ends(-20, 500).expect(1099, Running),
         pending("nor does it hide a build that hangs").other(30).ends(30, 590).expect(600, Missing),
-        pending("nor do its own statuses, which also cover an earlier push")
+        row("nor do its own statuses, which also cover an earlier push")
+            .other(-10)
+            .result_within(600)
+            .status(1, "a", "ci", Pending)
             .with(-10, in_this_repository)
             .with(-10, |entry| entry.decided_by = Some("a".into()))
             .starts(-10, 590)
