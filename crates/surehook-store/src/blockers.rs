@@ -1,4 +1,4 @@
-//! Finds what keeps pushes and deliveries waiting in the database. It reads only system views, so nothing blocks it.
+//! Finds what keeps pushes and deliveries waiting in the database. It reads a table only if none is locked.
 
 use surehook_outbox::store::{Database, DatabaseError};
 
@@ -18,7 +18,7 @@ const TABLE_LOCKS: &str = "
        AND t.relname = ANY ($1::text[]) AND pg_table_is_visible(t.oid)
      GROUP BY l.pid, a.application_name, l.granted, l.mode ORDER BY l.granted DESC, l.pid LIMIT 5";
 
-/// A capture gives up after 10 s and reports that itself, so only the waits without a limit count.
+/// Finds the waits without a limit. A capture gives up after 10 s.
 const ROW_LOCKS: &str = "
     SELECT DISTINCT concat(CASE WHEN h.pid IS NULL THEN 'a prepared transaction' ELSE 'database process ' || h.pid END,
                            ' (' || nullif(left(holder.application_name, 40), '') || ')',
@@ -30,6 +30,26 @@ const ROW_LOCKS: &str = "
      WHERE waiter.datname = current_database() AND waiter.usename = session_user AND waiter.application_name = 'surehook'
      LIMIT 5";
 
+/// A locked lane of a repository fails its captures, but they wait too briefly and too rarely for [`ROW_LOCKS`].
+/// An application may keep its own lanes locked. The start of another role's transaction is not visible.
+const LANE_LOCKS: &str = "
+    WITH holders AS MATERIALIZED (
+        SELECT h.pid, h.transactionid, a.application_name
+          FROM pg_locks AS t
+          JOIN pg_locks AS h ON h.virtualtransaction = t.virtualtransaction AND h.locktype = 'transactionid' AND h.granted
+          LEFT JOIN pg_stat_activity AS a ON a.pid = h.pid
+         WHERE t.relation = 'outbox_lanes'::regclass AND t.mode <> 'AccessShareLock'
+           AND t.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+           AND coalesce(a.xact_start < now() - interval '10 seconds', a.application_name IS DISTINCT FROM 'surehook')
+    )
+    SELECT DISTINCT concat(coalesce('database process ' || h.pid, 'a prepared transaction'),
+                           ' (' || nullif(left(h.application_name, 40), '') || ')',
+                           ' has locked rows of outbox_lanes that pushes need')
+      FROM holders AS h
+      JOIN outbox_lanes AS l ON l.xmax = h.transactionid
+      JOIN repositories AS r ON r.repository_id::text = l.ordering_key
+     WHERE EXISTS (SELECT FROM holders) LIMIT 5";
+
 const MISSING_STANDBY: &str = "
     SELECT 'commits wait for a synchronous standby'
      WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 seconds')";
@@ -39,6 +59,8 @@ const MISSING_STANDBY: &str = "
 pub enum Blocker {
     TableLock,
     RowLock,
+    /// Must follow `TableLock`, which would block its query.
+    LaneLock,
     MissingStandby,
 }
 
@@ -52,6 +74,8 @@ pub async fn list(database: &Database, kinds: &[Blocker]) -> Result<Vec<String>,
         rows.extend(match kind {
             Blocker::TableLock => session.query(TABLE_LOCKS, &[&tables]).await?,
             Blocker::RowLock => session.query(ROW_LOCKS, &[]).await?,
+            Blocker::LaneLock if rows.is_empty() => session.query(LANE_LOCKS, &[]).await?,
+            Blocker::LaneLock => continue,
             Blocker::MissingStandby => session.query(MISSING_STANDBY, &[]).await?,
         });
     }
