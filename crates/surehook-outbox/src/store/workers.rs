@@ -13,6 +13,12 @@ const EXPIRE_LEASES: &str = "
                                  WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp()
                                  ORDER BY lane_id FOR UPDATE SKIP LOCKED))";
 
+/// Deletes the records of the lost workers that worker `$1` has replaced. They would count as lost again once it is gone.
+const FORGET_REPLACED: &str = "
+    DELETE FROM outbox_workers_lost AS l USING outbox_workers AS w
+     WHERE w.worker_id = $1 AND w.started_at >= l.heartbeat_at
+       AND split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1)";
+
 /// Another worker's counter, as read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
@@ -85,6 +91,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
     if found == 0 {
         return Ok(None);
     }
+    transaction.execute(FORGET_REPLACED, &[&dead.worker_id]).await?;
     // Keep a record for alerts, because the worker's row is about to be deleted.
     transaction
         .execute(
@@ -113,6 +120,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
 pub async fn free(session: &mut Session, worker: Uuid) -> Result<u64, DatabaseError> {
     let transaction = session.transaction().await?;
     let freed = transaction.execute(EXPIRE_LEASES, &[&worker]).await?;
+    transaction.execute(FORGET_REPLACED, &[&worker]).await?;
     transaction.execute("DELETE FROM outbox_workers WHERE worker_id = $1", &[&worker]).await?;
     transaction.commit().await?;
     Ok(freed)
@@ -181,6 +189,7 @@ pub async fn count_alive(database: &Database) -> Result<i64, DatabaseError> {
 /// Deregisters this worker after a clean shutdown. If it still holds lanes, its row remains, so that other workers
 /// notice the missing heartbeat and release them.
 pub async fn leave(session: &Session, worker: Uuid) -> Result<(), DatabaseError> {
+    session.execute(FORGET_REPLACED, &[&worker]).await?;
     session.execute("DELETE FROM outbox_windows WHERE worker_id = $1", &[&worker]).await?;
     session
         .execute(
