@@ -26,9 +26,16 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         return Ok(Vec::new());
     }
     let mut kinds = Vec::new();
+    // Polls recover pushes, and comparisons recover pull requests.
+    let mut kinds_with_other_events = Vec::new();
     for batch in endpoints::all_batches(database, false).await? {
         let endpoints = admission::transient(batch.read(database, endpoints::EndpointColumns::Subscription)).await?;
-        kinds.extend(endpoints.iter().filter_map(relayed_events).map(|(forge, _)| forge.as_str()));
+        for (forge, events) in endpoints.iter().filter_map(relayed_events) {
+            kinds.push(forge.as_str());
+            if events != [Profile::of(forge).hooks.pull_request_event] {
+                kinds_with_other_events.push(forge.as_str());
+            }
+        }
     }
     let failures = comparisons::failures(&database.session().await?).await?;
     let unsent = pull_requests::unsent(&database.session().await?).await?;
@@ -44,7 +51,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         }
         if has_recovery {
             found.extend(problems(connection));
-        } else if connection.has_received_hooks {
+        } else if connection.has_received_hooks && kinds_with_other_events.contains(&connection.kind.as_str()) {
             found.extend(outage(connection));
         }
         let (lost, failing): (Vec<_>, Vec<_>) = found.into_iter().partition(|problem| problem.kind == Kind::HooksLost);
