@@ -59,7 +59,11 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
         return Some(problem(Kind::ForgeUnreachable, forge, &details).with_cause(Cause::Overdue));
     }
     let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
-    let failure = problem(kind, forge, forge.last_error.as_ref()?).with_cause(forge.last_error_cause);
+    let mut details = forge.last_error.clone()?;
+    if matches!(forge.last_error_cause, Cause::NotFound | Cause::Http(300..=399)) {
+        details += &format!("; if the organization was renamed, run: surehook forge set {} --org NAME", forge.name);
+    }
+    let failure = problem(kind, forge, &details).with_cause(forge.last_error_cause);
     Some(Problem { is_tentative: !failure_persists, ..failure })
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::budget::EXTRA_LISTING_BACKLOG_MAX;
 use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::Streak;
+use surehook_core::model::schedule::{Streak, Work};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -112,14 +112,18 @@ impl Claim {
         let schedule = forge.schedule().with_alert_after(alert_after);
         let problem = error.problem.as_str();
         let cause = error.cause().to_string();
-        let retry_s = schedule.after_refusal(error, requested).as_secs_f64();
+        let is_rejected = |error: &PollError| error.problem == RemoteProblem::Rejected;
+        let mut retry_s = schedule.after_refusal(error, requested).as_secs_f64();
+        // Webhooks trigger further listings, whose backoff must not delay the one that opens the alert.
+        if is_rejected(error) && !forge.failure_persists {
+            retry_s = retry_s.min(Work::Listing.rules().first_retry_max.as_secs_f64());
+        }
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let row = transaction
             .query_opt(sql, &[claim_id, &forge.signals, &problem, &error.to_string(), &retry_s, &cause])
             .await?;
         let Some(row) = row else { return Ok(()) };
-        let is_rejected = |error: &PollError| error.problem == RemoteProblem::Rejected;
         let streak = Streak {
             duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
             is_rejected_again: is_rejected(error) && forge.last_error.as_ref().is_some_and(is_rejected),
