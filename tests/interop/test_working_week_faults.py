@@ -1,24 +1,35 @@
-"""Each of ten faults on a real Gitea and Buildbot sends one message, although no earlier one is repaired."""
+"""Each of ten faults on a real Gitea and Buildbot sends one message, although no earlier one is repaired.
+
+A redeployment of the CI server and a reboot of surehook send none.
+"""
 
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
+from http import HTTPStatus
 
 import pytest
 from harness import team as teams
+from harness.history import Clone
 from harness.processes import free_port, wait_for
 from harness.web import recorder
 from harness.work import (
+    PUSH,
     assert_no_further_message,
     commit_and_push,
     expect_missing_build,
     open_pull_request,
     push_and_build,
     push_code_and_then_docs,
+    wait_for_builds,
     wait_for_message,
 )
 
 pytestmark = pytest.mark.working_week
+
+# An outage of over a minute counts as one in which webhooks were missed.
+REBOOT_S = 65
+REDEPLOYMENT_S = 45
 
 
 @dataclass
@@ -36,7 +47,7 @@ class Fault:
 
 
 def refuse_as_too_large(team, clone):
-    team.too_large.add(f"acme/{clone.directory.name}")
+    team.refusals[f"acme/{clone.directory.name}"] = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
     commit_and_push(clone)
 
 
@@ -96,6 +107,25 @@ def revoke_the_token(team):
     team.reader.manage_tokens("DELETE", "/first")
 
 
+def redeploy_the_ci(team: teams.Team, clones: dict[str, Clone]) -> None:
+    """Meanwhile, the proxy responds to one push with 404, and to another with 500."""
+    team.refusals.update({"acme/api": HTTPStatus.NOT_FOUND, "acme/billing": HTTPStatus.INTERNAL_SERVER_ERROR})
+    back_at = time.monotonic() + REDEPLOYMENT_S
+    commits = {name: commit_and_push(clones[name]) for name in ("api", "billing")}
+    time.sleep(max(back_at - time.monotonic(), 0))
+    team.refusals.clear()
+    for name, commit in commits.items():
+        wait_for_builds(team, name, commit, PUSH)
+
+
+def reboot(team: teams.Team, clone: Clone) -> None:
+    """Stops surehook and its database. A push whose webhook is lost meanwhile is still built."""
+    with team.stopped():
+        commit = commit_and_push(clone)
+        time.sleep(REBOOT_S)
+    wait_for_builds(team, clone.directory.name, commit, PUSH)
+
+
 def ten_faults(team, clones):
     def at(name, plant):
         return lambda: plant(team, clones[name])
@@ -124,10 +154,12 @@ def ten_faults(team, clones):
 def test_each_of_ten_faults_sends_one_message(tmp_path):
     repositories = ["api", "web", "billing", "search", "site", "mobile", "shop"]
     with teams.start(tmp_path, repositories) as (team, clones):
+        redeploy_the_ci(team, clones)
+        reboot(team, clones["mobile"])
+        assert_no_further_message(team, 0)
+
         # The refused pushes then become dead letters during the test, which must send no second message.
         team.surehook("endpoint", "set", "ci", "--retry-max-delay=60s")
-        for name in ("api", "billing", "mobile"):
-            push_and_build(team, clones[name])
         push_and_capture(team, clones["handbook"])
         faults = ten_faults(team, clones)
         planted_at, reported = {}, []

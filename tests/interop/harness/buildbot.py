@@ -88,14 +88,14 @@ def start(directory: Path, forge: Gitea, settings: str, secret: str) -> Iterator
 
 
 @contextmanager
-def proxy(buildbot: Buildbot, too_large: set[str]) -> Iterator[str]:
-    """Yields the URL of a proxy. It responds with 413 to the webhooks of the repositories in `too_large`."""
+def proxy(buildbot: Buildbot, refusals: dict[str, HTTPStatus]) -> Iterator[str]:
+    """Yields the URL of a proxy. It refuses the webhooks of each repository in `refusals` with that status."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            if json.loads(body)["repository"]["full_name"] in too_large:
-                self.respond(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, b"Request Entity Too Large")
+            if status := refusals.get(json.loads(body)["repository"]["full_name"]):
+                self.respond(status, status.phrase.encode())
                 return
             with closing(HTTPConnection("127.0.0.1", buildbot.port, timeout=TIMEOUT_S)) as connection:
                 connection.request("POST", self.path, body, dict(self.headers))

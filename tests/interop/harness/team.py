@@ -8,6 +8,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
@@ -71,7 +72,7 @@ class Team:
         self.process = ExitStack()
         self.starts = 0
         # The repositories whose webhooks the proxy in front of Buildbot refuses.
-        self.too_large: set[str] = set()
+        self.refusals: dict[str, HTTPStatus] = {}
         self.addresses = {
             "127.0.0.1:8080": f"127.0.0.1:{self.surehook.port}",
             "https://surehook.example.com": f"http://127.0.0.1:{self.surehook.port}",
@@ -152,7 +153,7 @@ class Team:
         enter = self.running.enter_context
         self.buildbot = enter(buildbot.start(self.directory / "master", self.forge, settings, secret))
         self.workers = enter(self.buildbot.workers())
-        self.addresses["https://buildbot.example.com"] = enter(buildbot.proxy(self.buildbot, self.too_large))
+        self.addresses["https://buildbot.example.com"] = enter(buildbot.proxy(self.buildbot, self.refusals))
 
     def start_direct_buildbot(self, settings: str) -> buildbot.Buildbot:
         """Starts a Buildbot that gets Gitea's own webhook. It only queues its builds, and reports nothing."""
