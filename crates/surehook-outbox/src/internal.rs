@@ -11,6 +11,7 @@ use crate::http::direct::Direct;
 use crate::http::{Sender, Sent};
 pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
+pub use crate::store::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
 pub use crate::store::batch::RoutedBatch;
 pub use crate::store::encryption::rekey::finish_encryption;
 pub use crate::store::history::feed::feed_cursor_at;
@@ -96,10 +97,9 @@ pub mod backfill {
 }
 
 /// The events of deliveries that fail or wait.
-pub mod stuck {
+pub mod failures {
     pub use crate::store::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
-    pub use crate::store::failures::{FailureGroup, Undelivered, groups};
-    pub use crate::store::stuck::{Stuck, StuckEvent, events};
+    pub use crate::store::failures::{FailureGroup, REF_CLASS, Undelivered, groups};
 }
 
 /// The admission rule of HTTP requests.

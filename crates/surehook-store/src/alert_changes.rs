@@ -1,13 +1,12 @@
 //! Opens and resolves alerts in bulk, and reads them as problems.
 
 use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::planner::OpenProblem;
-use surehook_core::model::problem::{Cause, Kind, Problem, subject_id};
+use surehook_core::model::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 
-use super::alerts::{members_json, read_alert};
+use super::alerts::{members_json, partial_marker, read_alert};
 
 /// Sources with this prefix are processes, which renew their alerts for as long as they run.
 pub const PROCESS_SOURCE: &str = "process:";
@@ -35,7 +34,8 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     let names = column(|problem| &problem.name);
     let tentative: Vec<bool> = alerting.iter().map(|problem| problem.is_tentative).collect();
     let cause = |problem: &&Problem| {
-        let is_unknown = problem.is_tentative && problem.cause == Cause::Unspecified && problem.members.is_empty();
+        let has_members = !problem.members.is_empty() || problem.listing == Listing::Partial;
+        let is_unknown = problem.is_tentative && problem.cause == Cause::Unspecified && !has_members;
         (!is_unknown).then(|| problem.cause.to_string())
     };
     let causes = Vec::from_iter(alerting.iter().map(cause));
@@ -103,21 +103,17 @@ pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> R
 /// The open `circuit_open` alerts of endpoints that have pending deliveries and have not accepted one since. A circuit
 /// ends with its worker, which is no evidence that the endpoint has recovered.
 pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
-          FROM alerts WHERE resolved_at IS NULL AND kind = 'circuit_open'";
-    let alerts = client.query(sql, &[]).await?.iter().map(read_alert).collect::<Result<Vec<_>, _>>()?;
+    let alerts = read_open(client, "kind = 'circuit_open'", &[]).await?;
     if alerts.is_empty() {
         return Ok(Vec::new());
     }
-    let ids = Vec::from_iter(alerts.iter().filter_map(|alert| subject_id(&alert.subject)));
+    let ids = Vec::from_iter(alerts.iter().filter_map(|alert| subject_id(&alert.problem.subject)));
     let receivers = receivers::states(client, &ids).await?;
-    let is_unrecovered = |alert: &Alert| {
-        let receiver = receivers.iter().find(|receiver| Some(receiver.endpoint_id) == subject_id(&alert.subject));
+    let is_unrecovered = |alert: &OpenProblem| {
+        let receiver = receivers.iter().find(|found| Some(found.endpoint_id) == subject_id(&alert.problem.subject));
         receiver.is_some_and(|receiver| receiver.has_work && receiver.last_success_at <= Some(alert.opened_at))
     };
-    let problem = |alert: Alert| Problem::new(Kind::CircuitOpen, alert.subject, alert.name, alert.details);
-    Ok(alerts.into_iter().filter(is_unrecovered).map(problem).collect())
+    Ok(alerts.into_iter().filter(is_unrecovered).map(|alert| alert.problem).collect())
 }
 
 async fn read_open(client: &impl Sql, condition: &str, params: Params<'_>) -> Result<Vec<OpenProblem>, DatabaseError> {
@@ -131,14 +127,20 @@ async fn read_open(client: &impl Sql, condition: &str, params: Params<'_>) -> Re
         let Alert { alert_id, kind, subject, name, details, opened_at, .. } = read_alert(&row)?;
         let Some(kind) = Kind::parse(&kind) else { continue };
         let cause: Option<&str> = row.try_get("cause")?;
-        let problem = Problem {
+        let marker = partial_marker(&subject);
+        let mut problem = Problem {
             is_tentative: row.try_get("is_tentative")?,
             cause: cause.map(Cause::parse).unwrap_or_default(),
             members: serde_json::from_str(row.try_get("members")?).unwrap_or_default(),
             ..Problem::new(kind, subject, name, details)
         };
-        let has_page = row.try_get("has_page")?;
-        open.push(OpenProblem { problem, alert_id, opened_at, is_described: cause.is_some(), has_page });
+        if cause.is_none() {
+            problem.listing = Listing::Unknown;
+        } else if problem.members.contains(&marker) {
+            problem.members.retain(|member| *member != marker);
+            problem.listing = Listing::Partial;
+        }
+        open.push(OpenProblem { problem, alert_id, opened_at, has_page: row.try_get("has_page")? });
     }
     Ok(open)
 }

@@ -1,60 +1,25 @@
 //! The tables `alert_pages` and `alert_page_numbers`: what was sent about the alerts.
 
-use std::collections::HashSet;
-
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::alert::{Alert, kind_names};
 use surehook_core::model::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
-use surehook_core::model::problem::planner::{self, Facts, HISTORY, OpenProblem};
-use surehook_core::model::problem::scopes::Scopes;
 use surehook_core::model::problem::{Cause, Kind};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::alert_scopes;
 use super::alerts::read_alert;
-use super::{alert_changes, alert_scopes};
 
 const PRUNED_MAX: i64 = 1_000;
 
-/// Stores the pages that the planner opens and resolves, and returns their messages. Needs the monitor's lock.
-pub async fn take_due(transaction: &impl Sql, mute: &[String]) -> Result<Vec<PageMessage>, DatabaseError> {
-    let mut problems = alert_changes::list_open(transaction).await?;
-    let mut pages = list_recent(transaction).await?;
-    let earlier = take_over(transaction).await?;
-    if problems.is_empty() && earlier.is_empty() && !pages.iter().any(Page::is_open) {
-        return Ok(Vec::new());
-    }
-    let now: Timestamp = transaction.query_one("SELECT clock_timestamp()", &[]).await?.try_get(0)?;
-    let known: HashSet<_> = problems.iter().map(|open| (open.problem.kind, open.problem.subject.clone())).collect();
-    for problem in alert_scopes::early_failures(transaction).await? {
-        if !known.contains(&(problem.kind, problem.subject.clone())) {
-            problems.push(OpenProblem::unstored(problem, now));
-        }
-    }
-    let subjects = problems.iter().map(|open| open.problem.subject.as_str());
-    let subjects = Vec::from_iter(subjects.chain(earlier.iter().map(|(alert, _)| alert.subject.as_str())));
-    let scopes = alert_scopes::read(transaction, &subjects).await?;
-    let mut numbers = numbers(transaction).await?;
-    for page in inherit(&earlier, &scopes, &mut numbers) {
-        insert(transaction, &page).await?;
-        pages.push(page);
-    }
-    pages.sort_by_key(Page::opened_at);
-    let plan = planner::plan(Facts { problems: &problems, scopes: &scopes, numbers: &numbers, mute, now }, &pages);
-    for page in &plan.opened {
-        insert(transaction, page).await?;
-    }
-    for page in plan.changed.iter().chain(&plan.resolved) {
-        let sql = "UPDATE alert_pages SET named = $2::text::jsonb, resolved_at = $3 WHERE page_id = $1";
-        transaction.execute(sql, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await?;
-    }
-    Ok(plan.opened.into_iter().chain(plan.resolved).map(|page| page.message).collect())
+pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
+    Ok(client.query_one("SELECT clock_timestamp()", &[]).await?.try_get(0)?)
 }
 
-/// The open pages and those that the planner still needs, oldest first. Omits the kinds of a later release.
-pub async fn list_recent(client: &impl Sql) -> Result<Vec<Page>, DatabaseError> {
+/// The open pages and those that resolved within `history`, oldest first. Omits the kinds of a later release.
+pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<Vec<Page>, DatabaseError> {
     let sql = "
         SELECT page_id AS alert_id, alert_id AS source_id, kind, subject, name, details, opened_at, resolved_at, number,
                dedup_key, cause, scope, members, subjects, named::text AS named, failed_at
@@ -62,7 +27,7 @@ pub async fn list_recent(client: &impl Sql) -> Result<Vec<Page>, DatabaseError> 
          WHERE coalesce(resolved_at, 'infinity') > now() - $1 * interval '1 second'
          ORDER BY opened_at, number";
     let mut pages = Vec::new();
-    for row in client.query(sql, &[&HISTORY.as_secs_f64()]).await? {
+    for row in client.query(sql, &[&history.as_secs_f64()]).await? {
         pages.extend(read_page(&row)?);
     }
     Ok(pages)
@@ -76,7 +41,7 @@ pub async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
     Ok(numbers)
 }
 
-/// Records the number of a page that a watchdog has resolved at `alert.resolved_at`, so that the next incident gets
+/// Records the number of a page that a watchdog has resolved at `alert.resolved_at`, so that the next page gets
 /// another key. Idempotent.
 ///
 /// Returns false while an alert from that time is open, because its page must get the same key.
@@ -109,9 +74,9 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
     Ok(has_more)
 }
 
-/// Takes over the alerts that a release before 0.5.0 left unfinished. Returns those whose trigger it has sent, with
-/// `true`, and the open ones that it may have withheld.
-async fn take_over(transaction: &impl Sql) -> Result<Vec<(Alert, bool)>, DatabaseError> {
+/// Stores a page for each trigger that a release before 0.5.0 left unresolved. It also stands for the alerts of its kind
+/// and scope that were withheld.
+pub async fn take_over(transaction: &impl Sql) -> Result<(), DatabaseError> {
     let sql = "
         WITH unfinished AS (
             SELECT alert_id, told IS NOT NULL AS is_sent FROM alerts
@@ -126,29 +91,32 @@ async fn take_over(transaction: &impl Sql) -> Result<Vec<(Alert, bool)>, Databas
         SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, is_sent
           FROM taken WHERE is_sent OR resolved_at IS NULL ORDER BY opened_at";
     let rows = transaction.query(sql, &[&Vec::from_iter(kind_names())]).await?;
-    rows.iter().map(|row| Ok((read_alert(row)?, row.try_get("is_sent")?))).collect()
-}
-
-/// The pages for the incidents that an earlier release has open. Each also stood for the withheld alerts of its kind and
-/// scope.
-fn inherit(earlier: &[(Alert, bool)], scopes: &Scopes, numbers: &mut PageNumbers) -> Vec<Page> {
-    let mut pages = Vec::new();
+    let read = |row: &Row| Ok((read_alert(row)?, row.try_get("is_sent")?));
+    let earlier: Vec<(Alert, bool)> = rows.iter().map(read).collect::<Result<_, DatabaseError>>()?;
+    let subjects = Vec::from_iter(earlier.iter().map(|(alert, _)| alert.subject.as_str()));
+    let scopes = alert_scopes::read(transaction, &subjects).await?;
     for (alert, _) in earlier.iter().filter(|(_, is_sent)| *is_sent) {
         let Some(kind) = Kind::parse(&alert.kind) else { continue };
         let message = PageMessage::new(Alert { resolved_at: None, ..alert.clone() }, 1);
-        let number = numbers.take_next(&alert.kind, &alert.subject);
+        let number = numbers(transaction).await?.take_next(&alert.kind, &alert.subject);
         let mut page = Page::inherited(message, kind, number, scopes.scope(kind, &alert.subject));
         for (other, _) in earlier.iter().filter(|(other, is_sent)| !is_sent && other.kind == alert.kind) {
             if scopes.scope(kind, &other.subject) == page.scope {
                 page.named.push(NamedMember::all_of(kind, &other.subject, other.opened_at));
             }
         }
-        pages.push(page);
+        insert(transaction, &page).await?;
     }
-    pages
+    Ok(())
 }
 
-async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+/// Stores the state of a page and its members.
+pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
+    let sql = "UPDATE alert_pages SET named = $2::text::jsonb, resolved_at = $3 WHERE page_id = $1";
+    transaction.execute(sql, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
+}
+
+pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
     let sql = "
         INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope, members,
                                  subjects, named, failed_at, opened_at)

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 pub use surehook_core::model::alert::{Alert, AlertKind, KINDS, kind_names};
-use surehook_core::model::problem::{Kind, MEMBERS_MAX, Member, Problem};
+use surehook_core::model::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;
@@ -88,10 +88,15 @@ pub(super) fn members_json(problem: &Problem) -> String {
             text.retain(|character| character != '\0');
         }
     }
-    if problem.members.len() > MEMBERS_MAX {
-        members.push(Member::unlisted(&problem.subject));
+    if problem.listing == Listing::Partial || problem.members.len() > MEMBERS_MAX {
+        members.push(partial_marker(&problem.subject));
     }
     serde_json::json!(members).to_string()
+}
+
+/// The entry of the column `members` that stands for [`Listing::Partial`].
+pub(super) fn partial_marker(subject: &str) -> Member {
+    Member { is_tentative: true, ..Member::new(subject, "") }
 }
 
 /// Resolves an alert that `raise` opened. Idempotent.

@@ -1,9 +1,9 @@
 //! Single runs of the two checks that open and resolve alerts.
 
 use serde_json::Value;
+use surehook_alerting::AlertingTask;
 use surehook_app::doctor::monitor::Monitor;
 use surehook_app::{PageRequest, alerts};
-use surehook_capture::alerting::AlertingTask;
 use surehook_capture::payload::alert::Origin;
 use surehook_core::config::file::AlertsConfig;
 use surehook_outbox::Liveness;

@@ -11,7 +11,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use surehook_capture::alerting::loops::LoopHealth;
+use surehook_alerting::loops::LoopHealth;
 use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
 use surehook_core::model::problem::{Kind, LocalProblems};

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_capture::alerting::affected;
-use surehook_capture::alerting::members::{self, FAILING_MAX_S};
+use surehook_alerting::members::{self, FAILING_MAX_S};
 use surehook_capture::payload::formats::template::SafeText;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
@@ -73,7 +72,6 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     let (owned, unowned): (Vec<_>, Vec<_>) =
         endpoints::failing(&session).await?.into_iter().partition(|endpoint| endpoint.has_owner);
     let mut problems = Vec::from_iter(unowned.iter().map(failing));
-    affected::name_deliveries(&session, &mut problems).await?;
     members::add(&session, &mut problems, Duration::MAX).await?;
     // These become notices, which need no members.
     problems.extend(owned.iter().map(failing));

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use surehook_capture::alerting::members::FAILING_MAX_S;
+use surehook_alerting::members::FAILING_MAX_S;
 use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::problem::Kind;
@@ -33,6 +33,7 @@ const NO_HEARTBEAT_S: u64 = 30;
 const WATCH_TEST_EVERY_S: u64 = 20;
 /// A capture is examined after this long.
 const CAPTURE_EXAMINED_S: u64 = 5;
+const REJECTED_LISTING_EVERY_S: u64 = 15;
 const SELF_CHECK_EVERY_S: u64 = 20;
 
 /// The longest waits with default settings, in seconds.
@@ -69,7 +70,8 @@ impl Waits {
         match kind {
             Kind::DeadLetters => (RECEIVER, alert, "the last attempt"),
             Kind::EndpointGone => (RECEIVER, alert, "the response"),
-            Kind::EndpointFailing | Kind::AlertEndpointFailing => (RECEIVER, failing, "the first attempt"),
+            Kind::EndpointFailing => (RECEIVER, failing, "the first attempt; for a 404 or 500, 20 s after the fourth"),
+            Kind::AlertEndpointFailing => (RECEIVER, failing, "the first attempt"),
             Kind::CircuitOpen => (RECEIVER, MINUTE_S + alert, "the circuit opens"),
             Kind::OldestPending => (RECEIVER, u64::from(config.alerts.oldest_pending_s) + alert, "the push"),
             Kind::EndpointUnmatched | Kind::ClientCertificateExpiring | Kind::EndpointInvalid | Kind::JobFailed => {
@@ -83,7 +85,7 @@ impl Waits {
             Kind::RemoteRejected => (FORGE, poll + retries_until(1) + alert, ""),
             Kind::PollsOverdue => (FORGE, Work::Poll.rules().overdue_after.as_secs() + health, "a poll is due"),
             Kind::HooksRejected | Kind::ForgeHooksRejected => (FORGE, health, "the third rejection"),
-            Kind::ForgeRejected => (FORGE, poll + retries_until(MINUTE_S) + health, ""),
+            Kind::ForgeRejected => (FORGE, poll + MINUTE_S + REJECTED_LISTING_EVERY_S + health, ""),
             Kind::ForgeUnreachable => (FORGE, poll + retries_until(unreachable) + health, ""),
             Kind::ForgeIncomplete => (FORGE, poll + MINUTE_S + health, "the token loses a repository"),
             Kind::RecoveryFailing => (FORGE, health, "the retries have failed"),
@@ -109,6 +111,7 @@ impl Waits {
             Kind::FilesInaccessible => (SERVER, WATCH_TEST_EVERY_S + disk_stall + health, ""),
             Kind::StorageUnavailable => (SERVER, scan + alert, ""),
             Kind::StorageUnserved => (SERVER, 2 * MINUTE_S + health, "its lease expires"),
+            Kind::DatabaseAway => (DATABASE, config.watchdog.database_away_s + 2 * config.watchdog.every_s, ""),
             Kind::DatabaseUnwritable => (DATABASE, health + watchdog, ""),
             Kind::DatabaseRewound | Kind::DatabasePrivileges | Kind::PartitionsMissing | Kind::RetentionFailing => {
                 (DATABASE, health, "")
@@ -149,13 +152,6 @@ fn table(section: &str, waits: &Waits) -> String {
         NOTICES => vec!["| Kind | Severity | Condition |".to_owned(), "|---|---|---|".to_owned()],
         _ => vec!["| Kind | Severity | Condition | Pages within |".to_owned(), "|---|---|---|---|".to_owned()],
     };
-    if section == DATABASE {
-        let watchdog = &waits.config.watchdog;
-        let time = time(watchdog.database_away_s + 2 * watchdog.every_s, "");
-        let condition =
-            "The database is unavailable. The [watchdog](../reference/alerts.md#watchdog) sends this alert.";
-        lines.push(format!("| `database_away` | critical | {condition} | {time} |"));
-    }
     for &kind in Kind::ALL.iter().filter(|kind| waits.of(**kind).0 == section) {
         let (_, seconds, start) = waits.of(kind);
         assert_eq!(kind.severity().is_none(), section == NOTICES, "{kind:?} is in the wrong section");

@@ -67,6 +67,8 @@ fn member(deadline: &BuildDeadline, group: &Misses) -> Member {
     let deadline_at = group.newest_delivered_at + SignedDuration::from_secs(limit_s.into());
     Member {
         cause,
+        refs: group.ref_class.as_deref().and_then(|class| class.parse().ok()),
+        failures: group.builds.unsigned_abs(),
         failed_at: Some(deadline_at).max(group.first_started_at),
         // A CI server that starts a build after a page has changed, so that build's hang is a new fault.
         worked_at: group.worked_at.max(group.first_started_at),

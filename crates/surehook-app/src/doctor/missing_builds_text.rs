@@ -13,7 +13,6 @@ use surehook_store::missing_builds::Misses;
 use super::without_ci;
 use crate::AppError;
 use crate::deliveries::has_delivered;
-use crate::expectations::is_behind_stalled_build;
 use crate::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 
@@ -104,11 +103,8 @@ async fn causes(database: &Database, deadline: &BuildDeadline, build: &ExpectedB
     }
     details += ". Likely causes: ";
     if build.expectation.started_at.is_some() {
-        details += "the build hangs, the CI server lost it, or its queue has stopped because a worker was lost";
+        details += "the build hangs, or the CI server lost it";
     } else {
-        if is_behind_stalled_build(database, build).await? {
-            details += "a worker was lost, because an earlier build has no result either; otherwise ";
-        }
         let contexts = expected_builds::contexts(database, &build.push).await?;
         details += &why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts);
     }

@@ -1,4 +1,4 @@
-//! Combines the findings of one kind about one subject, so that each is paged for on its own.
+//! Combines the problems of one kind about one subject, so that each is paged for on its own.
 
 use surehook_core::model::problem::{Member, Problem};
 
@@ -18,13 +18,8 @@ pub(super) fn combine(parts: impl IntoIterator<Item = Problem>) -> Option<Proble
 }
 
 fn members_of(part: &Problem) -> Vec<Member> {
-    let mut members = part.members.clone();
-    if members.is_empty() {
-        members.push(Member::new(&part.subject, &part.name));
-    }
+    let mut members = part.completed_members();
     for member in &mut members {
-        member.cause = member.cause.or(part.cause);
-        member.is_tentative |= part.is_tentative;
         member.details.get_or_insert_with(|| part.details.clone());
     }
     members

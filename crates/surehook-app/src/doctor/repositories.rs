@@ -66,11 +66,12 @@ fn standby(Standby { node, active_node }: Standby) -> Finding {
 }
 
 fn held(HeldRefs { repository_id, name, count: refs, example }: HeldRefs) -> Problem {
+    let member = Member { failures: refs.unsigned_abs(), ..Member::new(repository_id, &name) };
     let refs = count(refs, "ref", "refs");
     let example = text(&example);
     let details =
         format!("{refs} appeared in {name} without evidence of a push and sent no webhooks, including {example}");
-    Problem::new(Kind::RefsHeld, repository_id, &name, details)
+    Problem::new(Kind::RefsHeld, repository_id, &name, details).with_members([member])
 }
 
 /// An operator has forgotten their storage and every push to them fails, so this needs no alert.

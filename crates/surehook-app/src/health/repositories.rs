@@ -6,7 +6,7 @@ use surehook_core::model::alert::Alert;
 use surehook_core::model::problem::{Kind, Problem, subject_id};
 use surehook_core::model::remote::RemoteProblem;
 use surehook_core::model::schedule::Work;
-use surehook_outbox::internal::stuck::aggregate_backlogs;
+use surehook_outbox::internal::failures::aggregate_backlogs;
 use surehook_store::health::{self as stored, RepositorySource};
 use surehook_store::repositories::{Repository, RepositoryState};
 use uuid::Uuid;

@@ -29,7 +29,7 @@ pub struct Origin {
 }
 
 /// Renders the trigger or the resolve of a page.
-pub(crate) fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
+pub fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
     let PageMessage { alert, dedup_key, .. } = message;
     let Origin { node, runbook_url, public_url } = origin;
     let dashboard_url = (!public_url.is_empty()).then(|| {
@@ -60,7 +60,7 @@ pub(crate) fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
     let pagerduty = if alert.resolved_at.is_some() {
         json!({ "event_action": "resolve", "dedup_key": dedup_key })
     } else {
-        let page = Page {
+        let page = PagerDutyEvent {
             dedup_key,
             summary: &alert.details,
             source: node,
@@ -100,7 +100,7 @@ fn add_members(fields: &mut serde_json::Value, message: &PageMessage) {
 }
 
 /// Null if the cause is unspecified.
-pub(crate) fn cause_code(cause: Cause) -> serde_json::Value {
+pub fn cause_code(cause: Cause) -> serde_json::Value {
     if cause == Cause::Unspecified { serde_json::Value::Null } else { cause.to_string().into() }
 }
 
@@ -128,21 +128,21 @@ pub(crate) fn sample(opened_at: jiff::Timestamp, resolved_at: Option<jiff::Times
 }
 
 /// A trigger of PagerDuty's Events API v2, without the routing key.
-pub(crate) struct Page<'a> {
-    pub(crate) dedup_key: &'a str,
+pub struct PagerDutyEvent<'a> {
+    pub dedup_key: &'a str,
     /// The title of the incident; truncated to PagerDuty's limit.
-    pub(crate) summary: &'a str,
-    pub(crate) source: &'a str,
-    pub(crate) severity: &'a str,
-    pub(crate) timestamp: &'a str,
-    pub(crate) class: &'a str,
-    pub(crate) details: serde_json::Value,
+    pub summary: &'a str,
+    pub source: &'a str,
+    pub severity: &'a str,
+    pub timestamp: &'a str,
+    pub class: &'a str,
+    pub details: serde_json::Value,
     /// PagerDuty accepts only absolute URLs.
-    pub(crate) link: Option<&'a str>,
+    pub link: Option<&'a str>,
 }
 
-impl Page<'_> {
-    pub(crate) fn trigger(&self) -> serde_json::Value {
+impl PagerDutyEvent<'_> {
+    pub fn trigger(&self) -> serde_json::Value {
         let summary: String = self.summary.chars().take(SUMMARY_CHARS_MAX).collect();
         let mut trigger = json!({
             "event_action": "trigger",

@@ -74,7 +74,7 @@ impl<'a> Relayed<'a> {
     }
 
     /// The forge's name for an event of this type, if it is a relayed one.
-    pub(crate) fn name_in(event_type: &str) -> Option<&str> {
+    pub fn name_in(event_type: &str) -> Option<&str> {
         event_type.strip_prefix(TYPE_PREFIX)?.split('.').nth(1)
     }
 

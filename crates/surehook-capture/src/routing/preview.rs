@@ -52,7 +52,7 @@ pub async fn ping(database: &Database, endpoint: &StoredEndpoint) -> Result<Webh
 }
 
 /// An alert in the endpoint's format. Needs no database.
-pub(crate) fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -> Webhook {
+pub fn alert(subscription: &Subscription, bodies: alert::RenderedAlert) -> Webhook {
     let rule = Rule::new(subscription);
     let fields = serde_json::from_slice(&bodies.native).unwrap_or_default();
     match Format::parse(&subscription.format) {

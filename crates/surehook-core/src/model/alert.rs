@@ -63,7 +63,7 @@ pub const KINDS: [(AlertKind, &str); 12] = [
 
 /// The stored names of all alert kinds.
 pub fn kind_names() -> impl Iterator<Item = &'static str> {
-    Kind::ALL.iter().filter(|kind| kind.severity().is_some()).map(|kind| kind.name())
+    Kind::ALL.iter().filter(|kind| kind.severity().is_some() && **kind != Kind::DatabaseAway).map(|kind| kind.name())
 }
 
 impl AlertKind {

@@ -17,9 +17,6 @@ pub struct Entry {
 impl Entry {
     /// Looks up a kind by its stored name, for the subject called `name`. `None` if a newer version added the kind.
     pub fn of(kind: &str, name: &str) -> Option<Self> {
-        if kind == DATABASE_UNAVAILABLE {
-            return Some(Self { severity: Severity::Critical, advice: database_unavailable() });
-        }
         let kind = Kind::parse(kind)?;
         Some(Self { severity: kind.severity()?, advice: kind.advice(name) })
     }
@@ -40,10 +37,7 @@ pub const DATABASE_UNAVAILABLE: &str = "database_away";
 
 /// The first steps to take when the database is unavailable.
 pub fn database_unavailable() -> Vec<String> {
-    vec![
-        "Check that PostgreSQL is running, reachable and has disk space, and read its log.".into(),
-        "Pushes are rejected and deliveries wait, but nothing is lost. For details: surehook doctor".into(),
-    ]
+    Kind::DatabaseAway.advice("")
 }
 
 /// Loops that make progress every few seconds in a healthy process.

@@ -6,7 +6,7 @@ use crate::telemetry::terminal::LogWriter;
 
 /// The modules that a filter may name as `surehook::MODULE`, with the target under which each logs.
 const TARGETS: &[(&str, &str)] = &[
-    ("alerting", "surehook_capture::alerting"),
+    ("alerting", "surehook_alerting"),
     ("app", "surehook_app"),
     ("capture", "surehook_capture::capture"),
     ("config", "surehook_core::config"),

@@ -10,7 +10,8 @@ pub fn append_to(mut page: Vec<u8>, open: &[(&str, i64)], local: &[Problem]) -> 
     let registry = Registry::new();
     let help = "Current problems: open alerts and notices.";
     let gauge = gauge_vec(&registry, "surehook_problems", help, &["kind", "severity"])?;
-    for kind in Kind::ALL {
+    // There are no metrics while the database is unavailable.
+    for kind in Kind::ALL.iter().filter(|kind| **kind != Kind::DatabaseAway) {
         let alerts = open.iter().find(|(name, _)| *name == kind.name()).map_or(0, |(_, count)| *count);
         // A problem has no alert if it is a notice, or if the database cannot be written.
         let detected = local.iter().map(|problem| i64::from(problem.kind == *kind)).sum();

@@ -208,12 +208,13 @@ pub(crate) fn evaluate_for(
         None => (target.policy, Schedule::GENERAL),
     };
     let policy = &policy;
+    let is_for_alerts = || target.settings().event_types.as_deref().is_some_and(|types| types == ["surehook.alert"]);
     match answer {
         AttemptResponse::Status(status, _) if target.settings().accept_statuses.contains(&status.into()) => {
             evaluate_as(AttemptOutcome::Success, policy, schedule, head, answer, jitter)
         }
-        // PagerDuty asks clients to retry every 5xx and never a 400.
-        AttemptResponse::Status(500..=599, _) if target.format == PAGERDUTY => {
+        // A page must outlast an outage of its receiver. PagerDuty asks clients to retry every 5xx and never a 400.
+        AttemptResponse::Status(500..=599, _) if target.format == PAGERDUTY || is_for_alerts() => {
             evaluate_as(AttemptOutcome::Busy, policy, schedule, head, answer, jitter)
         }
         AttemptResponse::Status(400, _) if target.format == PAGERDUTY => {

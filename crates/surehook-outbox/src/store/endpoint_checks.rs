@@ -46,9 +46,12 @@ const FAILING: &str = "
                         WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
                 WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY failing_since LIMIT 1) AS lane ON true
       LEFT JOIN LATERAL (
-               SELECT failed_at, last_status_code FROM outbox_dlq
+              (SELECT failed_at, last_status_code FROM outbox_dlq
                 WHERE endpoint_id BETWEEN e.endpoint_id AND e.endpoint_id AND state = 'dead' AND NOT is_outdated
-                ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
+                ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1)
+                UNION ALL -- Pages are replayed automatically, which is no sign of a recovery.
+               SELECT failed_at, last_status_code FROM outbox_dlq WHERE x.is_for_alerts AND endpoint_id = e.endpoint_id AND state = 'replaying'
+                ORDER BY failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
      WHERE e.state = 'active' AND (lane.failing_since IS NOT NULL OR dead.failed_at IS NOT NULL)
         OR e.state = 'paused' AND x.is_for_alerts
      ORDER BY e.name";

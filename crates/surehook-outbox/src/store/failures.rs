@@ -3,15 +3,26 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::stuck::PAYLOAD_START_BYTES;
 use super::{DatabaseError, Sql, read_row};
 
 /// One call reads about this many deliveries, however many endpoints fail.
 const SAMPLE_MAX: usize = 10_000;
 const SAMPLE_PER_ENDPOINT_MIN: usize = 20;
 const SAMPLE_PER_ENDPOINT_MAX: usize = 1_000;
-/// Payloads are read for about this many groups in one call, and at least for the newest of each endpoint.
+/// Payloads are read for about this many groups in one call, and at least for the newest and oldest of each endpoint.
 const PAYLOADS_MAX: usize = 50;
+/// A push names its ref within this many bytes.
+const PAYLOAD_START_BYTES: i32 = 16 * 1024;
+
+/// SQL for the refs that the event `failed.event_id` concerns: `default_branch`, `tags`, `other`, or NULL if it has
+/// expired. Both fields are near the start of a push, which is much cheaper to search than to parse.
+pub const REF_CLASS: &str = r#"
+    (SELECT CASE WHEN starts_with(name, 'refs/tags/') THEN 'tags'
+                 WHEN name = 'refs/heads/' || split_part(split_part(header, '"default_branch":"', 2), '"', 1) THEN 'default_branch'
+                 ELSE 'other' END
+       FROM (SELECT CASE event_type WHEN 'RepositoryPushed' THEN encode(substr(payload, 1, 4096), 'escape') END AS header
+               FROM outbox_events WHERE event_id = failed.event_id LIMIT 1) AS push,
+            split_part(split_part(header, '"ref":"', 2), '"', 1) AS name)"#;
 
 /// The deliveries to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,13 +33,19 @@ pub enum Undelivered {
     DeadLetters,
 }
 
-/// The deliveries to one endpoint that have the same source and cause. The fields describe the latest of them.
+/// The deliveries to one endpoint that have the same source, refs and cause. The fields describe the latest of them.
 #[derive(Clone, Debug)]
 pub struct FailureGroup {
     /// The endpoint.
     pub endpoint_id: Uuid,
     /// The id of the repository, or `type:` and the type of an application's events.
     pub source: String,
+    /// Whether the source is a repository.
+    pub is_repository: bool,
+    /// See [`REF_CLASS`]. Only the failed deliveries of a repository have one.
+    pub ref_class: Option<String>,
+    /// Its last three attempts did not all fail in the same way.
+    pub is_cause_changing: bool,
     /// The code of the cause. `None` if no attempt has failed.
     pub cause: Option<String>,
     /// The number of deliveries.
@@ -41,11 +58,13 @@ pub struct FailureGroup {
     pub payload_start: Option<Vec<u8>>,
     /// Why it became a dead letter.
     pub reason: Option<String>,
-    /// When it began to fail, or became a dead letter.
+    /// When it began to fail.
     pub failed_at: Timestamp,
+    /// When the first of them began to fail, or became a dead letter.
+    pub first_failed_at: Timestamp,
     /// When it was last tried.
     pub tried_at: Option<Timestamp>,
-    /// When the last delivery before it succeeded.
+    /// When a delivery from the same source last succeeded before that.
     pub worked_at: Option<Timestamp>,
     /// The longest time that one of them has been failing, in seconds.
     pub failing_s: f64,
@@ -99,47 +118,68 @@ const DEAD_LETTERS: &str = "
                (SELECT lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, cause_code, reason, failed_at, queued_at, state
                   FROM outbox_dlq WHERE endpoint_id = p.id AND state = 'replaying' AND NOT is_outdated LIMIT $2)) AS q";
 
-/// Follows a CTE named `sample`.
-///
-/// The aggregate of an application's event may identify a person, so such events are grouped by their type. An unordered
-/// endpoint has a lane for each event, so its last success is found among the deliveries of the aggregate.
-const GROUPS: &str = "
-    , sourced AS (
-        SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at, tried_at,
-               queued_at, has_later, is_replaying, count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
-               CASE WHEN event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.relay.') THEN aggregate_id
-                    ELSE 'type:' || event_type END AS source
-          FROM sample
-    ), latest AS (
-        SELECT DISTINCT ON (endpoint_id, source, cause)
-               endpoint_id, source, cause, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, reason, failed_at,
-               queued_at, is_replaying, is_partial, count(*) OVER same AS deliveries, max(tried_at) OVER same AS tried_at,
-               min(failed_at) OVER same AS first_failed_at, min(queued_at) OVER same AS first_queued_at,
-               bool_or(has_later) OVER same AS has_later
-          FROM sourced
-        WINDOW same AS (PARTITION BY endpoint_id, source, cause)
-         ORDER BY endpoint_id, source, cause, is_replaying, failed_at DESC
+/// The aggregate of an application's event may identify a person, so such events are grouped by their type.
+const SOURCE: &str = "
+    LATERAL (SELECT event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.relay.') AS is_repository) AS r,
+    LATERAL (SELECT CASE WHEN is_repository THEN aggregate_id ELSE 'type:' || event_type END AS source) AS s";
+
+/// The last success before the failure of group `g`. Unless its source has one lane, this searches the source's earlier
+/// events, a few more than have failed.
+const WORKED_AT: &str = r#"
+    CASE WHEN cause IS NULL THEN NULL
+         WHEN is_repository AND seq > 1 THEN (
+             SELECT started_at FROM outbox_attempts
+              WHERE lane_id = g.lane_id AND seq BETWEEN g.seq - 100 AND g.seq - 1 AND ends = 'published' ORDER BY seq DESC LIMIT 1)
+         ELSE (
+             SELECT max(a.started_at)
+               FROM ((SELECT event_id FROM outbox_events
+                       WHERE g.is_repository AND aggregate_id = g.aggregate_id AND created_at <= g.queued_at
+                       ORDER BY created_at DESC LIMIT 10)
+                     UNION ALL
+                     (SELECT event_id FROM outbox_events
+                       WHERE NOT g.is_repository AND event_type COLLATE "C" = g.event_type AND octet_length(event_type) > 0
+                         AND created_at <= g.queued_at
+                       ORDER BY created_at DESC LIMIT least(g.deliveries, $3 * 4) + 10)) AS e
+              CROSS JOIN LATERAL (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = e.event_id LIMIT 20) AS d
+              CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
+              CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
+                                   WHERE lane_id = d.lane_id AND seq = d.seq AND ends = 'published' LIMIT 1) AS a
+              WHERE l.endpoint_id = g.endpoint_id AND a.started_at < began.at) END"#;
+
+fn groups_sql(sample: &str) -> String {
+    format!(
+        "WITH sourced AS (
+            SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at, tried_at,
+                   queued_at, has_later, is_replaying, count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
+                   source, is_repository, CASE WHEN is_repository AND cause IS NOT NULL THEN {REF_CLASS} END AS ref_class
+              FROM ({sample}) AS failed, {SOURCE}
+        ), latest AS (
+            SELECT DISTINCT ON (endpoint_id, source, ref_class, cause)
+                   endpoint_id, source, ref_class, cause, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, reason,
+                   failed_at, queued_at, is_repository, is_replaying, is_partial, count(*) OVER same AS deliveries,
+                   max(tried_at) OVER same AS tried_at, min(failed_at) OVER same AS first_failed_at,
+                   min(queued_at) OVER same AS first_queued_at, bool_or(has_later) OVER same AS has_later
+              FROM sourced
+            WINDOW same AS (PARTITION BY endpoint_id, source, ref_class, cause)
+             ORDER BY endpoint_id, source, ref_class, cause, is_replaying, failed_at DESC
+        )
+        SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_name, reason, began.at AS failed_at,
+               first_failed_at, tried_at, has_later, is_repository, is_replaying, is_partial,
+               extract(epoch FROM clock_timestamp() - first_failed_at)::float8 AS failing_s,
+               extract(epoch FROM clock_timestamp() - first_queued_at)::float8 AS age_s,
+               CASE WHEN row_number() OVER (PARTITION BY endpoint_id ORDER BY cause IS NULL, g.failed_at DESC) <= $3
+                      OR row_number() OVER (PARTITION BY endpoint_id ORDER BY first_queued_at) = 1
+                    THEN (SELECT substr(payload, 1, $4) FROM outbox_events WHERE event_id = g.event_id LIMIT 1) END AS payload_start,
+               (SELECT count(DISTINCT (a.status_code, a.cause)) > 1
+                  FROM (SELECT status_code, cause FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq
+                         ORDER BY attempt DESC LIMIT 3) AS a) AS is_cause_changing,
+               {WORKED_AT} AS worked_at
+          FROM latest AS g,
+               least(g.failed_at, (SELECT started_at FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq
+                                    ORDER BY attempt LIMIT 1)) AS began (at)
+         ORDER BY endpoint_id, g.failed_at DESC, source, cause"
     )
-    SELECT endpoint_id, source, cause, deliveries, event_type, aggregate_name, reason, failed_at, tried_at, has_later,
-           is_replaying, is_partial,
-           extract(epoch FROM clock_timestamp() - first_failed_at)::float8 AS failing_s,
-           extract(epoch FROM clock_timestamp() - first_queued_at)::float8 AS age_s,
-           CASE WHEN cause IS NOT NULL AND row_number() OVER (PARTITION BY endpoint_id ORDER BY cause IS NULL, failed_at DESC) <= $3
-                THEN (SELECT substr(payload, 1, $4) FROM outbox_events WHERE event_id = g.event_id LIMIT 1) END AS payload_start,
-           CASE WHEN cause IS NULL THEN NULL
-                WHEN seq > 1 THEN (SELECT started_at FROM outbox_attempts
-                                    WHERE lane_id = g.lane_id AND seq BETWEEN g.seq - 100 AND g.seq - 1 AND ends = 'published'
-                                    ORDER BY seq DESC LIMIT 1)
-                ELSE (SELECT max(a.started_at)
-                        FROM (SELECT lane_id, seq FROM outbox_deliveries
-                               WHERE aggregate_id COLLATE \"C\" = g.aggregate_id AND created_at < g.queued_at
-                               ORDER BY created_at DESC LIMIT 10) AS d
-                       CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
-                       CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
-                                            WHERE lane_id = d.lane_id AND seq = d.seq AND ends = 'published' LIMIT 1) AS a
-                       WHERE l.endpoint_id = g.endpoint_id AND a.started_at < g.failed_at) END AS worked_at
-      FROM latest AS g
-     ORDER BY endpoint_id, failed_at DESC, source, cause";
+}
 
 /// Groups a sample of the deliveries of these endpoints, by endpoint and newest first.
 pub async fn groups(
@@ -154,13 +194,14 @@ pub async fn groups(
         Undelivered::Pending => PENDING,
         Undelivered::DeadLetters => DEAD_LETTERS,
     };
-    let sql = format!("WITH sample AS ({sample}){GROUPS}");
+    let sql = groups_sql(sample);
     let limit = (SAMPLE_MAX / endpoint_ids.len()).clamp(SAMPLE_PER_ENDPOINT_MIN, SAMPLE_PER_ENDPOINT_MAX) as i64;
     let payloads = (PAYLOADS_MAX / endpoint_ids.len()).max(1) as i64;
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => FailureGroup {
             endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
-            worked_at, failing_s, age_s, has_later, is_replaying, is_partial,
+            worked_at, failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
+            first_failed_at,
         }))
     };
     client.query(&sql, &[&endpoint_ids, &limit, &payloads, &PAYLOAD_START_BYTES]).await?.iter().map(read).collect()

@@ -57,7 +57,6 @@ pub mod routing;
 mod schema;
 pub mod session;
 pub(crate) mod staged;
-pub(crate) mod stuck;
 pub mod undelivered;
 pub(crate) mod unmatched;
 pub(crate) mod worker_records;

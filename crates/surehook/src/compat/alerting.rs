@@ -1,11 +1,9 @@
 //! The released paths under `surehook::alerting`.
 
-pub use surehook_capture::alerting::run;
+pub use surehook_alerting::run;
 
 pub mod monitor {
-    pub use surehook_capture::alerting::monitor::{
-        ALERT_EVENT, RenderedAlert, Vitals, WatchSettings, Watched, vitals, watch,
-    };
+    pub use surehook_alerting::monitor::{ALERT_EVENT, RenderedAlert, Vitals, WatchSettings, Watched, vitals, watch};
 }
 
 pub mod runbook {
@@ -17,5 +15,5 @@ pub mod runbook {
 }
 
 pub mod watchdog {
-    pub use surehook_capture::alerting::watchdog::Counts;
+    pub use surehook_alerting::watchdog::Counts;
 }

@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use surehook_alerting::AlertingTask;
+use surehook_alerting::heartbeat::HeartbeatTask;
+use surehook_alerting::loops::LoopHealth;
 use surehook_app::App;
-use surehook_capture::alerting::AlertingTask;
-use surehook_capture::alerting::heartbeat::HeartbeatTask;
-use surehook_capture::alerting::loops::LoopHealth;
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::alert::Origin;
 use surehook_capture::payload::subject::subject_of;

@@ -36,9 +36,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
+use surehook_alerting::loops::LoopHealth;
+use surehook_alerting::watchdog::{Role, Watchdog};
 use surehook_app::App;
-use surehook_capture::alerting::loops::LoopHealth;
-use surehook_capture::alerting::watchdog::{Role, Watchdog};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::facts::Limits;
 use surehook_capture::repository::hosted::{HostingError, Storage};

@@ -1,7 +1,6 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::{Value, json};
-use surehook_core::manual;
 use surehook_core::model::runbook;
 use surehook_core::telemetry::terminal;
 use surehook_core::text::shortened;
@@ -54,13 +53,10 @@ pub(crate) fn alert(alert: &Value) -> Webhook {
     let steps = alert["what_to_do"].as_array().into_iter().flatten().filter_map(Value::as_str);
     lines.extend(steps.map(|step| format!("• {step}")));
     lines.extend(alert["dashboard_url"].as_str().map(|url| format!("Dashboard: {url}")));
-    lines.extend(alert["runbook"].as_str().map(|link| format!("Runbook: {}", openable_runbook(link, field("kind")))));
+    // The default link is a path in the source code, which a reader of the chat cannot open.
+    let link = alert["runbook"].as_str().filter(|link| *link != runbook::link_to("", field("kind")));
+    lines.extend(link.map(|link| format!("Runbook: {link}")));
     message(&lines.join("\n"))
-}
-
-/// The default link is relative to the source code, so a reader gets the copy of the manual on the server instead.
-fn openable_runbook(link: &str, kind: &str) -> String {
-    if link == runbook::link_to("", kind) { manual::runbook(kind) } else { link.to_owned() }
 }
 
 /// The subject and the members of a resolved alert, on one line.
@@ -104,7 +100,7 @@ mod tests {
             let body = alert(&json!({ "kind": "drift", "state": "open", "runbook": link })).body;
             serde_json::from_slice::<Value>(&body).unwrap()["text"].as_str().unwrap().to_owned()
         };
-        assert!(text(&runbook::link_to("", "drift")).ends_with(&format!("Runbook: {}", manual::runbook("drift"))));
+        assert!(!text(&runbook::link_to("", "drift")).contains("Runbook"));
         assert!(text("https://wiki.example.com#drift").ends_with("Runbook: https://wiki.example.com#drift"));
     }
 }

@@ -35,7 +35,7 @@ macro_rules! kinds {
             }
 
             /// A problem of this kind sends no page for the members that a page of one of these kinds has named. Two
-            /// kinds that explain each other are stages of one failure, and share a page if their cause is the same.
+            /// kinds that explain each other are one failure, which gets the page of the kind that comes first.
             pub fn explained_by(self) -> &'static [Self] {
                 match self { $(Self::$kind => &[$(Self::$other),*]),+ }
             }
@@ -57,6 +57,7 @@ impl Kind {
                 | Self::SelfCheckFailing
                 | Self::DiskFull
                 | Self::FilesInaccessible
+                | Self::DatabaseAway
                 | Self::DatabaseUnwritable
                 | Self::StorageUnavailable
                 | Self::StorageUnserved
@@ -153,7 +154,7 @@ kinds! {
     BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
         "List the builds: surehook build list --state missing --endpoint {name}",
         "Correct the CI server, then resend each webhook: surehook delivery redeliver DELIVERY",
-        "If the builds are not needed: surehook build dismiss --endpoint {name}",
+        "If a build is not needed: surehook build dismiss --endpoint {name} --event EVENT",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
     AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [
@@ -161,7 +162,7 @@ kinds! {
         "Correct it, then check it: surehook endpoint test {name}",
     ];
     /// A job has failed, a backfill has held back new events for 10 minutes without advancing, or a purge waits after an hour.
-    JobFailed = "job_failed", Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseUnwritable], remedy: [
+    JobFailed = "job_failed", Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseAway, DatabaseUnwritable], remedy: [
         "Show the error: surehook job show {name}",
         "Fix its cause, then continue a failed job: surehook job resume {name}",
         "Or give it up: surehook job cancel {name}",
@@ -170,12 +171,12 @@ kinds! {
     // Processes
 
     /// Work is due, and no worker has sent a heartbeat for 30 s.
-    WorkersAway = "workers_away", Some(Critical), explained_by: [DatabaseUnwritable], remedy: [
+    WorkersAway = "workers_away", Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
         "Restart the server, or start a worker: surehook worker",
         "Then verify: surehook doctor",
     ];
     /// A worker has been stalled, or lost without a replacement, for `alerts.worker_stuck_s`.
-    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseUnwritable, SelfCheckFailing], remedy: [
+    WorkerStuck = "worker_stuck", Some(Warning), explained_by: [DatabaseAway, DatabaseUnwritable, SelfCheckFailing], remedy: [
         "If the worker's /readyz or log shows a database error, fix that; it then resumes on its own.",
         "Otherwise save its log and restart it. Other workers take over its deliveries.",
         "If its machine is gone for good, see: surehook storage forget-worker --help",
@@ -183,14 +184,14 @@ kinds! {
     ];
     /// A background loop or a health check keeps failing or is stalled, or a periodic task has not succeeded for 10 minutes.
     LoopFailing = "loop_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
+    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the log of the named process.",
         "If its cause is not the database, save the log and restart the process.",
     ];
     /// A process has failed three times in a row to send a test event through its own path, or `public_url` has not led to the installation for a minute.
     SelfCheckFailing = "self_check_failing", Some(Critical),
-    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
+    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable],
     remedy: [
         "Show each step, and what blocks it: surehook doctor",
         "Repair what the named step needs. The alert resolves when the check passes.",
@@ -198,8 +199,8 @@ kinds! {
     /// The server failed to process the latest push to a repository, or a push token that is in use expires.
     PushesFailing = "pushes_failing", Some(Error),
     explained_by: [
-        DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, RefLocked, CaptureFailing,
-        SelfCheckFailing
+        DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable,
+        RefLocked, CaptureFailing, SelfCheckFailing
     ],
     remedy: [
         "Find the error in the server's log, then verify: surehook doctor",
@@ -214,7 +215,7 @@ kinds! {
         "Free or add space before pushes start to fail.",
     ];
     /// A disk that surehook needs is full.
-    DiskFull = "disk_full", Some(Critical), explained_by: [], remedy: [
+    DiskFull = "disk_full", Some(Critical), explained_by: [DatabaseAway], remedy: [
         "Free or add space. Pushes fail until then, and accepted pushes are not lost.",
     ];
     /// The server's account cannot write files in the data directory, or the disk of a watched directory is frozen or full.
@@ -222,8 +223,13 @@ kinds! {
         "Run the command that the alert names, then verify: surehook doctor",
         "If it names a disk instead, check that disk and the kernel's log. Accepted pushes are not lost.",
     ];
+    /// The database is unavailable, or keeps becoming so. Only the watchdog sends this alert.
+    DatabaseAway = "database_away", Some(Critical), explained_by: [DiskFull, DatabaseUnwritable], remedy: [
+        "Check that PostgreSQL is running, reachable and has disk space, and read its log.",
+        "Pushes are rejected and deliveries wait, but nothing is lost. For details: surehook doctor",
+    ];
     /// The database responds, but does not accept writes.
-    DatabaseUnwritable = "database_unwritable", Some(Critical), explained_by: [DiskFull], remedy: [
+    DatabaseUnwritable = "database_unwritable", Some(Critical), explained_by: [DiskFull, DatabaseAway], remedy: [
         "Check the database's disk and log, and that it is not a read-only replica.",
         "Pushes are rejected and deliveries wait, but nothing is lost.",
     ];
@@ -238,7 +244,7 @@ kinds! {
         "Show the statements that revoke the privileges: surehook doctor",
     ];
     /// Next week's partitions do not exist, so events cannot be recorded then.
-    PartitionsMissing = "partitions_missing", Some(Critical), explained_by: [DatabaseUnwritable], remedy: [
+    PartitionsMissing = "partitions_missing", Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [
         "A running server or worker creates them; its log shows why it cannot.",
         "To create them by hand, run: SELECT outbox_ensure_partitions()",
     ];
@@ -258,7 +264,7 @@ kinds! {
     ];
     /// No server has served a data directory for two minutes, so its repositories send no webhooks.
     StorageUnserved = "storage_unserved", Some(Error),
-    explained_by: [StorageUnavailable, DatabaseUnwritable, SelfCheckFailing],
+    explained_by: [StorageUnavailable, DatabaseAway, DatabaseUnwritable, SelfCheckFailing],
     remedy: [
         "Start the server for that data directory: surehook serve",
         "It then captures the ref updates that were made meanwhile.",
@@ -283,7 +289,7 @@ kinds! {
     ];
     /// The ref updates of a repository cannot be captured, or their capture has stalled for five minutes, or for 35 s on a disk that hangs.
     CaptureFailing = "capture_failing", Some(Error),
-    explained_by: [DiskFull, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
+    explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, RepositoryUnavailable, SelfCheckFailing],
     remedy: [
         "Find the error in the server's log. Every scan retries, and no update is lost.",
     ];
@@ -327,7 +333,7 @@ kinds! {
     // Followed repositories
 
     /// Polls of a followed repository have failed for `follow.alert_after_s`.
-    RemoteUnreachable = "remote_unreachable", Some(Error), explained_by: [], remedy: [
+    RemoteUnreachable = "remote_unreachable", Some(Error), explained_by: [SelfCheckFailing], remedy: [
         "Show the last error: surehook repo remotes {name}",
         "Polling continues and catches up on its own. Retry now: surehook repo fetch {name}",
     ];
@@ -342,7 +348,7 @@ kinds! {
         "If they were deleted on purpose: surehook repo fetch {name} --prune",
     ];
     /// The poll of a followed repository is two minutes late.
-    PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved], remedy: [
+    PollsOverdue = "polls_overdue", Some(Error), explained_by: [StorageUnavailable, StorageUnserved, SelfCheckFailing], remedy: [
         "Check that the server is running; workers do not poll. If it is, raise follow.polls_max.",
         "If a forge connection has used up its request budget for an hour, exclude repositories or choose its --interval.",
     ];
@@ -357,19 +363,20 @@ kinds! {
     /// A connection's token, organization, address or certificate has been refused for a minute, or the token cannot read the statuses of overdue builds, or expires within a week.
     ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
-        "Renew the token: surehook forge set {name} --token-file FILE",
+        "If the token is rejected or expires, renew it: surehook forge set {name} --token-file FILE",
+        "If the organization was renamed: surehook forge set {name} --org NAME",
         "For a GitHub App, replace a revoked key: surehook forge set {name} --app-key-file FILE",
     ];
     /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue, or the statuses of overdue builds cannot be read.
     ForgeUnreachable = "forge_unreachable", Some(Error),
-    explained_by: [DatabaseUnwritable, StorageUnavailable, StorageUnserved],
+    explained_by: [DatabaseAway, DatabaseUnwritable, StorageUnavailable, StorageUnserved],
     remedy: [
         "Show the last error: surehook forge show {name}",
         "If the listing is overdue, check that the server is running; workers do not list.",
         "Polling continues and catches up on its own. Retry now: surehook forge sync {name}",
     ];
     /// A forge connection cannot follow, rename or fetch some of its repositories, or its token does not see them.
-    ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable], remedy: [
+    ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable, SelfCheckFailing], remedy: [
         "List them with their causes: surehook forge show {name}",
         "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
         "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",

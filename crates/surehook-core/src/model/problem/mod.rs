@@ -5,7 +5,6 @@ mod codes;
 mod kinds;
 mod local;
 pub mod page;
-pub mod planner;
 pub mod scopes;
 
 use jiff::Timestamp;
@@ -16,7 +15,7 @@ pub use self::cause::Cause;
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
 
-/// The subject of the database's problems. All processes use it, so that a pager opens one incident.
+/// The subject of the database's problems. All processes use it, so that they share one page.
 pub const DATABASE_SUBJECT: &str = "database";
 
 /// Takes the place of the severity for a problem that opens no alert.
@@ -52,7 +51,28 @@ impl Severity {
     }
 }
 
-/// A repository or endpoint that a problem affects. A problem can list it once for each cause.
+/// The refs of a repository that count as one member, least important first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::EnumString)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum RefClass {
+    Other,
+    Tags,
+    DefaultBranch,
+}
+
+/// How many of a problem's members are known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Listing {
+    /// All of them. If none is listed, the subject is the only member.
+    Complete,
+    /// A member that is not listed may still be failing, so its page stays open.
+    Partial,
+    /// The alert was stored without a cause or members.
+    Unknown,
+}
+
+/// A repository or endpoint that a problem affects. A problem can list it once for each cause and class of refs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Member {
@@ -62,7 +82,13 @@ pub struct Member {
     /// Replaces the cause of the problem for this member, unless it is unspecified.
     #[serde(with = "codes::cause")]
     pub cause: Cause,
-    /// When it last failed, if that is known.
+    /// The latest attempts had different causes, so the last of them is no new fault.
+    pub is_cause_changing: bool,
+    /// `None` if the failure is not known to concern particular refs.
+    pub refs: Option<RefClass>,
+    /// The number of deliveries, builds or refs that have failed. Zero if there is nothing to count.
+    pub failures: u64,
+    /// When its latest failure began, if that is known.
     pub failed_at: Option<Timestamp>,
     /// When it last worked before that failure, if that is known.
     pub worked_at: Option<Timestamp>,
@@ -76,18 +102,13 @@ impl Member {
     pub fn new(id: impl ToString, name: impl Into<String>) -> Self {
         Self { id: id.to_string(), name: name.into(), ..Self::default() }
     }
-
-    /// Stands for the members of a problem that are not listed. It sends no page, and keeps those of the problem open.
-    pub fn unlisted(subject: impl ToString) -> Self {
-        Self { is_tentative: true, ..Self::new(subject, "") }
-    }
 }
 
 /// A problem that exists now.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
     pub kind: Kind,
-    /// Identifies what is affected, usually by its id. A subject has at most one problem of each kind. Never empty.
+    /// Identifies what is affected, usually by its id. A subject has at most one problem of each kind.
     pub subject: String,
     /// The subject's name in commands, or empty.
     pub name: String,
@@ -96,8 +117,26 @@ pub struct Problem {
     /// It has not lasted long enough to open an alert, or is ending. It still keeps an open alert from resolving.
     pub is_tentative: bool,
     pub cause: Cause,
-    /// What it affects. If this is empty, the subject is its only member.
+    /// What it affects.
     pub members: Vec<Member>,
+    pub listing: Listing,
+}
+
+/// A problem with its open alert.
+#[derive(Clone, Debug)]
+pub struct OpenProblem {
+    pub problem: Problem,
+    pub alert_id: Uuid,
+    pub opened_at: Timestamp,
+    /// A page already has the id of the alert.
+    pub has_page: bool,
+}
+
+impl OpenProblem {
+    /// A problem that has no stored alert.
+    pub fn unstored(problem: Problem, now: Timestamp) -> Self {
+        Self { problem, alert_id: Uuid::new_v4(), opened_at: now, has_page: false }
+    }
 }
 
 impl Problem {
@@ -110,6 +149,7 @@ impl Problem {
             is_tentative: false,
             cause: Cause::Unspecified,
             members: Vec::new(),
+            listing: Listing::Complete,
         }
     }
 
@@ -123,29 +163,42 @@ impl Problem {
         Self { members: members.into_iter().collect(), ..self }
     }
 
+    /// Whether both belong to one alert.
+    pub fn has_key_of(&self, other: &Self) -> bool {
+        self.kind == other.kind && self.subject == other.subject
+    }
+
+    /// The members, or else the subject, each with the problem's cause and certainty unless it has its own.
+    pub fn completed_members(&self) -> Vec<Member> {
+        let mut members = self.members.clone();
+        if members.is_empty() && self.listing != Listing::Partial {
+            members.push(Member::new(&self.subject, &self.name));
+        }
+        for member in &mut members {
+            member.cause = member.cause.or(self.cause);
+            member.is_tentative |= self.is_tentative;
+        }
+        members
+    }
+
     /// Keeps the problem from opening an alert if an outage of surehook itself can explain it.
     pub fn excuse_delay(&mut self) {
-        use Kind::{
-            AlertEndpointFailing, CircuitOpen, EndpointFailing, ForgeUnreachable, JobFailed, OldestPending,
-            PartitionsMissing, PollsOverdue, RepositoryUnfinished, RetentionFailing, StorageUnserved, WorkerStuck,
-            WorkersAway,
-        };
         // Each of these compares a stored time with the present.
         self.is_tentative |= matches!(
             self.kind,
-            AlertEndpointFailing
-                | CircuitOpen
-                | EndpointFailing
-                | ForgeUnreachable
-                | JobFailed
-                | OldestPending
-                | PartitionsMissing
-                | PollsOverdue
-                | RepositoryUnfinished
-                | RetentionFailing
-                | StorageUnserved
-                | WorkerStuck
-                | WorkersAway
+            Kind::AlertEndpointFailing
+                | Kind::CircuitOpen
+                | Kind::EndpointFailing
+                | Kind::ForgeUnreachable
+                | Kind::JobFailed
+                | Kind::OldestPending
+                | Kind::PartitionsMissing
+                | Kind::PollsOverdue
+                | Kind::RepositoryUnfinished
+                | Kind::RetentionFailing
+                | Kind::StorageUnserved
+                | Kind::WorkerStuck
+                | Kind::WorkersAway
         );
     }
 

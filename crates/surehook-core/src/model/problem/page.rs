@@ -1,4 +1,4 @@
-//! A page is one incident at the receivers of alerts: a trigger, and later a resolve with the same key.
+//! A page is what the receivers of alerts get: a trigger, and later a resolve with the same key.
 
 use std::collections::HashMap;
 
@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Cause, Kind, codes};
+use super::{Cause, Kind, RefClass, codes};
 use crate::model::alert::Alert;
 
 /// PagerDuty accepts keys of 255 characters. This leaves room for the number.
@@ -45,7 +45,7 @@ pub struct Page {
     pub scope: String,
     /// When the first of its members failed.
     pub failed_at: Timestamp,
-    /// The members that keep it open. A resolved page retains the last of them.
+    /// The members that its message has named.
     pub named: Vec<NamedMember>,
 }
 
@@ -65,6 +65,11 @@ impl Page {
         self.message.alert.opened_at
     }
 
+    /// The failures that its message has counted.
+    pub fn failures(&self) -> u64 {
+        self.named.iter().map(|named| named.failures).sum()
+    }
+
     pub fn is_open(&self) -> bool {
         self.message.alert.resolved_at.is_none()
     }
@@ -80,18 +85,45 @@ pub struct NamedMember {
     pub member: Option<String>,
     #[serde(with = "codes::cause")]
     pub cause: Cause,
+    pub refs: Option<RefClass>,
+    #[serde(default)]
+    pub failures: u64,
+    /// When it was sent or, if it flaps, when it last failed again.
     pub named_at: Timestamp,
+    pub recovered_at: Option<Timestamp>,
+    /// It fails and recovers repeatedly, and has not yet stayed quiet.
+    #[serde(default)]
+    pub is_flapping: bool,
 }
 
 impl NamedMember {
     pub fn all_of(kind: Kind, subject: &str, named_at: Timestamp) -> Self {
-        Self { kind, subject: subject.to_owned(), member: None, cause: Cause::Unspecified, named_at }
+        Self {
+            kind,
+            subject: subject.to_owned(),
+            member: None,
+            cause: Cause::Unspecified,
+            refs: None,
+            failures: 0,
+            named_at,
+            recovered_at: None,
+            is_flapping: false,
+        }
+    }
+
+    /// The id of the member, or else the subject.
+    pub fn id(&self) -> &str {
+        self.member.as_ref().unwrap_or(&self.subject)
+    }
+
+    pub fn keeps_page_open(&self) -> bool {
+        self.recovered_at.is_none() || self.is_flapping
     }
 }
 
 /// The highest page number of each kind and subject.
 ///
-/// Processes that start from the same numbers give an incident the same key, without talking to each other.
+/// Processes that start from the same numbers give a page the same key, without talking to each other.
 #[derive(Clone, Debug, Default)]
 pub struct PageNumbers(HashMap<(String, String), i32>);
 
@@ -121,7 +153,7 @@ impl PageNumbers {
     }
 }
 
-/// The first page has the key that earlier releases used for every incident of the kind and subject.
+/// The first page has the key that earlier releases used for every page of the kind and subject.
 fn dedup_key(kind: &str, subject: &str, number: i32) -> String {
     let mut key = format!("surehook:{kind}:{subject}");
     if key.chars().count() > KEY_CHARS_MAX {

@@ -44,12 +44,12 @@ impl Scopes {
     }
 
     /// Whether the subject is a watch or a repository.
-    pub fn is_part_of_storage(&self, subject: &str) -> bool {
+    fn is_part_of_storage(&self, subject: &str) -> bool {
         self.of(subject).and_then(|found| found.storage_id).is_some_and(|id| Some(id) != subject_id(subject))
     }
 
     /// Whether the subject of a problem of this kind depends on `other`, the subject of an installation-wide problem.
-    pub(super) fn depends_on(&self, kind: Kind, subject: &str, other: &str) -> bool {
+    pub fn depends_on(&self, kind: Kind, subject: &str, other: &str) -> bool {
         // The database, the outbox and a machine have no id, and everything may depend on them.
         let Some(other_id) = subject_id(other) else { return true };
         // The subject of a failing self-check is already the storage, if the step depends on one.

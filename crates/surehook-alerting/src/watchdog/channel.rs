@@ -1,12 +1,13 @@
 //! Renders and sends the watchdog's messages to one receiver.
 
 use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use serde_json::json;
-use surehook_core::model::alert::{ALERT_EVENT, Alert};
-use surehook_core::model::problem::page::PageMessage;
-use surehook_core::model::problem::{Cause, DATABASE_SUBJECT};
+use surehook_capture::payload::alert::{self, Origin, PagerDutyEvent};
+use surehook_capture::routing::preview;
+use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::problem::{Kind, Severity};
 use surehook_core::model::runbook;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::http::{Sender, Sent};
@@ -17,13 +18,12 @@ use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::retry::AttemptResponse;
 use surehook_outbox::model::target::PAGERDUTY;
 
-use super::incident::{Due, Message, SendOutcome};
-use super::recipient::Tracked;
-use super::{Condition, Counts};
-use crate::payload::alert::{self, Origin, Page};
-use crate::routing::preview;
+use super::Counts;
+use super::recipient::{Key, measured_key};
+use super::transmission::{SendOutcome, Transmission};
 
 /// The ways to reach one receiver: as the configured destination, as an alert endpoint, or both.
+#[derive(Default)]
 pub(super) struct Channel {
     pub(super) direct: Option<Direct>,
     pub(super) endpoint: Option<AlertEndpoint>,
@@ -36,6 +36,14 @@ pub(super) struct Context {
     /// Its node is the watchdog's name.
     pub(super) origin: Origin,
     pub(super) counts: Counts,
+    /// Zero except in tests.
+    pub(super) skipped: Duration,
+}
+
+impl Context {
+    pub(super) fn instant(&self) -> Instant {
+        Instant::now() + self.skipped
+    }
 }
 
 impl Channel {
@@ -53,75 +61,66 @@ impl Channel {
     }
 
     /// Makes one attempt if a message is due.
-    pub(super) async fn send(&self, context: &Context, tracked: &mut Tracked) {
-        let Some(due) = tracked.incident.due(Instant::now()) else { return };
-        if let Message::Trigger(details) = &due.message {
-            tracked.message.alert.details.clone_from(details);
+    pub(super) async fn send(&self, context: &Context, key: &Key, page: &mut Transmission) {
+        if !page.is_due(context.instant()) {
+            return;
         }
-        let Some(sent) = self.attempt(context, tracked, &due).await else { return };
+        let Some(sent) = self.attempt(context, key, page).await else { return };
         let outcome = match sent.answer {
             AttemptResponse::Status(200..=299, _) => SendOutcome::Accepted,
-            AttemptResponse::Status(409, _) if due.may_have_arrived => SendOutcome::Accepted,
+            AttemptResponse::Status(409, _) if page.attempts.may_have_arrived => SendOutcome::Accepted,
             AttemptResponse::Status(400, _) if self.is_pagerduty() => SendOutcome::Rejected,
             AttemptResponse::Status(409 | 429, wait) => SendOutcome::Failed { uncertain: false, wait },
             AttemptResponse::Status(_, wait) => SendOutcome::Failed { uncertain: true, wait },
             AttemptResponse::Silence { sent } => SendOutcome::Failed { uncertain: sent, wait: None },
             AttemptResponse::Unsendable => SendOutcome::Failed { uncertain: false, wait: None },
         };
-        tracked.incident.record(&due.message, outcome, Instant::now());
-        let kind = tracked.message.alert.kind.as_str();
-        let is_open = due.message != Message::Resolve;
+        page.record(outcome, context.instant());
+        let kind = page.message.alert.kind.as_str();
+        let is_open = page.is_open;
         let endpoint = self.endpoint.as_ref().map(|endpoint| endpoint.target.name.as_str());
-        if outcome == SendOutcome::Accepted {
-            context.counts.accepted.fetch_add(1, Ordering::Relaxed);
-            tracing::info!(kind, is_open, endpoint, "delivered a watchdog alert");
-        } else {
-            context.counts.failed.fetch_add(1, Ordering::Relaxed);
-            let error = sent.error.unwrap_or_default();
-            if outcome == SendOutcome::Rejected {
+        let count = if outcome == SendOutcome::Accepted { &context.counts.accepted } else { &context.counts.failed };
+        count.fetch_add(1, Ordering::Relaxed);
+        let error = sent.error.unwrap_or_default();
+        match outcome {
+            SendOutcome::Accepted => tracing::info!(kind, is_open, endpoint, "delivered a watchdog alert"),
+            SendOutcome::Rejected => {
                 tracing::error!(
                     kind,
                     endpoint,
                     error,
                     "PagerDuty rejected the watchdog's event; check the routing key"
                 );
-            } else {
+            }
+            SendOutcome::Failed { .. } => {
                 tracing::warn!(kind, is_open, endpoint, error, "cannot deliver a watchdog alert; retrying");
             }
         }
     }
 
-    async fn attempt(&self, context: &Context, tracked: &Tracked, due: &Due) -> Option<Sent> {
-        let PageMessage { alert, cause, .. } = &tracked.message;
+    async fn attempt(&self, context: &Context, key: &Key, page: &Transmission) -> Option<Sent> {
         let Context { sender, origin, .. } = context;
         let now = context.clock.now();
-        let condition = Condition::ALL.into_iter().find(|own| alert.subject.is_empty() && own.as_str() == alert.kind);
-        if let (Some(to), Some(condition)) = (&self.direct, condition) {
-            let body = render_condition(condition, *cause, due, self.is_pagerduty(), context);
+        let message_id = page.attempts.message_id;
+        let (kind, ..) = *key;
+        if *key == measured_key(kind) {
+            let body = render_measured(kind, page, self.is_pagerduty(), context);
             let endpoint = self.endpoint.as_ref().map(|endpoint| &endpoint.target);
-            return Some(send_direct_as(sender, to, endpoint, due.message_id, body, now).await);
+            return Some(send_direct_as(sender, self.direct.as_ref()?, endpoint, message_id, body, now).await);
         }
-        let alert = Alert {
-            subject: if condition.is_some() { DATABASE_SUBJECT.into() } else { alert.subject.clone() },
-            details: if alert.details.is_empty() { "resolved".into() } else { alert.details.clone() },
-            resolved_at: (due.message == Message::Resolve).then(|| context.clock.at(due.began)),
-            ..alert.clone()
-        };
-        let aggregate_id = alert.aggregate_id();
-        let message = match condition {
-            Some(_) => PageMessage { cause: *cause, ..PageMessage::new(alert, tracked.number) },
-            None => PageMessage { alert, ..tracked.message.clone() },
-        };
+        let mut message = page.message.clone();
+        message.alert.resolved_at = (!page.is_open).then_some(now);
+        let aggregate_id = message.alert.aggregate_id();
         let bodies = alert::render(&message, origin);
         let Some(AlertEndpoint { target, subscription, .. }) = &self.endpoint else {
             let body = if self.is_pagerduty() { bodies.pagerduty } else { bodies.native };
-            return Some(sender.send_direct(self.direct.as_ref()?, due.message_id, body, now).await);
+            return Some(sender.send_direct(self.direct.as_ref()?, message_id, body, now).await);
         };
         let webhook = preview::alert(subscription, bodies);
         let delivery = Delivery {
             seq: 1,
-            delivery_id: due.message_id,
-            event_id: due.message_id,
+            delivery_id: message_id,
+            event_id: message_id,
             event_type: ALERT_EVENT.into(),
             aggregate_name: aggregate_id.clone(),
             aggregate_id,
@@ -135,49 +134,52 @@ impl Channel {
     }
 }
 
-/// The message about one of the watchdog's own conditions, for the configured destination.
-fn render_condition(condition: Condition, cause: Cause, due: &Due, is_pagerduty: bool, context: &Context) -> Vec<u8> {
+/// The message about a problem that the watchdog has measured, for the configured destination.
+fn render_measured(kind: Kind, page: &Transmission, is_pagerduty: bool, context: &Context) -> Vec<u8> {
     let Origin { node: name, runbook_url, .. } = &context.origin;
-    let kind = condition.as_str();
-    let severity = condition.severity().as_str();
+    // Delivery has stopped, so none of these is only a warning.
+    let severity = if kind.severity() == Some(Severity::Critical) { Severity::Critical } else { Severity::Error };
+    let advice = match kind {
+        // The usual advice names an endpoint, which is unknown here.
+        Kind::OldestPending => vec!["Find the cause: surehook doctor".into()],
+        _ => kind.advice(""),
+    };
+    let kind = kind.name();
     let dedup_key = format!("surehook:watchdog:{kind}:{name}");
     let link = runbook::link_to(runbook_url, kind);
-    let advice = condition.advice();
-    let cause = alert::cause_code(cause);
-    let began = context.clock.at(due.began).to_string();
-    let body = match (&due.message, is_pagerduty) {
-        (Message::Resolve, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
-        (Message::Trigger(details), true) => Page {
+    let cause = alert::cause_code(page.message.cause);
+    let details = page.message.alert.details.as_str();
+    let began = context.clock.at(page.timer.since.filter(|_| page.is_open).unwrap_or_else(Instant::now)).to_string();
+    let body = match (page.is_open, is_pagerduty) {
+        (false, true) => json!({ "event_action": "resolve", "dedup_key": dedup_key }),
+        (true, true) => PagerDutyEvent {
             dedup_key: &dedup_key,
             summary: details,
             source: name,
-            severity,
+            severity: severity.as_str(),
             timestamp: &began,
             class: kind,
             details: json!({ "what to do": advice.join("\n"), "runbook": link, "cause": cause, "told by": "watchdog" }),
             link: (!runbook_url.is_empty()).then_some(&link),
         }
         .trigger(),
-        (message, false) => {
-            let is_resolved = *message == Message::Resolve;
-            json!({
-                "event_type": ALERT_EVENT,
-                "alert_id": due.message_id,
-                "state": if is_resolved { "resolved" } else { "open" },
-                "kind": kind,
-                "subject": name,
-                "name": name,
-                "severity": severity,
-                "details": match message { Message::Trigger(details) => details, Message::Resolve => "resolved" },
-                "cause": cause,
-                "what_to_do": advice,
-                "runbook": link,
-                "dedup_key": dedup_key,
-                "opened_at": (!is_resolved).then_some(&began),
-                "resolved_at": is_resolved.then_some(&began),
-                "told_by": "watchdog",
-            })
-        }
+        (is_open, false) => json!({
+            "event_type": ALERT_EVENT,
+            "alert_id": page.attempts.message_id,
+            "state": if is_open { "open" } else { "resolved" },
+            "kind": kind,
+            "subject": name,
+            "name": name,
+            "severity": severity.as_str(),
+            "details": if is_open { details } else { "resolved" },
+            "cause": cause,
+            "what_to_do": advice,
+            "runbook": link,
+            "dedup_key": dedup_key,
+            "opened_at": is_open.then_some(&began),
+            "resolved_at": (!is_open).then_some(&began),
+            "told_by": "watchdog",
+        }),
     };
     body.to_string().into_bytes()
 }

@@ -3,6 +3,9 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+pub use surehook_capture::payload::alert::RenderedAlert;
+use surehook_capture::payload::subject::subject_of;
+use surehook_capture::routing::EventRouter;
 pub use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::alert::Alert;
 use surehook_core::model::problem::page::PageMessage;
@@ -13,11 +16,9 @@ use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
 use surehook_store::alert_changes::{self, Scope};
 use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_monitors, alert_pages, alerts};
+use surehook_store::{alert_monitors, alerts};
 
-use super::{affected, members};
-pub use crate::payload::alert::RenderedAlert;
-use crate::routing::EventRouter;
+use crate::{members, pages};
 
 /// The kinds that [`watch`] opens and resolves. The others are opened where they are detected.
 const WATCHED: [Kind; 6] = [
@@ -84,7 +85,7 @@ pub(super) async fn check(
     if alert_monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
-    surehook_outbox::internal::mark_outdated_letters(&transaction, crate::payload::subject::subject_of).await?;
+    surehook_outbox::internal::mark_outdated_letters(&transaction, subject_of).await?;
     let [pending_max, lost_max] =
         [settings.oldest_pending_s, settings.worker_stuck_s].map(u64::from).map(Duration::from_secs);
     let found = alerts::outbox_problems(&transaction, pending_max, lost_max).await?.into_iter();
@@ -92,10 +93,9 @@ pub(super) async fn check(
         let problem = Problem::new(Kind::parse(&found.kind)?, found.subject, found.name, found.details);
         Some(Problem { is_tentative: found.is_recovering, ..problem })
     }));
-    affected::name_deliveries(&transaction, &mut problems).await?;
     members::add(&transaction, &mut problems, pending_max).await?;
     for problem in alert_changes::unrecovered_endpoints(&transaction).await? {
-        if !problems.iter().any(|other| other.kind == problem.kind && other.subject == problem.subject) {
+        if !problems.iter().any(|other| other.has_key_of(&problem)) {
             problems.push(Problem { is_tentative: true, ..problem });
         }
     }
@@ -106,12 +106,16 @@ pub(super) async fn check(
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
     alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
-    let due = alert_pages::take_due(&transaction, &settings.mute).await?;
-    if !due.is_empty() {
+    let due = pages::update(&transaction, &settings.mute).await?;
+    // Each of these locks lanes in order, so one transaction must not do both.
+    let told = if due.is_empty() {
+        pages::replay_lost(&transaction).await?
+    } else {
         enqueue(&transaction, &due, render).await?;
-    }
+        due.len()
+    };
     transaction.commit().await?;
-    Ok(Watched { told: due.len() })
+    Ok(Watched { told })
 }
 
 /// Reads the watchdog's measurements.

@@ -1,4 +1,4 @@
-//! Remembers the watchdog's open incidents across restarts, so that each is triggered once and then resolved.
+//! Remembers the watchdog's open pages across restarts, so that each is triggered once and then resolved.
 //!
 //! A marker is an empty file in the data directory, because a full disk usually still has room for one.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 
+use surehook_core::model::problem::Kind;
 use url::form_urlencoded;
 use uuid::Uuid;
 
@@ -14,7 +15,7 @@ use super::recipient::Key;
 
 const PREFIX: &str = "watchdog.";
 
-/// A recipient and one of its incidents.
+/// A recipient and one of its pages.
 pub(super) type Marker = (Uuid, Key);
 
 #[derive(Clone, Debug)]
@@ -40,6 +41,10 @@ impl Markers {
         markers
     }
 
+    pub(super) fn of(&self, recipient: Uuid) -> Vec<Key> {
+        self.current.iter().filter(|(id, _)| *id == recipient).map(|(_, key)| key.clone()).collect()
+    }
+
     /// Creates and removes files to match `wanted`.
     pub(super) async fn save(&mut self, wanted: BTreeSet<Marker>) {
         let Some(directory) = self.directory.as_ref().filter(|_| wanted != self.current) else { return };
@@ -59,9 +64,9 @@ impl Markers {
 
     fn file_name(&self, (recipient, (kind, subject, number)): &Marker) -> String {
         let recipient = recipient.simple().to_string();
-        let pairs = [(self.process.as_str(), recipient.as_str()), (kind.as_str(), subject.as_str())];
+        let pairs = [(self.process.as_str(), recipient.as_str()), (kind.name(), subject.as_str())];
         let name = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
-        // The markers of earlier releases have no number, and their incidents have the key of the first page.
+        // The markers of earlier releases have no number, and stand for the first page.
         if *number == 1 { format!("{PREFIX}{name}") } else { format!("{PREFIX}{name}&n={number}") }
     }
 
@@ -70,6 +75,6 @@ impl Markers {
         let (_, recipient) = pairs.next().filter(|(process, _)| *process == self.process)?;
         let (kind, subject) = pairs.next()?;
         let number = pairs.next().map_or(Some(1), |(_, number)| number.parse().ok())?;
-        Some((recipient.parse().ok()?, (kind, subject, number)))
+        Some((recipient.parse().ok()?, (Kind::parse(&kind)?, subject, number)))
     }
 }

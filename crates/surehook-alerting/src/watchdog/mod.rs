@@ -5,12 +5,13 @@
 //! It cannot report the loss of its own process or host. The heartbeat and the Prometheus rules cover that.
 
 mod channel;
-mod incident;
-mod known;
 mod local;
 mod markers;
 mod recipient;
+mod situation;
 mod task;
+mod timer;
+mod transmission;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -18,10 +19,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use surehook_capture::payload::alert::Origin;
 use surehook_core::config::file::Config;
 use surehook_core::files::Space;
-use surehook_core::model::problem::{Cause, Kind, LocalProblems};
-use surehook_core::model::runbook::{self, Severity};
+use surehook_core::model::problem::{Cause, Kind, LocalProblems, Problem};
+use surehook_core::model::runbook;
 pub use surehook_core::telemetry::metrics::Counts;
 use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
@@ -35,15 +37,15 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use self::channel::{Channel, Context};
-use self::incident::Reading;
-use self::known::Stored;
 use self::markers::{Marker, Markers};
-use self::recipient::{Key, Recipient, Situation, key_of};
-use self::task::WatchdogTask;
-use super::loops::LoopHealth;
-use super::members::in_parentheses;
-use super::monitor::{self, Vitals};
-use crate::payload::alert::Origin;
+use self::recipient::{Key, Recipient, blank_message, key_of, measured_key};
+use self::situation::{Situation, Stored};
+pub use self::task::WatchdogTask;
+use self::transmission::{Remote, Transmission};
+use crate::loops::LoopHealth;
+use crate::members::in_parentheses;
+use crate::monitor::{self, Vitals};
+use crate::planner::HISTORY;
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 /// A check that takes this long has outlasted its timeouts, so the process was suspended and the result says nothing.
@@ -54,6 +56,8 @@ const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Identifies the configured destination among the recipients.
 const CONFIGURED: Uuid = Uuid::nil();
+/// The kinds that the watchdog detects itself.
+const MEASURED_KINDS: [Kind; 4] = [Kind::DatabaseAway, Kind::WorkersAway, Kind::WorkerStuck, Kind::OldestPending];
 
 /// A watchdog that is ready to run.
 #[derive(Clone)]
@@ -76,50 +80,7 @@ pub enum Role {
     Worker,
 }
 
-/// The conditions that the watchdog detects itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Condition {
-    DatabaseUnavailable,
-    WorkersAway,
-    WorkerStuck,
-    OldestPending,
-}
-
-impl Condition {
-    const ALL: [Self; 4] = [Self::DatabaseUnavailable, Self::WorkersAway, Self::WorkerStuck, Self::OldestPending];
-
-    fn kind(self) -> Option<Kind> {
-        match self {
-            Self::DatabaseUnavailable => None,
-            Self::WorkersAway => Some(Kind::WorkersAway),
-            Self::WorkerStuck => Some(Kind::WorkerStuck),
-            Self::OldestPending => Some(Kind::OldestPending),
-        }
-    }
-
-    fn as_str(self) -> &'static str {
-        self.kind().map_or(runbook::DATABASE_UNAVAILABLE, Kind::name)
-    }
-
-    /// At least that of the same kind sent through the outbox, because here delivery has stopped.
-    fn severity(self) -> Severity {
-        match self {
-            Self::DatabaseUnavailable | Self::WorkersAway => Severity::Critical,
-            Self::WorkerStuck | Self::OldestPending => Severity::Error,
-        }
-    }
-
-    fn advice(self) -> Vec<String> {
-        match self.kind() {
-            None => runbook::database_unavailable(),
-            // The usual advice names an endpoint, which is unknown here.
-            Some(Kind::OldestPending) => vec!["Find the cause: surehook doctor".into()],
-            Some(kind) => kind.advice(""),
-        }
-    }
-}
-
-/// The receivers and their incidents.
+/// The receivers and their pages.
 struct Outlet {
     context: Context,
     recipients: BTreeMap<Uuid, Recipient>,
@@ -143,18 +104,12 @@ impl Watchdog {
     }
 
     async fn check(&self, outlet: &mut Outlet, every: Duration) -> Situation {
-        let config = &self.config.watchdog;
-        let mut began = Instant::now();
+        let mut began = outlet.context.instant();
         let mut vitals = self.read_vitals().await;
-        if began.elapsed() > SUSPENDED_AFTER {
-            began = Instant::now();
+        if outlet.context.instant() - began > SUSPENDED_AFTER {
+            began = outlet.context.instant();
             vitals = self.read_vitals().await;
         }
-        let stuck_after = Duration::from_secs(config.worker_stuck_s);
-        let stuck: Vec<String> = (self.loops.liveness.ages().iter())
-            .filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name) && age.age >= stuck_after)
-            .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
-            .collect();
         if let Ok(vitals) = &vitals {
             outlet.context.clock.set(vitals.now);
             match tokio::time::timeout(CHECK_TIMEOUT, self.refresh(outlet)).await {
@@ -165,39 +120,35 @@ impl Watchdog {
         }
         let now = outlet.context.clock.now();
         let stored = outlet.stored.clone().unwrap_or_default();
-        let known = known::merge(&stored.problems, self.problems.all(), &self.config.alerts.mute, now);
-        // The other conditions already include a duration. A second check filters out momentary readings.
-        let long = Duration::from_secs(config.database_away_s);
-        let short = every / 2;
-        let is_stopped = vitals.as_ref().is_ok_and(|vitals| vitals.is_work_without_workers || !stuck.is_empty());
+        let mut local = self.problems.all();
+        local.retain(|problem| !problem.is_tentative && problem.kind.severity().is_some());
+        let known = situation::merge(&stored.problems, &local, &self.config.alerts.mute, now);
+        let mut measured = self.measure(&outlet.context.origin.node, &vitals);
+        let is_stopped = vitals.is_ok() && measured.iter().any(|problem| problem.kind != Kind::OldestPending);
+        if outlet.continuity == Continuity::CatchingUp {
+            measured.iter_mut().filter(|problem| problem.kind != Kind::WorkerStuck).for_each(Problem::excuse_delay);
+        }
         let is_impaired = vitals.is_err()
             || self.loops.is_alerting_impaired()
             || !self.loops.liveness.failures().is_empty()
-            || known.iter().any(|known| matches!(known.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
-        let name = &outlet.context.origin.node;
-        let conditions = Condition::ALL.map(|condition| {
-            let hold = if condition == Condition::DatabaseUnavailable { long } else { short };
-            let is_delay = matches!(condition, Condition::WorkersAway | Condition::OldestPending);
-            match self.evaluate(condition, name, &vitals, &stuck) {
-                Reading::Failing(_) if is_delay && outlet.continuity == Continuity::CatchingUp => {
-                    (condition, Reading::Unknown, hold)
-                }
-                reading => (condition, reading, hold),
-            }
-        });
+            || known.iter().any(|open| matches!(open.problem.kind, Kind::DatabaseUnwritable | Kind::WorkerStuck));
+        let outage_hold = Duration::from_secs(self.config.watchdog.database_away_s);
+        let confirmation_hold = every / 2;
         let alerting_delay = Duration::from_secs(self.config.alerts.every_s.max(1)).saturating_mul(2) + every;
         // A failing self-check has already lasted, and its cause may stop the outbox too.
-        let graces = [(is_stopped, short), (is_impaired, long), (self.loops.self_check.is_failing(), alerting_delay)];
+        let is_failing = self.loops.self_check.is_failing();
+        let graces = [(is_stopped, confirmation_hold), (is_impaired, outage_hold), (is_failing, alerting_delay)];
         Situation {
-            conditions: conditions.into(),
+            measured,
+            local,
             known,
             stored,
-            outbox_grace: graces.into_iter().filter_map(|(applies, grace)| applies.then_some(grace)).min(),
             is_database_reachable: vitals.is_ok(),
-            database_cause: vitals.as_ref().err().map(|error| error.cause).unwrap_or_default(),
+            outbox_grace: graces.into_iter().filter_map(|(applies, grace)| applies.then_some(grace)).min(),
+            outage_hold,
+            confirmation_hold,
             alerting_delay,
-            began,
-            ended: Instant::now(),
+            check: began..outlet.context.instant(),
             now,
         }
     }
@@ -226,7 +177,7 @@ impl Watchdog {
         // A page that opens during these reads must not be missing while its number is already taken.
         let numbers = alert_pages::numbers(&session).await?;
         let problems = alert_changes::list_open(&session).await?;
-        let pages = alert_pages::list_recent(&session).await?;
+        let pages = alert_pages::list_recent(&session, HISTORY).await?;
         let local = self.problems.all();
         let all = problems.iter().map(|open| &open.problem).chain(&local);
         let subjects = Vec::from_iter(all.map(|problem| problem.subject.as_str()));
@@ -262,74 +213,59 @@ impl Watchdog {
         Ok(())
     }
 
-    fn evaluate(
-        &self,
-        condition: Condition,
-        name: &str,
-        vitals: &Result<Vitals, Unreadable>,
-        stuck: &[String],
-    ) -> Reading {
+    fn measure(&self, name: &str, vitals: &Result<Vitals, Unreadable>) -> Vec<Problem> {
         let config = &self.config.watchdog;
-        match (condition, vitals) {
-            (Condition::DatabaseUnavailable, Ok(_)) => Reading::Healthy,
-            (Condition::DatabaseUnavailable, Err(Unreadable { reason, .. })) => {
+        let problem = |kind, details: &str| Problem::new(kind, "", "", details);
+        let vitals = match vitals {
+            Ok(vitals) => vitals,
+            Err(Unreadable { reason, cause }) => {
                 let after = config.database_away_s;
-                Reading::Failing(format!(
-                    "{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait"
-                ))
+                let details = format!("{name}: {reason}, for more than {after} s; pushes are refused, deliveries wait");
+                // The other kinds cannot be measured, so their pages neither open nor resolve.
+                let of_kind = |kind| Problem { is_tentative: kind != Kind::DatabaseAway, ..problem(kind, &details) };
+                return MEASURED_KINDS.map(|kind| of_kind(kind).with_cause(*cause)).into();
             }
-            // A loop that waits for the database is not stalled.
-            (_, Err(_)) => Reading::Unknown,
-            (Condition::WorkerStuck, Ok(_)) if stuck.is_empty() => Reading::Healthy,
-            (Condition::WorkerStuck, Ok(_)) => {
-                Reading::Failing(format!("{name}: this process is stalled: no progress in {}", stuck.join(", ")))
-            }
-            (Condition::WorkersAway, Ok(vitals)) if vitals.is_work_without_workers => {
-                Reading::Failing("deliveries are due, and no worker has been alive for 30 seconds".into())
-            }
-            (Condition::OldestPending, Ok(vitals))
-                if vitals.oldest_pending_age_s >= f64::from(config.oldest_pending_s) =>
-            {
-                let minutes = vitals.oldest_pending_age_s / 60.0;
-                Reading::Failing(format!(
-                    "the oldest of {} pending deliveries has waited for {minutes:.0} minutes",
-                    vitals.pending
-                ))
-            }
-            (Condition::WorkersAway | Condition::OldestPending, Ok(_)) => Reading::Healthy,
+        };
+        let mut problems = Vec::new();
+        if vitals.is_work_without_workers {
+            let details = "deliveries are due, and no worker has been alive for 30 seconds";
+            problems.push(problem(Kind::WorkersAway, details));
         }
+        let stuck: Vec<String> = (self.loops.liveness.ages().iter())
+            .filter(|age| runbook::FREQUENT_LOOPS.contains(&age.name) && age.age.as_secs() >= config.worker_stuck_s)
+            .map(|age| format!("{} for {} s", age.name, age.age.as_secs()))
+            .collect();
+        if !stuck.is_empty() {
+            let details = format!("{name}: this process is stalled: no progress in {}", stuck.join(", "));
+            problems.push(problem(Kind::WorkerStuck, &details));
+        }
+        if vitals.oldest_pending_age_s >= f64::from(config.oldest_pending_s) {
+            let (pending, minutes) = (vitals.pending, vitals.oldest_pending_age_s / 60.0);
+            let details = format!("the oldest of {pending} pending deliveries has waited for {minutes:.0} minutes");
+            problems.push(problem(Kind::OldestPending, &details));
+        }
+        problems
     }
 }
 
 /// Sends `database_away` for a process that cannot start, unless an earlier attempt has. The next start resolves it.
 pub async fn report_failed_start(config: &Config, role: Role, to: Direct, cause: Cause) {
-    let mut outlet = Outlet::open(config, role, Some(to), Counts::default()).await;
-    let condition = Condition::DatabaseUnavailable;
-    let began = Instant::now();
-    let note = format!("{}{}", in_parentheses(cause), full_disk_note(config).await);
-    let name = &outlet.context.origin.node;
-    let reading = Reading::Failing(format!("{name}: surehook {role} cannot start: it cannot use the database{note}"));
-    let situation = Situation {
-        conditions: vec![(condition, reading, Duration::ZERO)],
-        known: Vec::new(),
-        stored: Arc::default(),
-        outbox_grace: None,
-        is_database_reachable: false,
-        database_cause: cause,
-        alerting_delay: Duration::ZERO,
-        began,
-        ended: began,
-        now: outlet.context.clock.now(),
-    };
-    let Some(mut recipient) = outlet.recipients.remove(&CONFIGURED) else { return };
-    recipient.observe(&situation);
-    let (channel, outgoing) = recipient.outgoing();
-    for tracked in outgoing.filter(|tracked| tracked.message.alert.kind == condition.as_str()) {
-        channel.send(&outlet.context, tracked).await;
+    let Outlet { context, mut markers, .. } = Outlet::open(config, role, None, Counts::default()).await;
+    let key = measured_key(Kind::DatabaseAway);
+    let mut wanted = markers.current.clone();
+    if !wanted.insert((CONFIGURED, key.clone())) {
+        return;
     }
-    let mut wanted = outlet.markers.current.clone();
-    wanted.extend(recipient.acknowledged().map(|key| (CONFIGURED, key)));
-    outlet.markers.save(wanted).await;
+    let note = format!("{}{}", in_parentheses(cause), full_disk_note(config).await);
+    let name = &context.origin.node;
+    let mut page = Transmission::new(blank_message(&key, context.clock.now()), Remote::Resolved);
+    page.message.alert.details = format!("{name}: surehook {role} cannot start: it cannot use the database{note}");
+    page.message.cause = cause;
+    page.observe(true, &(Instant::now()..Instant::now()));
+    Channel { direct: Some(to), endpoint: None }.send(&context, &key, &mut page).await;
+    if page.is_acknowledged {
+        markers.save(wanted).await;
+    }
 }
 
 impl Outlet {
@@ -342,22 +278,14 @@ impl Outlet {
         let clock = DatabaseClock::default();
         #[expect(clippy::disallowed_methods, reason = "signatures need a time before the database has responded")]
         clock.set(Timestamp::now());
-        let context =
-            Context { sender: Sender::new(), clock, origin: Origin { node, runbook_url, public_url }, counts };
-        let mut outlet =
-            Self { context, recipients: BTreeMap::new(), markers, stored: None, continuity: Continuity::Steady };
+        let mut recipients = BTreeMap::new();
         if to.is_some() {
-            outlet.recipient(CONFIGURED).channel.direct = to;
+            let channel = Channel { direct: to, endpoint: None };
+            recipients.insert(CONFIGURED, Recipient::new(channel, markers.of(CONFIGURED), clock.now()));
         }
-        outlet
-    }
-
-    fn recipient(&mut self, id: Uuid) -> &mut Recipient {
-        self.recipients.entry(id).or_insert_with(|| {
-            let inherited = self.markers.current.iter().filter(|(recipient, _)| *recipient == id);
-            let inherited = inherited.map(|(_, key)| key.clone()).collect();
-            Recipient::new(Channel { direct: None, endpoint: None }, inherited, self.context.clock.now())
-        })
+        let origin = Origin { node, runbook_url, public_url };
+        let context = Context { sender: Sender::new(), clock, origin, counts, skipped: Duration::ZERO };
+        Self { context, recipients, markers, stored: None, continuity: Continuity::Steady }
     }
 
     fn update(&mut self, stored: Arc<Stored>, endpoints: Vec<AlertEndpoint>) {
@@ -368,7 +296,9 @@ impl Outlet {
         for mut endpoint in endpoints {
             let to = self.recipients.get(&CONFIGURED).and_then(|recipient| recipient.channel.direct.as_ref());
             let is_configured = to.is_some_and(|to| Channel::is_same(to, &endpoint));
-            let recipient = self.recipient(if is_configured { CONFIGURED } else { endpoint.target.endpoint_id });
+            let id = if is_configured { CONFIGURED } else { endpoint.target.endpoint_id };
+            let new = || Recipient::new(Channel::default(), self.markers.of(id), self.context.clock.now());
+            let recipient = self.recipients.entry(id).or_insert_with(new);
             recipient.record_enqueued(&enqueued, endpoint.has_pending);
             endpoint.target.timeout = endpoint.target.timeout.min(SEND_TIMEOUT);
             recipient.channel.endpoint = Some(endpoint);
@@ -384,9 +314,8 @@ impl Outlet {
     async fn send(&mut self) {
         let mut sends = Vec::new();
         for recipient in self.recipients.values_mut() {
-            let (channel, outgoing) = recipient.outgoing();
-            for tracked in outgoing {
-                sends.push(channel.send(&self.context, tracked));
+            for (key, page) in &mut recipient.transmissions {
+                sends.push(recipient.channel.send(&self.context, key, page));
             }
         }
         futures_util::future::join_all(sends).await;

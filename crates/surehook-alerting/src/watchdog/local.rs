@@ -7,8 +7,10 @@ use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Membe
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::{capacity, repositories};
 
-use super::recipient::Situation;
-use crate::alerting::loops::LoopHealth;
+use super::situation::Situation;
+use super::timer::FailureTimer;
+use crate::loops::LoopHealth;
+use crate::planner;
 
 /// The source of the problem that [`check_writable`] finds.
 const WRITE_PROBE: &str = "watchdog";
@@ -19,10 +21,10 @@ const RECOVERY: Duration = Duration::from_secs(20);
 pub(super) struct LocalState {
     /// The loops that were faulty lately, by name.
     faulty: BTreeMap<String, LoopFault>,
-    /// The previous check found a problem that makes every push fail.
-    had_push_cause: bool,
-    /// The repositories whose files were inaccessible at the previous check.
-    inaccessible: HashSet<String>,
+    /// The subjects whose failed pushes another problem explained at the previous check.
+    explained_pushes: HashSet<String>,
+    outage: FailureTimer,
+    was_outage: bool,
     /// The latest check at which the database was unavailable, unwritable or blocked.
     database_failed_at: Option<Instant>,
 }
@@ -34,59 +36,42 @@ struct LoopFault {
 }
 
 impl LocalState {
-    /// `is_outage` means that the database has been unavailable for long enough to be reported.
-    pub(super) fn update(
-        &mut self,
-        problems: &LocalProblems,
-        loops: &LoopHealth,
-        situation: &Situation,
-        is_outage: bool,
-    ) {
-        let is_unwritable = situation.known.iter().any(|known| known.kind == Kind::DatabaseUnwritable);
-        let has_push_cause = is_outage
-            || situation.known.iter().any(|known| {
-                known.kind.covers_other_subjects()
-                    && Kind::PushesFailing.explained_by().contains(&known.kind)
-                    && !situation.stored.scopes.is_part_of_storage(&known.open.problem.subject)
-                    && !is_partial(&known.open.problem)
-            });
-        // Stored after the repair, it would be a second alert for the same cause. The next failure reports it again.
-        let was_repaired = std::mem::replace(&mut self.had_push_cause, has_push_cause) && !has_push_cause;
-        if is_outage || is_unwritable || was_repaired {
-            for problem in problems.reported().iter().filter(|problem| problem.kind == Kind::PushesFailing) {
-                problems.clear(problem.kind, &problem.subject);
-            }
+    pub(super) fn update(&mut self, problems: &LocalProblems, loops: &LoopHealth, situation: &Situation) {
+        self.outage.hold = situation.outage_hold;
+        let is_outage = self.outage.observe(!situation.is_database_reachable, &situation.check);
+        if is_outage != std::mem::replace(&mut self.was_outage, is_outage) {
+            tracing::warn!(is_available = !is_outage, "the availability of the database changed");
         }
-        self.drop_repaired_repositories(problems, situation);
+        let is_unwritable = situation.known_of(Kind::DatabaseUnwritable).next().is_some();
+        self.drop_repaired_pushes(problems, situation, is_outage || is_unwritable);
         let process = surehook_core::config::process_name();
-        let is_stuck =
-            situation.known.iter().any(|known| known.kind == Kind::WorkerStuck && known.open.problem.name == process);
+        let is_stuck = situation.known_of(Kind::WorkerStuck).any(|problem| problem.name == process);
         // Loops wait for a lock or a stalled commit too. Their alert could be stored only after the repair.
-        let is_blocked = situation
-            .known
-            .iter()
-            .any(|known| known.kind == Kind::SelfCheckFailing && known.open.problem.subject == DATABASE_SUBJECT);
+        let is_blocked = situation.known_of(Kind::SelfCheckFailing).any(|problem| problem.subject == DATABASE_SUBJECT);
         if is_outage || is_unwritable || is_blocked {
-            self.database_failed_at = Some(situation.ended);
+            self.database_failed_at = Some(situation.check.end);
         }
-        let is_recovering = self.database_failed_at.is_some_and(|at| situation.ended - at < RECOVERY);
+        let is_recovering = self.database_failed_at.is_some_and(|at| situation.check.end - at < RECOVERY);
         let is_explained = !situation.is_database_reachable || is_recovering || is_stuck;
         if is_explained {
             loops.runner.excuse_failures();
         }
         let faults = if is_explained { Vec::new() } else { loops.faults_by_loop() };
         self.faulty.retain(|_, _| !is_explained);
-        self.report_loops(problems, faults, situation.ended, situation.alerting_delay);
+        self.report_loops(problems, faults, situation.check.end, situation.alerting_delay);
     }
 
-    /// Drops the failed pushes of each repository whose own files have become accessible.
-    fn drop_repaired_repositories(&mut self, problems: &LocalProblems, situation: &Situation) {
-        let files = situation.known.iter().filter(|known| known.kind == Kind::FilesInaccessible);
-        let current = files.flat_map(|known| &known.open.problem.members).map(|member| member.id.clone()).collect();
-        for repaired in self.inaccessible.difference(&current) {
-            problems.clear(Kind::PushesFailing, repaired);
+    /// Only the next push would show that the cause of a failed one is repaired, so the failure ends with its cause. If
+    /// that is the database, it ends at once, because its alert would be stored only after the repair.
+    fn drop_repaired_pushes(&mut self, problems: &LocalProblems, situation: &Situation, is_database_failing: bool) {
+        let explained = planner::explained_subjects(situation.facts(&situation.known), Kind::PushesFailing);
+        for Problem { kind, subject, .. } in problems.reported() {
+            let is_repaired = self.explained_pushes.contains(&subject) && !explained.contains(&subject);
+            if kind == Kind::PushesFailing && (is_repaired || is_database_failing) {
+                problems.clear(kind, &subject);
+            }
         }
-        self.inaccessible = current;
+        self.explained_pushes = explained;
     }
 
     /// A loop that is restarted is only faulty at times, so both opening and resolving take `hold`.
@@ -111,11 +96,6 @@ impl LocalState {
             tracing::error!(details, "a background loop is not making progress");
         }
     }
-}
-
-/// Whether the problem concerns only some repositories, or only the public URL.
-fn is_partial(problem: &Problem) -> bool {
-    matches!(problem.kind, Kind::FilesInaccessible | Kind::SelfCheckFailing) && !problem.members.is_empty()
 }
 
 /// Tests writes while anything fails, so that an unwritable database is known as early as its effects.

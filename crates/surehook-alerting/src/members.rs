@@ -5,13 +5,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::internal::stuck::{self, FailureGroup, StuckEvent, Undelivered};
+use surehook_core::model::problem::{Cause, Kind, Listing, Member, Problem};
+use surehook_outbox::internal::failures::{self, FailureGroup, Undelivered};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::alert_changes;
 use uuid::Uuid;
 
-use super::affected::{NAME_CHARS_MAX, describe};
+use crate::delivery_text::{NAME_CHARS_MAX, describe};
 
 /// Shorter failures are left to the retries.
 pub const FAILING_MAX_S: f64 = 60.0;
@@ -35,13 +35,32 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
             Kind::EndpointGone => problem.cause = latest_cause(pending).or(GONE),
             Kind::CircuitOpen => problem.cause = circuit_cause(pending, earlier),
             Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
-            Kind::DeadLetters => problem.members = dead_letters(problem, dead),
-            Kind::EndpointFailing => problem.members = failing(problem, pending),
-            Kind::OldestPending => problem.members = overdue(problem, pending, earlier, pending_max),
+            Kind::DeadLetters => list(problem, dead_letters(problem, dead), dead),
+            Kind::EndpointFailing => list(problem, failing(problem, pending), pending),
+            Kind::OldestPending => list(problem, overdue(problem, pending, earlier, pending_max), pending),
             _ => {}
+        }
+        if let Some((label, group)) = example(problem.kind, pending, dead) {
+            problem.details += &format!("; {label} is {}", latest_delivery(group));
         }
     }
     Ok(())
+}
+
+/// The delivery that shows a problem best.
+fn example<'a>(
+    kind: Kind,
+    pending: &'a [FailureGroup],
+    dead: &'a [FailureGroup],
+) -> Option<(&'a str, &'a FailureGroup)> {
+    let by_age = |one: &&FailureGroup, other: &&FailureGroup| one.age_s.total_cmp(&other.age_s);
+    let failing = pending.iter().filter(|group| group.cause.is_some());
+    match kind {
+        Kind::DeadLetters => Some(("that dead letter", dead.iter().find(|group| !group.is_replaying)?)),
+        Kind::EndpointFailing | Kind::CircuitOpen => Some(("the oldest failing delivery", failing.max_by(by_age)?)),
+        Kind::OldestPending => Some(("the oldest delivery", pending.iter().max_by(by_age)?)),
+        _ => None,
+    }
 }
 
 /// The groups of the endpoints that have a problem of these kinds, by subject.
@@ -54,7 +73,7 @@ async fn read(
     let of_kinds = problems.iter().filter(|problem| kinds.contains(&problem.kind));
     let ids: BTreeSet<Uuid> = of_kinds.filter_map(|problem| problem.subject.parse().ok()).collect();
     let mut by_subject: HashMap<String, Vec<FailureGroup>> = HashMap::new();
-    for group in stuck::groups(client, &Vec::from_iter(ids), which).await? {
+    for group in failures::groups(client, &Vec::from_iter(ids), which).await? {
         by_subject.entry(group.endpoint_id.to_string()).or_default().push(group);
     }
     Ok(by_subject)
@@ -89,7 +108,7 @@ fn dead_letters(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
         let state = format!("endpoint {} has {letters} ({reason}){cause}; the latest is", problem.name);
         Member { is_tentative: group.is_replaying, ..member(group, &state) }
     };
-    with_unlisted(problem, groups, groups.iter().map(of_group).collect())
+    groups.iter().map(of_group).collect()
 }
 
 fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
@@ -98,10 +117,23 @@ fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
             Cause::Http(status) => format!("responds with HTTP {status}"),
             other => format!("fails without an HTTP response{}", in_parentheses(other)),
         };
-        let state = format!("endpoint {} {failure}; the failing delivery is", problem.name);
-        Member { is_tentative: group.failing_s < FAILING_MAX_S, ..member(group, &state) }
+        let state = match group.deliveries {
+            1 => format!("endpoint {} {failure}; the failing delivery is", problem.name),
+            count => format!("endpoint {} {failure}; the latest of {count} failing deliveries is", problem.name),
+        };
+        Member { is_tentative: !has_lasted(group, groups), ..member(group, &state) }
     };
-    with_unlisted(problem, groups, groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect())
+    groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect()
+}
+
+/// A receiver can respond with 404 or 500 while it is redeployed, and be back long before the next attempt. Such a
+/// failure counts only up to the endpoint's latest attempt that had it.
+fn has_lasted(group: &FailureGroup, groups: &[FailureGroup]) -> bool {
+    if !matches!(cause(group).class(), Cause::Http(404 | 500..=599)) {
+        return group.failing_s >= FAILING_MAX_S;
+    }
+    let attempts = groups.iter().filter(|other| other.cause == group.cause).filter_map(|other| other.tried_at);
+    attempts.max().is_some_and(|at| at.duration_since(group.first_failed_at).as_secs_f64() >= FAILING_MAX_S)
 }
 
 /// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog, unless its
@@ -129,27 +161,31 @@ fn overdue(
     if is_outside_groups || !of_endpoint.is_empty() {
         members.push(Member::new(&problem.subject, &problem.name));
     }
-    with_unlisted(problem, groups, members)
+    members
 }
 
 /// A problem without a failing delivery is ending, and a sample can miss members that an earlier one had.
-fn with_unlisted(problem: &Problem, groups: &[FailureGroup], mut members: Vec<Member>) -> Vec<Member> {
+fn list(problem: &mut Problem, members: Vec<Member>, groups: &[FailureGroup]) {
     if members.is_empty() || groups.iter().any(|group| group.is_partial) {
-        members.insert(0, Member::unlisted(&problem.subject));
+        problem.listing = Listing::Partial;
+    } else if members.iter().all(|member| member.is_tentative) {
+        problem.is_tentative = true;
     }
-    members
+    problem.members = members;
+}
+
+fn latest_delivery(group: &FailureGroup) -> String {
+    describe(&group.event_type, &group.aggregate_name, group.payload_start.as_deref())
 }
 
 /// `state` is followed by the group's latest delivery.
 fn member(group: &FailureGroup, state: &str) -> Member {
-    let FailureGroup { endpoint_id, event_type, aggregate_name, payload_start, .. } = group.clone();
-    let is_repository = group.source.strip_prefix("type:") != Some(event_type.as_str());
-    let name = if is_repository {
+    let FailureGroup { event_type, aggregate_name, is_repository, .. } = group;
+    let name = if *is_repository {
         format!("{aggregate_name:.NAME_CHARS_MAX$}")
     } else {
         format!("events of type {event_type}")
     };
-    let delivery = describe(&StuckEvent { endpoint_id, event_type, aggregate_name, payload_start });
     let later = match (is_repository, group.has_later) {
         (true, true) => "later pushes are waiting",
         (true, false) => "no later push is waiting",
@@ -160,7 +196,10 @@ fn member(group: &FailureGroup, state: &str) -> Member {
         cause: cause(group),
         failed_at: Some(group.failed_at),
         worked_at: group.worked_at,
-        details: Some(format!("{state} {delivery}; {later}")),
+        refs: group.ref_class.as_deref().and_then(|class| class.parse().ok()),
+        failures: if group.cause.is_some() { group.deliveries.unsigned_abs() } else { 0 },
+        is_cause_changing: group.is_cause_changing,
+        details: Some(format!("{state} {}; {later}", latest_delivery(group))),
         ..Member::new(&group.source, name)
     }
 }
@@ -186,7 +225,7 @@ mod tests {
         let problem = Problem::new(Kind::OldestPending, "id", "ci", "");
         let pending_max = Duration::from_mins(15);
         let earlier = Problem { members: vec![Member::new("repository", "api")], ..problem.clone() };
-        assert_eq!(overdue(&problem, &[], Some(&earlier), pending_max), [Member::unlisted("id")]);
+        assert_eq!(overdue(&problem, &[], Some(&earlier), pending_max), []);
         assert_eq!(overdue(&problem, &[], None, pending_max), [Member::new("id", "ci")]);
     }
 

@@ -1,16 +1,23 @@
-//! Alerting. The [`monitor`] sends alerts through the outbox, on their own lanes; the [`watchdog`] sends them directly.
+//! A check finds a *problem*, which is stored as an *alert* and sent in one or more *pages*. The [`monitor`] sends pages
+//! through the outbox, the [`watchdog`] sends them directly, and one planner decides for both.
+//!
+//! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
+#![cfg_attr(not(test), warn(unused_crate_dependencies))]
+#![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
-pub mod affected;
+mod delivery_text;
 pub mod heartbeat;
 pub mod loops;
 pub mod members;
 pub mod monitor;
+mod pages;
+mod planner;
 pub mod watchdog;
 
 use std::time::Duration;
 
+use surehook_capture::payload::alert::{Origin, render};
 use surehook_core::config::file::AlertsConfig;
-pub use surehook_core::model::runbook;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnStall, OnStop, PeriodicTask, TaskSpec, run_unsupervised,
 };
@@ -20,7 +27,6 @@ use surehook_store::outages;
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;
-use crate::payload::alert::{Origin, render};
 
 /// Runs the monitor until stopped. `node` identifies this process in alerts.
 pub async fn run(

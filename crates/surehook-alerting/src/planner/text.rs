@@ -4,34 +4,34 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 
 use jiff::Timestamp;
+use surehook_core::model::alert::Alert;
+use surehook_core::model::problem::MEMBERS_MAX;
+use surehook_core::model::problem::page::PageMessage;
 use uuid::Uuid;
 
-use super::trouble::Trouble;
-use crate::model::alert::Alert;
-use crate::model::problem::MEMBERS_MAX;
-use crate::model::problem::page::PageMessage;
+use super::failing::FailingMember;
 
 /// A list in the text takes at most this much, so that chat messages and PagerDuty's summary show the end of the text.
 const NAMES_BYTES_MAX: usize = 300;
 
-/// The trouble whose details the page shows: the latest failure of the oldest problem.
-pub(super) fn lead<'a, 'b>(group: &[&'a Trouble<'b>]) -> Option<&'a Trouble<'b>> {
-    let certain = group.iter().copied().filter(|trouble| !trouble.is_tentative);
-    certain.min_by_key(|trouble| (trouble.open.opened_at, Reverse(trouble.failed_at())))
+/// The member whose details the page shows: in the oldest problem, the latest failure of the most important refs.
+pub(super) fn lead<'a, 'b>(group: &[&'a FailingMember<'b>]) -> Option<&'a FailingMember<'b>> {
+    let certain = group.iter().copied().filter(|failing| !failing.member.is_tentative);
+    certain.min_by_key(|failing| (failing.open.opened_at, Reverse((failing.member.refs, failing.failed_at()))))
 }
 
 pub(super) fn message(
     page_id: Uuid,
     number: i32,
-    lead: &Trouble<'_>,
-    group: &[&Trouble<'_>],
+    lead: &FailingMember<'_>,
+    group: &[&FailingMember<'_>],
     now: Timestamp,
 ) -> PageMessage {
     let problem = &lead.open.problem;
-    let members = names(group.iter().map(|trouble| trouble.member_name()));
-    let subjects = names(group.iter().map(|trouble| trouble.open.problem.name.as_str()));
-    let mut details = lead.member.and_then(|member| member.details.as_ref()).unwrap_or(&problem.details).clone();
-    if let Some(cause) = lead.cause.describe().filter(|cause| !details.contains(cause.as_str())) {
+    let members = names(group.iter().map(|failing| failing.member.name.as_str()));
+    let subjects = names(group.iter().map(|failing| failing.open.problem.name.as_str()));
+    let mut details = lead.member.details.as_ref().unwrap_or(&problem.details).clone();
+    if let Some(cause) = lead.member.cause.describe().filter(|cause| !details.contains(cause.as_str())) {
         details += &format!("; cause: {cause}");
     }
     let text = details.clone();
@@ -51,7 +51,7 @@ pub(super) fn message(
     };
     let listed = |names: BTreeSet<&str>| Vec::from_iter(names.into_iter().take(MEMBERS_MAX).map(str::to_owned));
     PageMessage {
-        cause: lead.cause,
+        cause: lead.member.cause,
         members: listed(members),
         subjects: listed(subjects),
         ..PageMessage::new(alert, number)

@@ -1,44 +1,13 @@
 //! Names a delivery in the alerts about an endpoint, which usually serves many repositories.
 
 use serde::Deserialize;
+use surehook_capture::payload::relayed::Relayed;
 use surehook_core::model::event::EVENT_TYPE;
-use surehook_core::model::problem::{Kind, Problem};
-use surehook_outbox::internal::stuck::{self, Stuck, StuckEvent};
-use surehook_outbox::{DatabaseError, Sql};
-use uuid::Uuid;
-
-use crate::payload::relayed::Relayed;
 
 pub(super) const NAME_CHARS_MAX: usize = 200;
-/// A read has the start of one payload for each, and an outage can affect any number of them.
-const ENDPOINTS_PER_READ: usize = 100;
-
-/// Ends the details of each problem about failing or waiting deliveries with the delivery that shows it best.
-pub async fn name_deliveries(client: &impl Sql, problems: &mut [Problem]) -> Result<(), DatabaseError> {
-    for (kind, which, label) in [
-        (Kind::DeadLetters, Stuck::LatestDeadLetter, "that dead letter is"),
-        (Kind::EndpointFailing, Stuck::OldestFailing, "the oldest failing delivery is"),
-        (Kind::CircuitOpen, Stuck::OldestFailing, "the oldest failing delivery is"),
-        (Kind::OldestPending, Stuck::OldestPending, "the oldest delivery is"),
-    ] {
-        let of_kind = problems.iter().filter(|problem| problem.kind == kind);
-        let endpoint_ids: Vec<Uuid> = of_kind.filter_map(|problem| problem.subject.parse().ok()).collect();
-        for endpoint_ids in endpoint_ids.chunks(ENDPOINTS_PER_READ) {
-            for event in stuck::events(client, endpoint_ids, which).await? {
-                let subject = event.endpoint_id.to_string();
-                for problem in problems.iter_mut().filter(|problem| problem.kind == kind && problem.subject == subject)
-                {
-                    problem.details += &format!("; {label} {}", describe(&event));
-                }
-            }
-        }
-    }
-    Ok(())
-}
 
 /// The aggregate of an application's event may identify a person, so only its type is named.
-pub(super) fn describe(event: &StuckEvent) -> String {
-    let StuckEvent { event_type, aggregate_name, .. } = event;
+pub(super) fn describe(event_type: &str, aggregate_name: &str, payload_start: Option<&[u8]>) -> String {
     let repository = format!("{aggregate_name:.NAME_CHARS_MAX$}");
     if let Some(name) = Relayed::name_in(event_type) {
         return format!("the {name} event of {repository}");
@@ -46,7 +15,7 @@ pub(super) fn describe(event: &StuckEvent) -> String {
     if event_type != EVENT_TYPE {
         return format!("an event of type {event_type}");
     }
-    match event.payload_start.as_deref().and_then(RefUpdate::read) {
+    match payload_start.and_then(RefUpdate::read) {
         Some(RefUpdate { name, deleted: true }) => format!("the deletion of {name:.NAME_CHARS_MAX$} in {repository}"),
         Some(RefUpdate { name, deleted: false }) => format!("the push to {name:.NAME_CHARS_MAX$} in {repository}"),
         None => format!("a push to {repository}"),
@@ -85,13 +54,7 @@ mod tests {
             ("surehook.relay.gitea.pull_request.pull_request_sync", None, "the pull_request event of acme/app"),
             ("OrderPlaced", Some("{}"), "an event of type OrderPlaced"),
         ] {
-            let event = StuckEvent {
-                endpoint_id: Uuid::nil(),
-                event_type: event_type.into(),
-                aggregate_name: "acme/app".into(),
-                payload_start: payload.map(|text| text.as_bytes().to_vec()),
-            };
-            assert_eq!(describe(&event), expected);
+            assert_eq!(describe(event_type, "acme/app", payload.map(str::as_bytes)), expected);
         }
     }
 }

@@ -1,33 +1,38 @@
 //! The watchdog's task: checks the process, and sends the messages that are due.
 
 use std::convert::Infallible;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 
 use super::local::LocalState;
 use super::{FLUSH_TIMEOUT, Outlet, Watchdog};
 
-pub(super) struct WatchdogTask {
+pub struct WatchdogTask {
     watchdog: Watchdog,
     every: Duration,
     /// Opened by the first iteration.
     outlet: Option<Outlet>,
     local: LocalState,
-    unreachable_since: Option<Instant>,
-    was_outage: bool,
 }
 
 impl WatchdogTask {
-    pub(super) fn new(watchdog: Watchdog) -> Self {
+    pub fn new(watchdog: Watchdog) -> Self {
         let every = Duration::from_secs(watchdog.config.watchdog.every_s.max(1));
-        let local = LocalState::default();
-        Self { watchdog, every, outlet: None, local, unreachable_since: None, was_outage: false }
+        Self { watchdog, every, outlet: None, local: LocalState::default() }
+    }
+
+    /// Lets a test skip time after the first iteration. The test must also move the database's clock.
+    pub fn pass_time(&mut self, time: Duration) {
+        if let Some(Outlet { context, .. }) = &mut self.outlet {
+            context.skipped += time;
+            context.clock.set(context.clock.now() + time);
+        }
     }
 }
 
 impl PeriodicTask for WatchdogTask {
-    /// A failed check is a finding, and a failed message is retried by its incident.
+    /// A failed check is a problem to report, and a failed message is retried.
     type Error = Infallible;
 
     /// Every call in an iteration has a timeout of seconds, so the default stall limit only catches bugs.
@@ -45,18 +50,7 @@ impl PeriodicTask for WatchdogTask {
             }
         };
         let situation = watchdog.check(outlet, self.every).await;
-        if situation.is_database_reachable {
-            self.unreachable_since = None;
-        } else {
-            self.unreachable_since.get_or_insert(situation.began);
-        }
-        let outage_after = Duration::from_secs(watchdog.config.watchdog.database_away_s);
-        let is_outage = self.unreachable_since.is_some_and(|since| situation.ended - since >= outage_after);
-        if is_outage != self.was_outage {
-            tracing::warn!(is_available = !is_outage, "the availability of the database changed");
-        }
-        self.was_outage = is_outage;
-        self.local.update(&watchdog.problems, &watchdog.loops, &situation, is_outage);
+        self.local.update(&watchdog.problems, &watchdog.loops, &situation);
         for recipient in outlet.recipients.values_mut() {
             recipient.observe(&situation);
         }
@@ -64,7 +58,7 @@ impl PeriodicTask for WatchdogTask {
         Ok(NextRun::AfterInterval)
     }
 
-    /// Makes one last attempt to send. The next process resolves the incidents that stay open.
+    /// Makes one last attempt to send. The next process resolves the pages that stay open.
     async fn finish(&mut self) {
         if let Some(outlet) = &mut self.outlet {
             let _ = tokio::time::timeout(FLUSH_TIMEOUT, outlet.send()).await;
