@@ -22,7 +22,7 @@ const NOBODY: u32 = 65534;
 
 /// A directory that PostgreSQL's account can traverse, and a path in it that does not exist yet.
 fn temporary_path(name: &str) -> (tempfile::TempDir, PathBuf) {
-    let directory = tempfile::tempdir().unwrap();
+    let directory = surehook_testkit::memory_directory();
     std::fs::set_permissions(directory.path(), std::fs::Permissions::from_mode(0o711)).unwrap();
     let data = directory.path().join(name);
     (directory, data)

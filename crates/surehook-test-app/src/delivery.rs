@@ -13,8 +13,9 @@ use crate::{TestApp, request, view};
 /// The secret of an endpoint whose settings have no other.
 pub const SECRET: &str = "s3cret";
 
-/// A capture wakes the worker. It finds other work by polling, which saves the listener's connection.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A capture or a wait for an SQL condition wakes the worker. It finds other work by polling, which saves the listener's
+/// connection. Each poll costs several queries for as long as the test lasts.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl TestApp {
     /// Adds an endpoint that may have a loopback address, and returns its view. `options` has the API's settings, and

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use surehook_app::repositories::lifecycle;
 use surehook_app::{AppError, forges};
-use surehook_testkit::forge::{Dialect, MockForge};
+use surehook_testkit::forge::{Dialect, MockForge, TOKEN};
 
 use crate::{TestApp, TestListener, request, view};
 
@@ -57,11 +57,23 @@ impl ForgeSite {
 
     /// Adds a connection. `settings` overrides the API's request for a connection `acme` to the organization `acme`.
     pub async fn try_connect(&self, settings: Value) -> Result<Value, AppError> {
+        self.test.add_forge(&self.mock, self.connection(settings)).await
+    }
+
+    /// Like [`Self::connect`], but leaves the first fetches pending. They are the most expensive part of a set-up.
+    pub async fn connect_without_fetching(&self, settings: Value) -> Value {
+        let mut add = self.connection(settings);
+        add["url"] = self.mock.url().into();
+        add["token"] = TOKEN.into();
+        view(Box::pin(forges::add(&self.test.app, request(add))).await.expect("the connection is added").value)
+    }
+
+    fn connection(&self, settings: Value) -> Value {
         let mut add = json!({ "name": "acme", "kind": self.dialect.name(), "org": "acme" });
         for (key, value) in settings.as_object().expect("the settings are an object") {
             add[key] = value.clone();
         }
-        self.test.add_forge(&self.mock, add).await
+        add
     }
 
     /// Like [`Self::try_connect`], but must succeed.

@@ -62,13 +62,13 @@ impl TestApp {
         Timings::parse(surehook_testkit::TIMINGS).expect("valid timings").install();
         let test_database = migrated_database().await;
         let database = Database::connect(test_database.url(), "test", CONNECTIONS_MAX).expect("a valid URL");
-        let data = tempfile::tempdir().expect("a data directory");
+        let data = surehook_testkit::memory_directory();
         let storage = Storage::open(data.path(), &database).await.expect("the storage opens");
         Self {
             app: App::new(database.clone()).with_storage(storage.clone()),
             database,
             sql: test_database.client().await,
-            git: Sandbox::new(),
+            git: Sandbox::in_memory(),
             storage,
             wake: Wake::default(),
             router: Router::new(),
@@ -100,6 +100,11 @@ impl TestApp {
     /// Waits until an SQL condition is true.
     pub async fn until(&self, condition: &str) {
         let sql = format!("SELECT count(*) WHERE {condition}");
+        if self.count(&sql).await == 1 {
+            return;
+        }
+        // Otherwise the worker would find work that was added with SQL only at its next poll.
+        self.wake.wake();
         let met = try_eventually(DEADLINE, async || (self.count(&sql).await == 1).then_some(())).await;
         assert!(met.is_some(), "this condition did not come true: {condition}");
     }

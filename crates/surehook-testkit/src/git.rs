@@ -40,7 +40,15 @@ impl Default for Sandbox {
 impl Sandbox {
     /// A fresh, empty home.
     pub fn new() -> Self {
-        let directory = tempfile::Builder::new().prefix("surehook-git-").tempdir().expect("a temporary folder");
+        Self::inside(tempfile::Builder::new().prefix("surehook-git-").tempdir().expect("a temporary folder"))
+    }
+
+    /// Like [`Self::new`], in a [`crate::memory_directory`].
+    pub fn in_memory() -> Self {
+        Self::inside(crate::memory_directory())
+    }
+
+    fn inside(directory: tempfile::TempDir) -> Self {
         std::fs::write(directory.path().join(".gitconfig"), SETTINGS).expect("git's settings");
         Self { directory, environment: Vec::new() }
     }

@@ -6,6 +6,7 @@ pub mod fault_proxy;
 pub mod forge;
 pub mod git;
 pub mod ledger;
+mod memory;
 pub mod pager;
 pub mod postgres;
 pub mod prerequisite;
@@ -17,5 +18,6 @@ mod server_thread;
 pub mod sshd;
 mod wait;
 
+pub use memory::memory_directory;
 pub use script::script;
 pub use wait::{DEADLINE, TIMINGS, eventually, try_eventually};

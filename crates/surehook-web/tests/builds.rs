@@ -11,7 +11,7 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 
 use crate::browser::Browser;
-use crate::problems::{assert_cleared, assert_reported, observed_app};
+use crate::problems::{assert_cleared, assert_reported, assert_shown_everywhere, observed_app};
 use crate::statuses::StatusClient;
 
 /// Creates a repository, and the endpoint `ci`, which expects `ci/*` within an hour.
@@ -256,6 +256,7 @@ async fn missing_builds_share_one_alert_until_each_is_reported_or_dismissed() {
         shas.push(push(&test, &checkout, branch, branch).await);
     }
     assert_eq!(check.states_after(2).await, "missing missing missing missing");
+    assert_shown_everywhere(&test, "build_missing", true).await;
     let alert = assert_reported(&test, "build_missing").await;
     let details = alert["details"].as_str().unwrap();
     for part in [&shas[3][..12], "3 other builds", "HTTP 202", "no job matched", "Likely causes"] {

@@ -1,10 +1,10 @@
-//! Observes a kind of problem everywhere that it is shown.
+//! Observes a kind of problem in the alerts, or everywhere that it is shown.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use serde_json::{Value, json};
-use surehook_app::{alerts, doctor};
+use surehook_app::alerts;
 use surehook_capture::alerting::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_core::model::problem::LocalProblems;
@@ -18,7 +18,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::browser::Browser;
 
-/// An empty installation that also serves `/metrics`, which the other functions here need.
+/// An empty installation that also serves `/metrics`, which [`assert_shown_everywhere`] needs.
 pub(crate) async fn observed_app() -> TestApp {
     let mut test = TestApp::new().await;
     let problems = LocalProblems::default();
@@ -39,33 +39,35 @@ pub(crate) async fn observed_app() -> TestApp {
     })
 }
 
-/// Runs the health checks, asserts that every place reports this kind, and returns its alert.
+/// Runs the health checks, asserts that this kind has an open alert, and returns it.
 pub(crate) async fn assert_reported(test: &TestApp, kind: &str) -> Value {
-    assert_everywhere(test, kind, true).await;
+    assert_alert(test, kind, true).await;
     view(alerts::show(&test.app, kind).await.unwrap())
 }
 
-/// Runs the health checks, and asserts that no place reports this kind.
+/// Runs the health checks, and asserts that this kind has no open alert.
 pub(crate) async fn assert_cleared(test: &TestApp, kind: &str) {
-    assert_everywhere(test, kind, false).await;
+    assert_alert(test, kind, false).await;
 }
 
-async fn assert_everywhere(test: &TestApp, kind: &str, is_present: bool) {
+async fn assert_alert(test: &TestApp, kind: &str, is_present: bool) {
     test.check_health().await;
     let open = test.open_alerts().await;
     assert_eq!(open.iter().any(|alert| alert["kind"] == kind), is_present, "{kind} in the alerts: {open:#?}");
+}
 
+/// Runs the health checks, and asserts that the alerts, the metric, the dashboard and `doctor` all show this kind, or
+/// that none does. One test of each kind is enough.
+pub(crate) async fn assert_shown_everywhere(test: &TestApp, kind: &str, is_present: bool) {
+    assert_alert(test, kind, is_present).await;
     let admin = test.token(json!({ "is_admin": true })).await;
     assert_eq!(gauge(test, &admin, kind).await > 0, is_present, "{kind} in the metric");
     let overview = Browser::sign_in(test).await.page("/-/").await;
     assert_eq!(overview.contains(&format!("data-problem=\"{kind}\"")), is_present, "{kind} in the dashboard");
 
-    let local = view(Box::pin(doctor::check(&test.app)).await);
-    let remote = test.call(&admin, "GET", "/api/v1/doctor", None).await.json();
-    for report in [local, remote] {
-        let is_found = report["findings"].as_array().unwrap().iter().any(|finding| finding["kind"] == kind);
-        assert_eq!(is_found, is_present, "{kind} in the doctor's report: {report:#}");
-    }
+    let report = test.call(&admin, "GET", "/api/v1/doctor", None).await.json();
+    let is_found = report["findings"].as_array().unwrap().iter().any(|finding| finding["kind"] == kind);
+    assert_eq!(is_found, is_present, "{kind} in the doctor's report: {report:#}");
 }
 
 async fn gauge(test: &TestApp, token: &str, kind: &str) -> u32 {

@@ -62,7 +62,7 @@ impl World {
         })
         .await;
         let database = Database::connect(test_database.url(), "test", 8).unwrap();
-        let storage = tempfile::tempdir().unwrap();
+        let storage = surehook_testkit::memory_directory();
         let storage_id = read_or_create_id(storage.path()).unwrap();
         repositories::register_storage(&database, storage_id, "here", storage.path().as_os_str().as_encoded_bytes())
             .await
@@ -73,7 +73,7 @@ impl World {
             client: test_database.client().await,
             database,
             wakes,
-            git: Sandbox::new(),
+            git: Sandbox::in_memory(),
             storage,
             storage_id,
             _test_database: test_database,

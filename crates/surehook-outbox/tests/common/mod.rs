@@ -61,8 +61,7 @@ impl Outbox {
 
     /// An outbox that other tests cannot disturb, and that is never pooled.
     pub async fn isolated() -> Self {
-        let test_database = postgres::isolated_database().await;
-        install(test_database.url()).await;
+        let test_database = postgres::isolated_database(async |url| install(url).await).await;
         let database = connect(&test_database, None, 8);
         let sql = test_database.client().await;
         Self { database, sql, wake: Wake::default(), test_database, pooler: None }

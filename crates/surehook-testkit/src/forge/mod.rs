@@ -158,7 +158,7 @@ impl MockForge {
         let state = Arc::new(Mutex::new(State {
             dialect,
             url: server.url(""),
-            directory: tempfile::Builder::new().prefix("surehook-forge-").tempdir().expect("a temporary directory"),
+            directory: crate::memory_directory(),
             token: TOKEN.into(),
             grant: TokenGrant::default(),
             app: None,

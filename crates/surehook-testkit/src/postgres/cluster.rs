@@ -15,13 +15,11 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{connect, try_connect};
+use crate::memory::memory_or_temp_directory;
 use crate::{DEADLINE, eventually, try_eventually, wait::simulate_delay};
 
 /// The delay between backends that resume after a pause.
 const BETWEEN_BACKENDS: Duration = Duration::from_millis(100);
-
-/// The free space required to use a memory file system.
-const FREE_BYTES_MIN: u64 = 1 << 30;
 
 /// Creates the data directory as `$3` says, from the source `$4`, reports the result, and removes everything once the
 /// test process closes its input. initdb always runs to completion: interrupting it leaks shared memory.
@@ -89,6 +87,16 @@ impl Cluster {
             .expect("the cluster is made");
         cluster.resume().await;
         cluster
+    }
+
+    /// Starts a copy of this cluster, which must be stopped.
+    pub(super) async fn start_copy(&self) -> Self {
+        let settings = self.settings.clone();
+        let origin = Origin::Copy(self.data());
+        let copied = tokio::task::spawn_blocking(move || Self::create(settings, origin)).await;
+        let copy = copied.expect("the cluster is copied");
+        copy.resume().await;
+        copy
     }
 
     fn create(settings: Settings, origin: Origin) -> Self {
@@ -358,16 +366,3 @@ pub(super) fn find_binaries() -> PathBuf {
 
 /// A directory on a real disk, where fsync has an effect.
 const ON_DISK: &str = "/var/tmp";
-
-/// Prefers a memory file system. The path is short, because a socket's path is limited to 107 bytes.
-pub(super) fn memory_or_temp_directory() -> PathBuf {
-    let memory = Path::new("/dev/shm");
-    match rustix::fs::statvfs(memory) {
-        Ok(room) if room.f_bavail * room.f_frsize >= FREE_BYTES_MIN && writable(memory) => memory.to_owned(),
-        _ => PathBuf::from("/tmp"),
-    }
-}
-
-fn writable(directory: &Path) -> bool {
-    rustix::fs::access(directory, rustix::fs::Access::WRITE_OK).is_ok()
-}

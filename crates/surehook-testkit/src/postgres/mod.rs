@@ -29,6 +29,7 @@ pub use template::shorten_partitions;
 use crate::{DEADLINE, try_eventually};
 
 static SHARED: OnceCell<Cluster> = OnceCell::const_new();
+static ISOLATED_TEMPLATE: OnceCell<Cluster> = OnceCell::const_new();
 static TEMPLATES: Mutex<Option<HashMap<String, Arc<OnceCell<()>>>>> = Mutex::new(None);
 static NEXT: AtomicU64 = AtomicU64::new(1);
 
@@ -73,15 +74,22 @@ pub async fn empty_database() -> TestDatabase {
     database("empty", async |_| ()).await
 }
 
-/// An empty database in a cluster of its own, for tests that count pages: open transactions and cache invalidations in other
+/// A database in a cluster of its own, for tests that count pages: open transactions and cache invalidations in other
 /// databases of a cluster change those counts.
-pub async fn isolated_database() -> TestDatabase {
-    let cluster = Cluster::start(Settings {
-        more: vec!["autovacuum=off".into(), "shared_buffers=128MB".into()],
-        ..Settings::default()
-    })
-    .await;
+///
+/// `prepare` runs once per process, and every call returns a copy of its result.
+pub async fn isolated_database(prepare: impl AsyncFnOnce(&str)) -> TestDatabase {
+    let template = ISOLATED_TEMPLATE.get_or_init(|| make_template_cluster(prepare)).await;
+    let cluster = template.start_copy().await;
     TestDatabase { url: cluster.url("postgres"), name: "postgres".into(), own_cluster: Some(cluster) }
+}
+
+async fn make_template_cluster(prepare: impl AsyncFnOnce(&str)) -> Cluster {
+    let more = vec!["autovacuum=off".into(), "shared_buffers=128MB".into()];
+    let cluster = Cluster::start(Settings { more, ..Settings::default() }).await;
+    prepare(&cluster.url("postgres")).await;
+    cluster.stop().await;
+    cluster
 }
 
 async fn make_template(cluster: &Cluster, admin: &Client, template: &str, prepare: impl AsyncFnOnce(&str)) {

@@ -6,8 +6,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
-use super::cluster::{Account, command, memory_or_temp_directory, unprivileged};
+use super::cluster::{Account, command, unprivileged};
 use super::{Cluster, try_connect};
+use crate::memory::memory_or_temp_directory;
 use crate::{DEADLINE, try_eventually};
 
 /// The usual locations of PgBouncer.

@@ -6,7 +6,7 @@ use surehook_testkit::forge::{Dialect, Fault, TOKEN};
 use surehook_testkit::receiver::MockResponse;
 
 use super::new_site;
-use crate::problems::{assert_cleared, assert_reported};
+use crate::problems::{assert_cleared, assert_reported, assert_shown_everywhere};
 
 #[tokio::test]
 async fn each_failure_of_a_connection_has_one_alert() {
@@ -25,13 +25,13 @@ async fn each_failure_of_a_connection_has_one_alert() {
 
     site.mock.set_token("renewed");
     test.run_scheduled_polls().await;
-    assert_reported(&site.test, "forge_rejected").await;
+    assert_shown_everywhere(test, "forge_rejected", true).await;
     site.mock.set_token(TOKEN);
     assert_eq!(test.call(&admin, "PATCH", "/api/v1/forges/acme", Some(&json!({ "token": TOKEN }))).await.status, 200);
     assert_cleared(test, "forge_rejected").await;
     site.mock.fail(Fault::Unavailable);
     test.run_scheduled_polls().await;
-    assert_reported(&site.test, "forge_unreachable").await;
+    assert_shown_everywhere(test, "forge_unreachable", true).await;
     site.mock.recover();
     site.sync().await;
     assert_cleared(test, "forge_unreachable").await;
@@ -44,7 +44,7 @@ async fn each_failure_of_a_connection_has_one_alert() {
     }
     test.run_scheduled_polls().await;
     assert_eq!(site.events().await, ["acme/.github created main"]);
-    assert_reported(&site.test, "forge_incomplete").await;
+    assert_shown_everywhere(test, "forge_incomplete", true).await;
     let all =
         "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details ~ 'acme/-invalid.*acme/taken.*acme/b '";
     assert_eq!(test.count(all).await, 1, "one alert for three repositories");
@@ -62,9 +62,9 @@ async fn each_failure_of_a_connection_has_one_alert() {
     for _ in 0..3 {
         site.mock.send_hook("push", "{}").await;
     }
-    assert_reported(&site.test, "forge_hooks_rejected").await;
+    assert_shown_everywhere(test, "forge_hooks_rejected", true).await;
     assert!(site.update(json!({ "rotate_hook_secret": true })).await["hook_secret"].is_string());
-    assert_cleared(test, "forge_hooks_rejected").await;
+    assert_shown_everywhere(test, "forge_hooks_rejected", false).await;
 }
 
 #[tokio::test]

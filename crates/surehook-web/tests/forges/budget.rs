@@ -9,7 +9,7 @@ use surehook_testkit::forge::{Dialect, Fault, TOKEN};
 use surehook_testkit::receiver::MockResponse;
 
 use super::new_site;
-use crate::problems::{assert_cleared, assert_reported};
+use crate::problems::{assert_cleared, assert_reported, assert_shown_everywhere};
 
 const STEP_S: u64 = 20;
 
@@ -221,7 +221,7 @@ async fn polls_that_wait_for_the_budget_are_overdue_only_after_an_hour() {
     let site = connected(Dialect::Gitlab, json!({})).await;
     let test = &site.test;
     test.execute("UPDATE remotes SET next_poll_at = now() - interval '30 minutes'").await;
-    assert_reported(test, "polls_overdue").await;
+    assert_shown_everywhere(test, "polls_overdue", true).await;
     test.execute("UPDATE forge_budgets SET spent_until = now() + interval '8 minutes'").await;
     test.run_due_polls().await;
     assert_cleared(test, "polls_overdue").await;

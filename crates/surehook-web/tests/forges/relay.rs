@@ -15,7 +15,7 @@ use surehook_testkit::forge::{Delivery, Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
 use super::new_site;
-use crate::problems::{assert_cleared, assert_reported};
+use crate::problems::{assert_cleared, assert_reported, assert_shown_everywhere};
 
 const RELAYED: &str = "SELECT count(*) FROM outbox_events WHERE event_type LIKE 'surehook.relay.%'";
 const HOUR_MS: i64 = 3_600_000;
@@ -386,7 +386,7 @@ async fn recovery_reports_what_it_cannot_recover() {
         site.recover().await;
         assert_eq!(site.redelivery_requests(), requests);
     }
-    assert_reported(&site.test, "recovery_failing").await;
+    assert_shown_everywhere(test, "recovery_failing", true).await;
     test.execute("UPDATE forge_hooks SET requested_at = requested_at - interval '2 minutes'").await;
     forge.set_clock_offset(SignedDuration::from_hours(4 * 24));
     site.recover().await;
@@ -396,7 +396,7 @@ async fn recovery_reports_what_it_cannot_recover() {
     test.execute("UPDATE forge_recovery SET gap_found_at = now() - interval '25 hours'").await;
     let lost =
         "SELECT count(*) FROM alerts WHERE resolved_at IS NULL AND details LIKE '%1 webhook did not arrive within%'";
-    test.check_health().await;
+    assert_shown_everywhere(test, "hooks_lost", true).await;
     assert_eq!(test.count(lost).await, 1);
     test.execute("UPDATE forge_hooks SET changed_at = now() - interval '25 hours'").await;
     assert_cleared(test, "hooks_lost").await;

@@ -173,7 +173,7 @@ impl Server {
     pub(crate) fn with(change: impl FnOnce(&mut GitHttpSettings)) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let _context = runtime.enter();
-        let directory = tempfile::Builder::new().prefix("surehook-server-").tempdir().unwrap();
+        let directory = surehook_testkit::memory_directory();
         let git = Git::new(GitSettings::default());
         let hosted = HostedRepositories::new(directory.path().to_owned(), git.clone());
         let (backend, mut settings) = (Arc::new(Backend::default()), GitHttpSettings::default());
