@@ -30,7 +30,7 @@ async fn each_feature_meets_its_condition() {
 
     test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "app", "expect_status": "ci" })).await;
     site.create("acme/app", &[]);
-    site.connect(json!({})).await;
+    site.connect_without_fetching(json!({})).await;
     test.execute(
         "INSERT INTO outbox_jobs (kind, state, endpoint_id, since, until, rate, items_total, ended_at)
          SELECT 'backfill', 'failed', endpoint_id, now(), now(), 1, 5, now() FROM endpoints;

@@ -155,7 +155,7 @@ async fn an_alert_that_opened_in_the_future_can_be_resolved() {
 async fn comparisons_and_status_reads_are_due_again() {
     let site = ForgeSite::new(TestApp::new().await, Dialect::Github).await;
     site.create("acme/app", &[]);
-    site.connect(json!({})).await;
+    site.connect_without_fetching(json!({})).await;
     let test = &site.test;
     let ahead = "now() + interval '40 minutes'";
     test.execute(&format!(
@@ -188,7 +188,7 @@ async fn comparisons_and_status_reads_are_due_again() {
 async fn no_wait_that_a_schedule_chooses_is_taken_for_a_wrong_clock() {
     let site = ForgeSite::new(TestApp::new().await, Dialect::Gitlab).await;
     site.mock.create("acme/app");
-    site.connect(json!({})).await;
+    site.connect_without_fetching(json!({})).await;
     let test = &site.test;
     test.execute("INSERT INTO forge_comparisons (connection_id) SELECT connection_id FROM forges").await;
     let failing = "failures = 1, failing_since = now(), problem = 'unreachable', last_error = 'limit'";

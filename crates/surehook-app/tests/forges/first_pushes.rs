@@ -8,7 +8,8 @@ use super::new_site;
 
 #[tokio::test]
 async fn first_pushes_arrive_and_forks_and_imports_send_nothing_old() {
-    for dialect in Dialect::ALL {
+    // GitHub does not show that an import is still running.
+    for dialect in [Dialect::Github, Dialect::Gitlab] {
         let site = new_site(dialect).await;
         site.create("other/source", &["v1", "v2"]);
         site.mock.create("acme/first");

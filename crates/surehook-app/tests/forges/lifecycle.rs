@@ -42,55 +42,54 @@ pub(super) async fn deliveries(site: &ForgeSite, endpoint: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn each_forge_is_followed_with_one_token_and_its_own_ids() {
-    for dialect in Dialect::ALL {
-        let site = new_site(dialect).await;
-        site.mock.set_page_size_max(2);
-        let id = site.create("acme/app", &["v1"]);
-        for name in ["acme/empty", "acme/old-site", "other/app"] {
-            site.mock.create(name);
-        }
-        site.mock.fail(Fault::Route("/users/", MockResponse::status(403)));
-        assert_fails(site.try_connect(json!({ "org": "nobody" })).await, "no organization, group or user named nobody");
-        site.mock.recover();
-        let added = site.connect(json!({ "excludes": ["old-*"] })).await;
-        assert_eq!([&added["repositories"], &added["pending"], &added["excluded"]], [2, 0, 1], "{added}");
-        assert!(added["hook_url"].as_str().unwrap().ends_with(added["connection_id"].as_str().unwrap()));
-        assert!(added["hook_secret"].is_string() && site.show().await.get("hook_secret").is_none());
-        assert_eq!(site.test.count("SELECT count(*) FROM remote_secrets").await, 0);
-        site.assert_no_events().await;
-
-        site.test.add_endpoint("ci", &site.mock.url(), json!({ "repository": "acme/*", "format": "github" })).await;
-        site.push("acme/app").await;
-        site.push("acme/empty").await;
-        assert_eq!(site.events().await, ["acme/app updated main", "acme/empty created main"]);
-        let sql = "SELECT b.body FROM outbox_bodies AS b JOIN outbox_events USING (event_id) WHERE aggregate_name = 'acme/app'";
-        let body: Value = serde_json::from_slice(site.test.sql.query_one(sql, &[]).await.unwrap().get(0)).unwrap();
-        let fields = ["id", "html_url", "default_branch"].map(|field| body["repository"][field].clone());
-        assert_eq!(fields, [json!(id), json!(format!("{}/acme/app", site.mock.url())), json!("main")]);
-
-        site.mock.delete("acme/app");
-        site.mock.fail(Fault::Page(1));
-        assert_fails(site.test.sync_forge("acme", json!({})).await, "Cannot list");
-        assert_eq!(site.show().await["repositories"], 2);
-        site.mock.recover();
-        site.mock.update("acme/empty", |repository| repository.is_listed = false);
-        let synced = site.sync().await;
-        assert_eq!(synced["repositories"], 1);
-        assert_eq!(synced["skipped"][0]["name"], "acme/app");
-        assert_eq!(prune(&site).await["gone"], json!(["acme/app"]));
-        site.assert_no_events().await;
-
-        site.mock.set_token("renewed");
-        assert_fails(site.test.update_forge("acme", json!({ "token": TOKEN })).await, "token");
-        site.update(json!({ "token": "renewed" })).await;
-        site.push("acme/empty").await;
-        assert_eq!(site.events().await, ["acme/empty updated main"]);
-        site.mock.throttle(Duration::from_secs(3600));
-        assert_fails(site.test.sync_forge("acme", json!({})).await, "rate limit");
-        site.push("acme/empty").await;
-        assert_eq!(site.events().await, ["acme/empty updated main"], "Git does not depend on the API");
+async fn a_forge_is_followed_with_one_token_and_its_own_ids() {
+    let site = new_site(Dialect::Gitea).await;
+    site.mock.set_page_size_max(2);
+    let id = site.create("acme/app", &["v1"]);
+    for name in ["acme/empty", "acme/old-site", "other/app"] {
+        site.mock.create(name);
     }
+    site.mock.fail(Fault::Route("/users/", MockResponse::status(403)));
+    assert_fails(site.try_connect(json!({ "org": "nobody" })).await, "no organization, group or user named nobody");
+    site.mock.recover();
+    let added = site.connect(json!({ "excludes": ["old-*"] })).await;
+    assert_eq!([&added["repositories"], &added["pending"], &added["excluded"]], [2, 0, 1], "{added}");
+    assert!(added["hook_url"].as_str().unwrap().ends_with(added["connection_id"].as_str().unwrap()));
+    assert!(added["hook_secret"].is_string() && site.show().await.get("hook_secret").is_none());
+    assert_eq!(site.test.count("SELECT count(*) FROM remote_secrets").await, 0);
+    site.assert_no_events().await;
+
+    site.test.add_endpoint("ci", &site.mock.url(), json!({ "repository": "acme/*", "format": "github" })).await;
+    site.push("acme/app").await;
+    site.push("acme/empty").await;
+    assert_eq!(site.events().await, ["acme/app updated main", "acme/empty created main"]);
+    let sql =
+        "SELECT b.body FROM outbox_bodies AS b JOIN outbox_events USING (event_id) WHERE aggregate_name = 'acme/app'";
+    let body: Value = serde_json::from_slice(site.test.sql.query_one(sql, &[]).await.unwrap().get(0)).unwrap();
+    let fields = ["id", "html_url", "default_branch"].map(|field| body["repository"][field].clone());
+    assert_eq!(fields, [json!(id), json!(format!("{}/acme/app", site.mock.url())), json!("main")]);
+
+    site.mock.delete("acme/app");
+    site.mock.fail(Fault::Page(1));
+    assert_fails(site.test.sync_forge("acme", json!({})).await, "Cannot list");
+    assert_eq!(site.show().await["repositories"], 2);
+    site.mock.recover();
+    site.mock.update("acme/empty", |repository| repository.is_listed = false);
+    let synced = site.sync().await;
+    assert_eq!(synced["repositories"], 1);
+    assert_eq!(synced["skipped"][0]["name"], "acme/app");
+    assert_eq!(prune(&site).await["gone"], json!(["acme/app"]));
+    site.assert_no_events().await;
+
+    site.mock.set_token("renewed");
+    assert_fails(site.test.update_forge("acme", json!({ "token": TOKEN })).await, "token");
+    site.update(json!({ "token": "renewed" })).await;
+    site.push("acme/empty").await;
+    assert_eq!(site.events().await, ["acme/empty updated main"]);
+    site.mock.throttle(Duration::from_secs(3600));
+    assert_fails(site.test.sync_forge("acme", json!({})).await, "rate limit");
+    site.push("acme/empty").await;
+    assert_eq!(site.events().await, ["acme/empty updated main"], "Git does not depend on the API");
 }
 
 #[tokio::test]

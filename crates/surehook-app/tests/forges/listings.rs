@@ -11,7 +11,8 @@ use super::new_site;
 #[tokio::test]
 async fn a_large_organization_is_listed_less_often() {
     let site = new_site(Dialect::Github).await;
-    for number in 0..1000 {
+    // Every 200 repositories add an interval.
+    for number in 0..201 {
         site.mock.create(&format!("acme/app-{number}"));
     }
     site.connect(json!({ "excludes": ["app-*"] })).await;

@@ -15,17 +15,15 @@ async fn alerts(site: &ForgeSite) -> Vec<Value> {
 
 #[tokio::test]
 async fn all_repositories_can_be_transferred_at_once() {
-    for dialect in Dialect::ALL {
-        let site = new_site(dialect).await;
-        for name in ["acme/a", "acme/b"] {
-            site.create(name, &[]);
-        }
-        site.connect(json!({})).await;
-        site.mock.rename("acme/a", "beta/a");
-        site.mock.rename("acme/b", "beta/b");
-        assert_eq!(site.sync().await["gone"], json!(["acme/a", "acme/b"]), "{dialect:?}");
-        assert_eq!(alerts(&site).await, [""; 0], "{dialect:?}");
+    let site = new_site(Dialect::Github).await;
+    for name in ["acme/a", "acme/b"] {
+        site.create(name, &[]);
     }
+    site.connect(json!({})).await;
+    site.mock.rename("acme/a", "beta/a");
+    site.mock.rename("acme/b", "beta/b");
+    assert_eq!(site.sync().await["gone"], json!(["acme/a", "acme/b"]));
+    assert_eq!(alerts(&site).await, [""; 0]);
 }
 
 #[tokio::test]

@@ -124,7 +124,7 @@ async fn a_manifest_names_the_repositories_of_a_forge_in_any_case() {
 async fn a_chosen_interval_survives_export_and_apply_even_if_it_is_a_minute() {
     const CHOSEN: &str = "SELECT count(*) FROM forge_budgets WHERE is_interval_chosen";
     let mut site = Site::new().await;
-    let forge = forge_with(&["acme/api"]).await;
+    let forge = forge_with(&[]).await;
     let automatic = connection(&mut site, &forge);
     let chosen = automatic.replace("allow_private = true", "allow_private = true\ninterval_s = 60");
     for (manifest, interval_s) in [(&chosen, Some(60)), (&automatic, None), (&chosen, Some(60))] {

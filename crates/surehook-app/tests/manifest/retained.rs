@@ -69,7 +69,7 @@ async fn settings(site: &Site) -> [Value; 3] {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_that_do_not_name_a_retained_setting_keep_it() {
-    let forge = forge_with(&["acme/app"]).await;
+    let forge = forge_with(&[]).await;
     let site = upgraded_site(&forge).await;
     for unchanged in [manifest(&forge, "", ""), site.export().await] {
         for options in [json!({ "offline": true }), json!({})] {
@@ -93,7 +93,7 @@ async fn changes_that_do_not_name_a_retained_setting_keep_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_manifest_opts_in_by_naming_the_defaults() {
-    let forge = forge_with(&["acme/app"]).await;
+    let forge = forge_with(&[]).await;
     let site = upgraded_site(&forge).await;
     let endpoint_keys = "expect_pull_requests = 'all'\ntemplate_safe = 'own-text'";
     site.apply(&manifest(&forge, endpoint_keys, "clone_url_from = 'forge'"), json!({})).await;
@@ -104,7 +104,7 @@ async fn a_manifest_opts_in_by_naming_the_defaults() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_an_upgrade_a_removed_key_returns_to_its_default() {
-    let forge = forge_with(&["acme/app"]).await;
+    let forge = forge_with(&[]).await;
     let endpoint_keys = "expect_pull_requests = 'none'\ntemplate_safe = 'none'";
     let site = site_with(&manifest(&forge, endpoint_keys, "clone_url_from = 'connection'")).await;
     assert_eq!(settings(&site).await, RETAINED);

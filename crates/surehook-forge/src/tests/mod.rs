@@ -144,6 +144,22 @@ async fn a_repository_keeps_its_id_and_shows_where_it_came_from() {
 }
 
 #[tokio::test]
+async fn a_listing_shows_a_push_and_a_repository_without_code() {
+    for dialect in Dialect::ALL {
+        let (forge, client) = start(dialect, &["acme/app"]).await;
+        let before = client.repositories().await.unwrap().remove(0);
+        forge.update("acme/app", |repository| {
+            repository.activity_at += SignedDuration::from_hours(2);
+            repository.has_code = false;
+        });
+        let after = client.repositories().await.unwrap().remove(0);
+        let elapsed = after.activity_at.unwrap().duration_since(before.activity_at.unwrap());
+        assert_eq!(elapsed, SignedDuration::from_hours(2), "{dialect:?}");
+        assert_eq!((before.has_code, after.has_code), (true, dialect == Dialect::Github), "{dialect:?}");
+    }
+}
+
+#[tokio::test]
 async fn an_unchanged_listing_is_free_and_still_notices_a_new_page() {
     for dialect in Dialect::ALL {
         let (forge, client) = start(dialect, &[]).await;

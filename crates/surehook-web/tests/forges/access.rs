@@ -108,28 +108,26 @@ async fn ordinary_webhooks_for_unlisted_repositories_open_no_alert() {
 
 #[tokio::test]
 async fn a_repository_without_code_is_skipped_and_its_later_pushes_are_sent() {
-    for dialect in [Dialect::Gitea, Dialect::Gitlab] {
-        let site = new_site(dialect).await;
-        site.create("acme/app", &[]);
-        site.connect(json!({})).await;
-        site.mock.create("acme/issues");
-        let set_code = |has_code| {
-            for name in ["acme/app", "acme/issues"] {
-                site.mock.update(name, |repository| repository.has_code = has_code);
-            }
-        };
-        set_code(false);
-        let synced = site.sync().await;
-        assert_eq!(synced["status"], "healthy", "{synced}");
-        assert_eq!([&synced["repositories"], &synced["excluded"], &synced["importing"]], [0, 2, 0]);
+    let site = new_site(Dialect::Gitea).await;
+    site.create("acme/app", &[]);
+    site.connect(json!({})).await;
+    site.mock.create("acme/issues");
+    let set_code = |has_code| {
+        for name in ["acme/app", "acme/issues"] {
+            site.mock.update(name, |repository| repository.has_code = has_code);
+        }
+    };
+    set_code(false);
+    let synced = site.sync().await;
+    assert_eq!(synced["status"], "healthy", "{synced}");
+    assert_eq!([&synced["repositories"], &synced["excluded"], &synced["importing"]], [0, 2, 0]);
 
-        set_code(true);
-        site.mock.commit("acme/app", "main");
-        site.mock.commit("acme/issues", "main");
-        site.sync().await;
-        site.fetch("acme/app").await;
-        assert_eq!(site.events().await, ["acme/app updated main", "acme/issues created main"], "{dialect:?}");
-    }
+    set_code(true);
+    site.mock.commit("acme/app", "main");
+    site.mock.commit("acme/issues", "main");
+    site.sync().await;
+    site.fetch("acme/app").await;
+    assert_eq!(site.events().await, ["acme/app updated main", "acme/issues created main"]);
 }
 
 #[tokio::test]

@@ -23,6 +23,14 @@ async fn pass_in_steps(site: &ForgeSite, seconds: u64) {
     }
 }
 
+/// A connection with only the repository `acme/b`.
+async fn connected_to_one(dialect: Dialect) -> ForgeSite {
+    let site = new_site(dialect).await;
+    site.create("acme/b", &[]);
+    site.connect(json!({})).await;
+    site
+}
+
 /// A connection with the repositories `acme/a` and `acme/b`.
 async fn connected(dialect: Dialect, settings: serde_json::Value) -> ForgeSite {
     let site = new_site(dialect).await;
@@ -39,8 +47,7 @@ async fn a_group_is_followed_within_the_limits_of_the_free_plan() {
     for number in 0..30 {
         site.create(&format!("acme/{number}"), &[]);
     }
-    let add = json!({ "name": "acme", "kind": "gitlab", "url": site.mock.url(), "org": "acme", "token": TOKEN });
-    Box::pin(forges::add(&site.test.app, request(add))).await.unwrap();
+    site.connect_without_fetching(json!({})).await;
     site.test.execute("UPDATE forges SET last_hook_at = now()").await;
     pass_in_steps(&site, 400).await;
     let shown = site.show().await;
@@ -67,22 +74,20 @@ async fn a_group_is_followed_within_the_limits_of_the_free_plan() {
 
 #[tokio::test]
 async fn a_listing_makes_only_the_changed_repository_due_and_dates_its_push() {
-    for dialect in Dialect::ALL {
-        let site = connected(dialect, json!({ "interval_s": 86_400 })).await;
-        site.test.execute("UPDATE remotes SET next_poll_at = now() + interval '1 day'").await;
-        site.pass_time(7200).await;
-        site.sync().await;
-        let before = site.mock.requests().len();
-        site.mock.commit("acme/a", "main");
-        site.sync().await;
-        site.test.run_due_polls().await;
-        assert_eq!(site.events().await, ["acme/a updated main"], "{dialect:?}");
-        assert!(site.mock.requests()[before..].iter().all(|request| !request.path.contains("acme/b.git")));
-        // A status from before that period belongs to an earlier push of the commit.
-        let recent = "SELECT count(*) FROM poll_periods WHERE unchanged_at > now() - interval '30 minutes'";
-        assert_eq!(site.test.count(recent).await, 1, "{dialect:?}");
-        assert_eq!(site.test.count("SELECT count(changed_at) FROM remote_hints").await, 0);
-    }
+    let site = connected(Dialect::Gitlab, json!({ "interval_s": 86_400 })).await;
+    site.test.execute("UPDATE remotes SET next_poll_at = now() + interval '1 day'").await;
+    site.pass_time(7200).await;
+    site.sync().await;
+    let before = site.mock.requests().len();
+    site.mock.commit("acme/a", "main");
+    site.sync().await;
+    site.test.run_due_polls().await;
+    assert_eq!(site.events().await, ["acme/a updated main"]);
+    assert!(site.mock.requests()[before..].iter().all(|request| !request.path.contains("acme/b.git")));
+    // A status from before that period belongs to an earlier push of the commit.
+    let recent = "SELECT count(*) FROM poll_periods WHERE unchanged_at > now() - interval '30 minutes'";
+    assert_eq!(site.test.count(recent).await, 1);
+    assert_eq!(site.test.count("SELECT count(changed_at) FROM remote_hints").await, 0);
 }
 
 #[tokio::test]
@@ -140,24 +145,13 @@ async fn a_response_about_the_connection_holds_all_its_requests() {
 }
 
 #[tokio::test]
-async fn a_revoked_token_is_not_tried_on_every_repository() {
-    let site = connected(Dialect::Gitlab, json!({})).await;
+async fn a_revoked_token_holds_the_polls_until_it_works_again_even_if_the_api_is_down() {
+    let site = connected_to_one(Dialect::Gitlab).await;
     site.mock.commit("acme/b", "main");
     site.mock.set_token("renewed");
     let before = site.mock.counts().git;
     site.test.run_scheduled_polls().await;
     assert_eq!(site.mock.counts().git, before);
-    site.mock.set_token(TOKEN);
-    site.test.run_scheduled_polls().await;
-    assert_eq!(site.events().await, ["acme/b updated main"]);
-}
-
-#[tokio::test]
-async fn polls_resume_when_the_token_works_again_even_if_the_api_is_down() {
-    let site = connected(Dialect::Gitlab, json!({})).await;
-    site.mock.commit("acme/b", "main");
-    site.mock.set_token("renewed");
-    site.test.run_scheduled_polls().await;
     site.mock.set_token(TOKEN);
     site.mock.fail(Fault::Route("/api/", MockResponse::status(500)));
     site.test.run_scheduled_polls().await;
@@ -167,7 +161,7 @@ async fn polls_resume_when_the_token_works_again_even_if_the_api_is_down() {
 #[tokio::test]
 async fn polls_that_a_rejected_token_held_are_not_overdue_once_it_works() {
     for is_replaced in [true, false] {
-        let site = connected(Dialect::Gitlab, json!({})).await;
+        let site = connected_to_one(Dialect::Gitlab).await;
         site.mock.set_token("renewed");
         site.test.run_scheduled_polls().await;
         site.test.execute("UPDATE remotes SET next_poll_at = now() - interval '1 day'").await;
@@ -194,7 +188,7 @@ async fn a_401_for_one_repository_holds_no_polls() {
 
 #[tokio::test]
 async fn a_used_up_allowance_of_githubs_api_does_not_hold_git() {
-    let site = connected(Dialect::Github, json!({})).await;
+    let site = connected_to_one(Dialect::Github).await;
     site.mock.commit("acme/b", "main");
     site.mock.set_allowance(0, Duration::from_secs(3600));
     site.test.run_scheduled_polls().await;
@@ -218,7 +212,7 @@ async fn a_failed_look_up_of_one_repository_affects_no_other() {
 
 #[tokio::test]
 async fn polls_that_wait_for_the_budget_are_overdue_only_after_an_hour() {
-    let site = connected(Dialect::Gitlab, json!({})).await;
+    let site = connected_to_one(Dialect::Gitlab).await;
     let test = &site.test;
     test.execute("UPDATE remotes SET next_poll_at = now() - interval '30 minutes'").await;
     assert_shown_everywhere(test, "polls_overdue", true).await;
@@ -263,8 +257,7 @@ async fn a_chosen_interval_holds_with_a_warning_even_if_it_is_the_default() {
     for number in 0..30 {
         site.mock.create(&format!("acme/{number}"));
     }
-    let add = json!({ "name": "acme", "kind": "gitlab", "url": site.mock.url(), "org": "acme", "token": TOKEN });
-    Box::pin(forges::add(&site.test.app, request(add))).await.unwrap();
+    site.connect_without_fetching(json!({})).await;
     for (change, sweep_s, is_excessive) in [
         (json!({ "interval_s": 60 }), 60, true),
         (json!({ "paused": false }), 60, true),

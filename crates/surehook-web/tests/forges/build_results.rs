@@ -327,7 +327,6 @@ async fn a_build_that_cannot_be_decided_opens_one_alert_about_the_forge() {
 #[tokio::test]
 async fn a_token_that_is_replaced_within_a_minute_opens_no_alert() {
     let site = new_site(Dialect::Gitea).await;
-    site.create(APP, &[]);
     site.connect(json!({})).await;
     site.mock.set_token("renewed");
     for _ in 0..2 {

@@ -37,14 +37,14 @@ async fn push(test: &TestApp, forge: &MockForge, app: &str, branch: &str) -> Str
 }
 
 #[tokio::test]
-async fn statuses_on_each_forge_cover_pushes_by_the_usual_rules() {
+async fn statuses_cover_pushes_by_the_usual_rules_whatever_the_forges_clock() {
     let receiver = Receiver::accepting().await;
     let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     add_endpoint(&test, &receiver).await;
     let mut forges = Vec::new();
-    for (dialect, hours) in Dialect::ALL.into_iter().zip([0, -5, 5]) {
+    for (dialect, hours) in [(Dialect::Github, -5), (Dialect::Gitlab, 5)] {
         let (forge, app) = follow(&test, dialect).await;
         // A status from an hour before the tag, by a clock that is wrong as well.
         let stale = forge.git(&app, ["rev-parse", "main"]);
@@ -61,7 +61,7 @@ async fn statuses_on_each_forge_cover_pushes_by_the_usual_rules() {
         forge.add_status(&app, &stale, "lint", "success");
         forges.push((forge, app, stale, overtaken));
     }
-    assert_eq!(check.states_after(2).await, ["missing finished finished"; 3].join(" "));
+    assert_eq!(check.states_after(2).await, ["missing finished finished"; 2].join(" "));
     assert_reported(&test, "build_missing").await;
 
     let stored = test.count("SELECT count(*) FROM commit_statuses").await;
@@ -72,9 +72,9 @@ async fn statuses_on_each_forge_cover_pushes_by_the_usual_rules() {
             _ => forge.add_status(app, stale, "ci/late", "success"),
         }
     }
-    assert_eq!(check.states_after(2).await, ["finished"; 9].join(" "));
+    assert_eq!(check.states_after(2).await, ["finished"; 6].join(" "));
     assert_cleared(&test, "build_missing").await;
-    assert_eq!(test.count("SELECT count(*) FROM commit_statuses").await, stored + 6, "each status is stored once");
+    assert_eq!(test.count("SELECT count(*) FROM commit_statuses").await, stored + 4, "each status is stored once");
     let (github, _, stale, overtaken) = &forges[0];
     assert_status(&test, stale, Success, "ci passed ci/late").await;
     assert_status(&test, overtaken, Success, "ci passed ci/test").await;

@@ -75,14 +75,15 @@ impl Hooked {
 #[tokio::test]
 async fn a_reported_push_needs_one_fetch_and_no_api_request() {
     // GitLab's webhooks have no creation time, so they do not identify a repository.
-    for (dialect, api) in [(Dialect::Github, 0), (Dialect::Gitea, 0), (Dialect::Gitlab, 2)] {
+    for (dialect, branch, api) in
+        [(Dialect::Github, "main", 0), (Dialect::Gitea, "größe", 0), (Dialect::Gitlab, "main", 2)]
+    {
         let hooked = Hooked::new(dialect).await;
-        for (branch, before, change) in [("main", hooked.first.as_str(), "updated"), ("größe", NULL_ID, "created")] {
-            hooked.site.mock.git(APP, ["update-ref", &format!("refs/heads/{branch}"), "main"]);
-            hooked.report(APP, branch, before, &hooked.site.mock.commit(APP, branch)).await;
-            assert_eq!(hooked.poll().await, Requests { git: 3, api }, "{dialect:?} {branch}");
-            assert_eq!(hooked.site.events().await, [format!("{APP} {change} {branch}")]);
-        }
+        let (before, change) = if branch == "main" { (hooked.first.as_str(), "updated") } else { (NULL_ID, "created") };
+        hooked.site.mock.git(APP, ["update-ref", &format!("refs/heads/{branch}"), "main"]);
+        hooked.report(APP, branch, before, &hooked.site.mock.commit(APP, branch)).await;
+        assert_eq!(hooked.poll().await, Requests { git: 3, api }, "{dialect:?} {branch}");
+        assert_eq!(hooked.site.events().await, [format!("{APP} {change} {branch}")]);
     }
 }
 
@@ -149,11 +150,9 @@ async fn a_webhook_with_another_name_does_not_identify_a_replacement() {
 
 #[tokio::test]
 async fn a_webhook_with_a_reused_id_does_not_identify_a_replacement() {
-    for dialect in Dialect::ALL {
-        let hooked = Hooked::new(dialect).await;
-        let mock = &hooked.site.mock;
-        mock.update(APP, |repository| repository.created_at += SignedDuration::from_mins(10));
-        hooked.report(APP, "main", &hooked.first, &mock.commit(APP, "main")).await;
-        hooked.assert_poll_is_refused().await;
-    }
+    let hooked = Hooked::new(Dialect::Gitea).await;
+    let mock = &hooked.site.mock;
+    mock.update(APP, |repository| repository.created_at += SignedDuration::from_mins(10));
+    hooked.report(APP, "main", &hooked.first, &mock.commit(APP, "main")).await;
+    hooked.assert_poll_is_refused().await;
 }

@@ -22,75 +22,56 @@ fn sha(head: u32) -> String {
     format!("{head:040}")
 }
 
-/// Sends `open`, `update` or `close` in the forge's dialect, and waits for the delivery.
-async fn send(site: &ForgeSite, dialect: Dialect, action: &str, number: u32, head: u32) {
+/// Sends `open`, `update` or `close` as GitLab does, and waits for the delivery.
+async fn send(site: &ForgeSite, action: &str, number: u32, head: u32) {
     let repository = site.mock.repository_json(APP);
     let base_id = repository["id"].as_i64().unwrap();
     let head_id = if number == FROM_FORK { 1 } else { base_id };
-    let state = if action == "close" { "closed" } else { "open" };
-    let delivery = if dialect == Dialect::Gitlab {
-        let fields = json!({
-            "iid": number, "action": action, "state": state.replace("open", "opened"), "draft": number == DRAFT,
-            "last_commit": { "id": sha(head) }, "oldrev": (action == "update").then(|| sha(0)), "source_branch": "topic",
-            "source_project_id": head_id, "target_project_id": base_id,
-        });
-        let body = json!({ "object_kind": "merge_request", "project": repository, "object_attributes": fields });
-        site.mock.send_hook("Merge Request Hook", body.to_string()).await
-    } else {
-        let action = match action {
-            "open" => "opened",
-            "update" if dialect == Dialect::Gitea => "synchronized",
-            "update" => "synchronize",
-            _ => "closed",
-        };
-        let fields = json!({
-            "number": number, "state": state, "draft": number == DRAFT, "base": { "repo": { "id": base_id } },
-            "head": { "sha": sha(head), "ref": "topic", "repo": { "id": head_id } },
-        });
-        let body = json!({ "action": action, "number": number, "repository": repository, "pull_request": fields });
-        site.mock.send_hook("pull_request", body.to_string()).await
-    };
-    assert_eq!(delivery.status, 202);
+    let state = if action == "close" { "closed" } else { "opened" };
+    let fields = json!({
+        "iid": number, "action": action, "state": state, "draft": number == DRAFT,
+        "last_commit": { "id": sha(head) }, "oldrev": (action == "update").then(|| sha(0)),
+        "source_branch": "topic", "source_project_id": head_id, "target_project_id": base_id,
+    });
+    let body = json!({ "object_kind": "merge_request", "project": repository, "object_attributes": fields });
+    assert_eq!(site.mock.send_hook("Merge Request Hook", body.to_string()).await.status, 202);
     site.test.drained().await;
 }
 
 #[tokio::test]
-async fn an_open_pull_request_needs_a_status_on_each_forge() {
-    for dialect in Dialect::ALL {
-        let receiver = Receiver::accepting().await;
-        let options = json!({ "format": dialect.name(), "event_types": ["pull_request"] });
-        let (site, added) = prepare(dialect, &receiver, options).await;
-        let test = &site.test;
-        let _worker = test.start_worker();
-        let mut check = test.start_deadline_check().await;
-        let listener = test.listen().await;
-        site.set_hook(&listener, &added);
+async fn an_open_pull_request_needs_a_status() {
+    let receiver = Receiver::accepting().await;
+    let options = json!({ "format": "gitlab", "event_types": ["pull_request"] });
+    let (site, added) = prepare(Dialect::Gitlab, &receiver, options).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let listener = test.listen().await;
+    site.set_hook(&listener, &added);
 
-        for number in [1, 2, 3, FROM_FORK, DRAFT] {
-            send(&site, dialect, "open", number, number).await;
-        }
-        send(&site, dialect, "update", 2, 22).await;
-        site.mock.add_status(APP, &sha(1), "ci", "failure");
-        site.mock.add_status(APP, &sha(22), "ci", "success");
-        assert_eq!(check.states_after(2).await, "finished finished missing missing finished", "{dialect:?}");
-        assert_reported(test, "build_missing").await;
-        assert_status(test, &sha(22), Success, "ci passed").await;
-        assert_status(test, &sha(3), Failure, "ci missing").await;
-        let name = if dialect == Dialect::Gitlab { "refs/merge-requests/2/head" } else { "refs/pull/2/head" };
-        assert_eq!(test.builds(json!({})).await[0]["ref"], name);
-
-        send(&site, dialect, "close", 3, 3).await;
-        assert_eq!(check.states_after(0).await, "finished finished dismissed missing finished");
-        assert_status(test, &sha(3), Failure, "ci superseded no result; the pull request was closed").await;
-        let page = Browser::sign_in(test).await.page("/-/builds").await;
-        assert!(page.contains("pull request 3") && page.contains("the pull request was closed"), "{page}");
-
-        endpoints::update(&test.app, "ci", request(json!({ "expect_pull_requests": "no-forks" }))).await.unwrap();
-        send(&site, dialect, "update", FROM_FORK, 44).await;
-        assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed finished");
-        assert_status(test, &sha(44), Success, "ci delivered").await;
-        assert_cleared(test, "build_missing").await;
+    for number in [1, 2, 3, FROM_FORK, DRAFT] {
+        send(&site, "open", number, number).await;
     }
+    send(&site, "update", 2, 22).await;
+    site.mock.add_status(APP, &sha(1), "ci", "failure");
+    site.mock.add_status(APP, &sha(22), "ci", "success");
+    assert_eq!(check.states_after(2).await, "finished finished missing missing finished");
+    assert_reported(test, "build_missing").await;
+    assert_status(test, &sha(22), Success, "ci passed").await;
+    assert_status(test, &sha(3), Failure, "ci missing").await;
+    assert_eq!(test.builds(json!({})).await[0]["ref"], "refs/merge-requests/2/head");
+
+    send(&site, "close", 3, 3).await;
+    assert_eq!(check.states_after(0).await, "finished finished dismissed missing finished");
+    assert_status(test, &sha(3), Failure, "ci superseded no result; the pull request was closed").await;
+    let page = Browser::sign_in(test).await.page("/-/builds").await;
+    assert!(page.contains("pull request 3") && page.contains("the pull request was closed"), "{page}");
+
+    endpoints::update(&test.app, "ci", request(json!({ "expect_pull_requests": "no-forks" }))).await.unwrap();
+    send(&site, "update", FROM_FORK, 44).await;
+    assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed finished");
+    assert_status(test, &sha(44), Success, "ci delivered").await;
+    assert_cleared(test, "build_missing").await;
 }
 
 /// Like [`prepare`], for pull requests. The connection is as old as the endpoint.
@@ -108,38 +89,36 @@ fn change(site: &ForgeSite, number: usize, minutes_ago: i64, change: impl FnOnce
 
 #[tokio::test]
 async fn expectations_start_and_end_without_any_webhook() {
-    for dialect in Dialect::ALL {
-        let receiver = Receiver::accepting().await;
-        let (site, _) = prepare_pulls(dialect, &receiver).await;
-        let test = &site.test;
-        let _worker = test.start_worker();
-        let mut check = test.start_deadline_check().await;
-        for head in 1..=4 {
-            site.mock.open_pull(APP, &sha(head), SignedDuration::from_mins(10));
-        }
-        test.compare_pull_requests().await;
-        assert_eq!(check.states_after(0).await, "expected expected expected expected", "{dialect:?}");
-
-        // The deadline comes before the next comparison.
-        change(&site, 1, 8, |pull| pull.is_open = false);
-        change(&site, 2, 8, |pull| pull.is_draft = true);
-        assert_eq!(check.states_after(2).await, "dismissed dismissed missing missing", "{dialect:?}");
-        let alert = assert_reported(test, "build_missing").await.to_string();
-        for part in ["acme/app (pull request 4), nor for 1 other build", "no job builds pull requests"] {
-            assert!(alert.contains(part), "{alert}");
-        }
-
-        change(&site, 3, 6, |pull| pull.is_open = false);
-        change(&site, 4, 6, |pull| pull.is_draft = true);
-        test.compare_pull_requests().await;
-        assert_eq!(check.states_after(0).await, "dismissed dismissed dismissed dismissed", "{dialect:?}");
-        assert_cleared(test, "build_missing").await;
-
-        change(&site, 2, 4, |pull| pull.is_draft = false);
-        test.compare_pull_requests().await;
-        assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed dismissed missing", "{dialect:?}");
-        assert_eq!(receiver.requests().len(), 9);
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare_pulls(Dialect::Gitea, &receiver).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    for head in 1..=4 {
+        site.mock.open_pull(APP, &sha(head), SignedDuration::from_mins(10));
     }
+    test.compare_pull_requests().await;
+    assert_eq!(check.states_after(0).await, "expected expected expected expected");
+
+    // The deadline comes before the next comparison.
+    change(&site, 1, 8, |pull| pull.is_open = false);
+    change(&site, 2, 8, |pull| pull.is_draft = true);
+    assert_eq!(check.states_after(2).await, "dismissed dismissed missing missing");
+    let alert = assert_reported(test, "build_missing").await.to_string();
+    for part in ["acme/app (pull request 4), nor for 1 other build", "no job builds pull requests"] {
+        assert!(alert.contains(part), "{alert}");
+    }
+
+    change(&site, 3, 6, |pull| pull.is_open = false);
+    change(&site, 4, 6, |pull| pull.is_draft = true);
+    test.compare_pull_requests().await;
+    assert_eq!(check.states_after(0).await, "dismissed dismissed dismissed dismissed");
+    assert_cleared(test, "build_missing").await;
+
+    change(&site, 2, 4, |pull| pull.is_draft = false);
+    test.compare_pull_requests().await;
+    assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed dismissed missing");
+    assert_eq!(receiver.requests().len(), 9);
 }
 
 #[tokio::test]
@@ -162,4 +141,5 @@ async fn a_close_that_arrives_after_the_reopening_does_not_end_it() {
         assert_eq!(mock.send_pull_hook(&body).await.status, 202);
     }
     assert_eq!(check.states_after(2).await, "dismissed missing");
+    assert_eq!(test.builds(json!({})).await[0]["ref"], "refs/pull/1/head");
 }

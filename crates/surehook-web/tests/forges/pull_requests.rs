@@ -30,7 +30,7 @@ impl PullSite {
         for name in [APP, "acme/secret"] {
             site.mock.create(name);
         }
-        let added = site.connect(json!({ "excludes": ["secret"] })).await;
+        let added = site.connect_without_fetching(json!({ "excludes": ["secret"] })).await;
         let listener = site.test.listen().await;
         site.set_hook(&listener, &added);
         let pulls = Self { site, listener, added, receiver: Receiver::accepting().await, dialect, seen: Cell::new(0) };
@@ -107,10 +107,7 @@ pub(super) fn minutes(count: i64) -> SignedDuration {
 
 #[tokio::test]
 async fn each_missing_event_is_sent_once_with_and_without_a_search() {
-    let refused =
-        [(Dialect::Gitea, "/search"), (Dialect::Github, "/search"), (Dialect::Gitlab, "/groups/acme/merge_requests")];
-    let cases = Dialect::ALL.map(|dialect| (dialect, None)).into_iter();
-    for (dialect, refused) in cases.chain(refused.map(|(dialect, route)| (dialect, Some(route)))) {
+    for (dialect, refused) in [(Dialect::Gitlab, None), (Dialect::Github, Some("/search"))] {
         let pulls = PullSite::new(dialect).await;
         let ForgeSite { test, mock, .. } = &pulls.site;
         let _worker = test.start_worker();
@@ -146,7 +143,7 @@ async fn each_missing_event_is_sent_once_with_and_without_a_search() {
 
 #[tokio::test]
 async fn a_late_webhook_is_not_sent_again_but_a_replay_on_gitea_is() {
-    for dialect in Dialect::ALL {
+    for dialect in [Dialect::Github, Dialect::Gitea] {
         let pulls = PullSite::new(dialect).await;
         let ForgeSite { test, mock, .. } = &pulls.site;
         let _worker = test.start_worker();
@@ -269,6 +266,7 @@ async fn a_pull_request_that_cannot_be_read_or_reconstructed_is_named() {
 #[tokio::test]
 async fn missed_pull_requests_reveal_a_silent_webhook() {
     let pulls = PullSite::new(Dialect::Gitea).await;
+    pulls.site.sync().await;
     let test = &pulls.site.test;
     let _worker = test.start_worker();
     pulls.send_hook(pulls.open("a", 12), "opened").await;

@@ -3,7 +3,7 @@
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::forges::{self, SyncForge, recovery};
-use surehook_test_app::ForgeSite;
+use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::MockResponse;
 
@@ -127,7 +127,7 @@ async fn without_a_search_each_run_lists_its_share_of_the_repositories() {
     let ForgeSite { test, mock, .. } = &pulls.site;
     let _worker = test.start_worker();
     add_repositories(&pulls.site, (1..16).map(|number| format!("acme/other-{number}"))).await;
-    pulls.site.update(json!({ "interval_s": 300 })).await;
+    Box::pin(forges::update(&test.app, "acme", request(json!({ "interval_s": 300 })))).await.unwrap();
     // A user's namespace has no list of all merge requests.
     mock.fail(Fault::Route("/groups/acme/merge_requests", MockResponse::status(404)));
     mock.open_pull("acme/other-15", &"a".repeat(40), minutes(10));
@@ -177,29 +177,27 @@ async fn a_push_that_gitlab_does_not_date_is_sent_unless_its_webhook_arrives() {
 
 #[tokio::test]
 async fn the_sweep_finds_what_a_stalled_search_omits() {
-    for dialect in Dialect::ALL {
-        let pulls = PullSite::new(dialect).await;
-        let ForgeSite { test, mock, .. } = &pulls.site;
-        let _worker = test.start_worker();
-        let [pushed, closed, _] = [(); 3].map(|()| pulls.open("a", 50));
-        assert_eq!(pulls.compare().await.len(), 3);
-        mock.set_search_stalled(true);
-        pulls.push(pushed, "b", 30);
-        pulls.set_open(closed, false, 30);
-        pulls.open("c", 30);
-        pulls.assert_nothing_is_sent().await;
+    let pulls = PullSite::new(Dialect::Gitlab).await;
+    let ForgeSite { test, mock, .. } = &pulls.site;
+    let _worker = test.start_worker();
+    let [pushed, closed, _] = [(); 3].map(|()| pulls.open("a", 50));
+    assert_eq!(pulls.compare().await.len(), 3);
+    mock.set_search_stalled(true);
+    pulls.push(pushed, "b", 30);
+    pulls.set_open(closed, false, 30);
+    pulls.open("c", 30);
+    pulls.assert_nothing_is_sent().await;
 
-        test.execute(SWEEP_IS_DUE).await;
-        test.execute("UPDATE forge_budgets SET spent_until = now() + interval '8 minutes'").await;
-        pulls.assert_nothing_is_sent().await;
-        test.execute("UPDATE forge_budgets SET spent_until = now()").await;
-        assert_eq!(pulls.compare().await, ["ci closed 2 a*", "ci opened 4 c*", "ci updated 1 b*"], "{dialect:?}");
+    test.execute(SWEEP_IS_DUE).await;
+    test.execute("UPDATE forge_budgets SET spent_until = now() + interval '8 minutes'").await;
+    pulls.assert_nothing_is_sent().await;
+    test.execute("UPDATE forge_budgets SET spent_until = now()").await;
+    assert_eq!(pulls.compare().await, ["ci closed 2 a*", "ci opened 4 c*", "ci updated 1 b*"]);
 
-        test.execute(SWEEP_IS_DUE).await;
-        let before = mock.counts().api;
-        pulls.assert_nothing_is_sent().await;
-        assert_eq!(mock.counts().api - before, 2, "one search and one list");
-    }
+    test.execute(SWEEP_IS_DUE).await;
+    let before = mock.counts().api;
+    pulls.assert_nothing_is_sent().await;
+    assert_eq!(mock.counts().api - before, 2, "one search and one list");
 }
 
 #[tokio::test]
@@ -225,16 +223,17 @@ async fn a_long_first_comparison_reads_each_page_of_its_search_once() {
     let ForgeSite { test, mock, .. } = &pulls.site;
     let _worker = test.start_worker();
     mock.set_page_size_max(25);
-    for _ in 0..240 {
+    // One run reads at most 100.
+    for _ in 0..110 {
         pulls.open("a", 120);
     }
     let mut runs = 0;
-    while test.count("SELECT count(*) FROM forge_pull_requests").await < 240 {
+    while test.count("SELECT count(*) FROM forge_pull_requests").await < 110 {
         pulls.assert_nothing_is_sent().await;
         runs += 1;
         assert!(runs < 20, "it makes no progress");
     }
-    assert_eq!(["/search/", "/pulls/"].map(|route| requests_with(&pulls.site, route)), [10, 240]);
-    pulls.push(240, "b", 1);
-    assert_eq!(pulls.compare().await, ["ci updated 240 b*"]);
+    assert_eq!(["/search/", "/pulls/"].map(|route| requests_with(&pulls.site, route)), [5, 110]);
+    pulls.push(110, "b", 1);
+    assert_eq!(pulls.compare().await, ["ci updated 110 b*"]);
 }

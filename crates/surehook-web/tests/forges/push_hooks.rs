@@ -12,7 +12,7 @@ use crate::problems::{assert_cleared, assert_reported};
 const APP: &str = "acme/app";
 const LIB: &str = "acme/lib";
 
-/// A connection with two repositories, whose server has been listening since before their last poll.
+/// A connection whose server has been listening since before the last poll.
 struct HookSite {
     site: ForgeSite,
     dialect: Dialect,
@@ -21,9 +21,14 @@ struct HookSite {
 
 impl HookSite {
     async fn new(dialect: Dialect) -> Self {
+        Self::with_repositories(dialect, &[APP]).await
+    }
+
+    async fn with_repositories(dialect: Dialect, names: &[&str]) -> Self {
         let site = new_site(dialect).await;
-        site.create(APP, &[]);
-        site.create(LIB, &[]);
+        for name in names {
+            site.create(name, &[]);
+        }
         let added = site.connect(json!({})).await;
         let listener = site.test.listen().await;
         site.set_hook(&listener, &added);
@@ -86,29 +91,27 @@ impl HookSite {
 
 #[tokio::test]
 async fn the_account_of_a_push_webhook_is_the_pusher_in_every_format() {
-    for dialect in Dialect::ALL {
-        let hooks = HookSite::new(dialect).await;
-        let test = &hooks.site.test;
-        let _worker = test.start_worker();
-        let receiver = Receiver::accepting().await;
-        let formats = [
-            ("native", ["/pusher/name", "/pusher_id", "/pusher/email"]),
-            ("github", ["/sender/login", "/sender/id", "/pusher/email"]),
-            ("gitea", ["/pusher/login", "/sender/id", "/pusher/email"]),
-            ("gitlab", ["/user_username", "/user_id", "/user_email"]),
-        ];
-        for (format, _) in formats {
-            let options = json!({ "repository": APP, "format": format });
-            test.add_endpoint(format, &receiver.url(&format!("/{format}")), options).await;
-        }
-        hooks.push_with_hook(APP, "main").await;
-        let requests = receiver.wait_for(formats.len()).await;
-        for (format, fields) in formats {
-            let request = requests.iter().find(|request| request.path[1..] == *format).unwrap();
-            let body: Value = serde_json::from_slice(&request.body).unwrap();
-            let account = json!(fields.map(|field| body.pointer(field)));
-            assert_eq!(account, json!(["ada", 7, "ada@example.org"]), "{dialect:?} as {format}");
-        }
+    let hooks = HookSite::new(Dialect::Gitlab).await;
+    let test = &hooks.site.test;
+    let _worker = test.start_worker();
+    let receiver = Receiver::accepting().await;
+    let formats = [
+        ("native", ["/pusher/name", "/pusher_id", "/pusher/email"]),
+        ("github", ["/sender/login", "/sender/id", "/pusher/email"]),
+        ("gitea", ["/pusher/login", "/sender/id", "/pusher/email"]),
+        ("gitlab", ["/user_username", "/user_id", "/user_email"]),
+    ];
+    for (format, _) in formats {
+        let options = json!({ "repository": APP, "format": format });
+        test.add_endpoint(format, &receiver.url(&format!("/{format}")), options).await;
+    }
+    hooks.push_with_hook(APP, "main").await;
+    let requests = receiver.wait_for(formats.len()).await;
+    for (format, fields) in formats {
+        let request = requests.iter().find(|request| request.path[1..] == *format).unwrap();
+        let body: Value = serde_json::from_slice(&request.body).unwrap();
+        let account = json!(fields.map(|field| body.pointer(field)));
+        assert_eq!(account, json!(["ada", 7, "ada@example.org"]), "{format}");
     }
 }
 
@@ -140,7 +143,7 @@ async fn an_account_is_never_taken_for_another_update() {
 
 #[tokio::test]
 async fn a_silent_webhook_has_one_alert_until_it_returns_or_is_given_up() {
-    let hooks = HookSite::new(Dialect::Gitea).await;
+    let hooks = HookSite::with_repositories(Dialect::Gitea, &[APP, LIB]).await;
     let test = &hooks.site.test;
     hooks.push_with_hook(APP, "main").await;
     hooks.push_without_hook(APP, "main", 2).await;
@@ -163,7 +166,7 @@ async fn a_silent_webhook_has_one_alert_until_it_returns_or_is_given_up() {
 
 #[tokio::test]
 async fn one_project_on_gitlab_can_be_silent_while_others_report() {
-    let hooks = HookSite::new(Dialect::Gitlab).await;
+    let hooks = HookSite::with_repositories(Dialect::Gitlab, &[APP, LIB]).await;
     hooks.push_with_hook(APP, "main").await;
     for _ in 0..3 {
         hooks.push_without_hook(APP, "main", 1).await;

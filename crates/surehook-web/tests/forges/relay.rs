@@ -33,11 +33,18 @@ struct RelaySite {
 impl RelaySite {
     /// The forge's webhook is not configured yet.
     async fn new(dialect: Dialect) -> Self {
+        let site = Self::without_fetching(dialect).await;
+        site.test.sync_forge("acme", json!({})).await.unwrap();
+        site
+    }
+
+    /// For a test that pushes nothing.
+    async fn without_fetching(dialect: Dialect) -> Self {
         let site = new_site(dialect).await;
         for name in ["acme/app", "acme/lib", "acme/secret"] {
             site.create(name, &[]);
         }
-        let added = site.connect(json!({ "interval_s": 86_400, "excludes": ["acme/secret"] })).await;
+        let added = site.connect_without_fetching(json!({ "interval_s": 86_400, "excludes": ["acme/secret"] })).await;
         let ForgeSite { test, mock: forge, .. } = site;
         Self {
             listener: test.listen().await,
@@ -112,7 +119,7 @@ fn text(response: TestResponse) -> String {
 
 #[tokio::test]
 async fn no_warning_asks_for_pushes_that_the_receiver_gets_already() {
-    let site = RelaySite::new(Dialect::Gitea).await;
+    let site = RelaySite::without_fetching(Dialect::Gitea).await;
     site.add("ci", "acme/*", json!({ "format": "gitea" })).await;
     let options = json!({ "repository": "acme/*", "format": "gitea", "event_types": ["pull_request"] });
     for (name, path, is_warned) in [("same-receiver", "/ci", false), ("other-receiver", "/other", true)] {
@@ -123,7 +130,7 @@ async fn no_warning_asks_for_pushes_that_the_receiver_gets_already() {
 
 #[tokio::test]
 async fn no_warning_calls_a_filter_useless_that_selects_the_expected_builds() {
-    let site = RelaySite::new(Dialect::Gitea).await;
+    let site = RelaySite::without_fetching(Dialect::Gitea).await;
     let options = json!({ "format": "gitea", "event_types": ["pull_request"], "skip_ci": true, "expect_status": "*" });
     let warnings = site.add("ci", "acme/*", options).await;
     assert!(warnings.contains("Outsiders") && !warnings.contains("applies only to pushes"), "{warnings}");
@@ -250,7 +257,7 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
 
 #[tokio::test]
 async fn a_form_from_gitea_keeps_its_bytes_and_headers_in_a_replay_and_a_backfill() {
-    let site = RelaySite::new(Dialect::Gitea).await;
+    let site = RelaySite::without_fetching(Dialect::Gitea).await;
     let test = &site.test;
     let _worker = test.start_worker();
     let json = site.body("acme/app", 1);
@@ -308,7 +315,7 @@ async fn an_event_that_an_exclusion_dropped_is_relayed_when_it_is_redelivered() 
 
 #[tokio::test]
 async fn an_event_of_a_repository_with_a_reused_id_does_not_reach_the_earlier_ones_endpoints() {
-    let site = RelaySite::new(Dialect::Gitea).await;
+    let site = RelaySite::without_fetching(Dialect::Gitea).await;
     let RelaySite { test, forge, .. } = &site;
     let _worker = test.start_worker();
     site.set_hook(&site.secret);
@@ -325,7 +332,7 @@ async fn an_event_of_a_repository_with_a_reused_id_does_not_reach_the_earlier_on
 
 #[tokio::test]
 async fn gitlab_hooks_are_deduplicated_with_and_without_an_idempotency_key() {
-    let site = RelaySite::new(Dialect::Gitlab).await;
+    let site = RelaySite::without_fetching(Dialect::Gitlab).await;
     let _worker = site.test.start_worker();
     site.add("ci", "acme/*", json!({ "format": "gitlab", "event_types": ["pull_request"] })).await;
     for (number, id, is_new) in [
@@ -356,7 +363,7 @@ async fn gitlab_hooks_are_deduplicated_with_and_without_an_idempotency_key() {
 
 #[tokio::test]
 async fn recovery_reports_what_it_cannot_recover() {
-    let site = RelaySite::new(Dialect::Github).await;
+    let site = RelaySite::without_fetching(Dialect::Github).await;
     let RelaySite { test, forge, .. } = &site;
     site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request"] })).await;
     forge.fail(Fault::Route("/hooks", MockResponse::status(404)));
