@@ -9,11 +9,11 @@ use surehook_test_app::TestApp;
 const COUNT: i64 = 100;
 
 /// The URL gets no request, because no worker runs.
-async fn add_endpoints(test: &TestApp, event_types: &str) {
+async fn add_endpoints(test: &TestApp, count: i64) {
     test.execute(&format!(
-        "INSERT INTO endpoints (name, url, secret, allow_private, aggregate_group, event_types, updated_at)
-         SELECT 'e' || lpad(n::text, 3, '0'), 'http://127.0.0.1:1/', 's', true, 'team', {event_types}, '2000-01-01'
-           FROM generate_series(1, {COUNT}) AS n"
+        "INSERT INTO endpoints (name, url, secret, allow_private, aggregate_group, updated_at)
+         SELECT 'e' || lpad(n::text, 3, '0'), 'http://127.0.0.1:1/', 's', true, 'team', '2000-01-01'
+           FROM generate_series(1, {count}) AS n"
     ))
     .await;
 }
@@ -21,12 +21,14 @@ async fn add_endpoints(test: &TestApp, event_types: &str) {
 #[tokio::test]
 async fn every_endpoint_is_listed_once_and_in_order_across_batches_and_pages() {
     let test = TestApp::new().await;
-    add_endpoints(&test, "ARRAY[repeat('x', 100000)]").await;
-    assert_eq!(all_batches(&test.database, false).await.unwrap().len(), 3);
-    let expected = Vec::from_iter((1..=COUNT).map(|number| format!("e{number:03}")));
+    add_endpoints(&test, 5).await;
+    // A batch ends at 4 MiB. Unlike most settings, this column is not examined by the health checks.
+    test.execute("UPDATE endpoints SET state_reason = repeat('x', 4 << 20) WHERE name = 'e002'").await;
+    assert_eq!(all_batches(&test.database, false).await.unwrap().len(), 2);
+    let expected = Vec::from_iter((1..=5).map(|number| format!("e{number:03}")));
 
     let mut paged = Vec::new();
-    let mut page = PageRequest::first(60);
+    let mut page = PageRequest::first(3);
     loop {
         let listed = endpoints::list_page(&test.app, EndpointQuery::default(), page.clone()).await.unwrap();
         paged.extend(listed.items.into_iter().map(|endpoint| endpoint.record.name));
@@ -47,7 +49,7 @@ async fn every_endpoint_is_listed_once_and_in_order_across_batches_and_pages() {
 async fn endpoints_that_share_a_scope_and_a_branch_share_the_reads_of_its_refs() {
     let test = TestApp::new().await;
     test.create_repository("first").await;
-    add_endpoints(&test, "NULL").await;
+    add_endpoints(&test, COUNT).await;
     test.execute(&format!(
         r"INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
           SELECT gen_random_uuid(), 'team/r' || n, storage_id, ('/team/' || n)::bytea, 'imported', 'active', 'sha1'

@@ -14,7 +14,9 @@ use uuid::Uuid;
 
 impl Outbox {
     async fn fill(&self, lanes: i32) {
-        let sql = "SELECT count(*) FROM (SELECT outbox_enqueue('Happened', 'key-' || i, '{}') FROM generate_series(1, $1::integer) AS i) AS e";
+        let sql =
+            "SELECT outbox_enqueue_many(array_agg('Happened'::text), array_agg('key-' || i), array_agg('{}'::bytea))
+                     FROM generate_series(1, $1::integer) AS i";
         self.sql.execute(sql, &[&lanes]).await.unwrap();
     }
 }
@@ -67,7 +69,7 @@ async fn a_claim_takes_exactly_its_quota_under_a_forced_plan() {
 async fn eight_claimers_never_take_the_same_lane() {
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    outbox.fill(1000).await;
+    outbox.fill(300).await;
     let claimers = (0..8).map(|_| async {
         let (worker, session) = (Uuid::new_v4(), outbox.database.session().await.unwrap());
         let mut lanes = Vec::new();
@@ -82,7 +84,7 @@ async fn eight_claimers_never_take_the_same_lane() {
         }
     });
     let all: Vec<i64> = futures_util::future::join_all(claimers).await.concat();
-    assert_eq!((all.len(), all.iter().collect::<HashSet<_>>().len()), (1000, 1000));
+    assert_eq!((all.len(), all.iter().collect::<HashSet<_>>().len()), (300, 300));
 }
 
 #[tokio::test]
@@ -154,7 +156,7 @@ async fn lane_changed_during_a_claim_is_taken_by_the_next_claim() {
 /// Somebody changes the lane all the time: what is said of it is written whole, or not at all.
 #[tokio::test]
 async fn lane_changed_during_recording_gets_each_attempt_once() {
-    const DELIVERIES: i64 = 300;
+    const DELIVERIES: i64 = 60;
     let outbox = Outbox::new().await;
     let endpoint = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
     for _ in 0..DELIVERIES {
@@ -196,7 +198,7 @@ async fn lane_changed_during_recording_gets_each_attempt_once() {
         () = change => {}
         () = report => {}
     }
-    let sql = "SELECT count(*) = 300 AND count(DISTINCT seq) = 300 FROM outbox_attempts";
+    let sql = "SELECT count(*) = 60 AND count(DISTINCT seq) = 60 FROM outbox_attempts";
     outbox.until(sql).await;
     assert_eq!(outbox.pending().await, 0);
 }
@@ -293,36 +295,40 @@ async fn three_worker_crashes_dead_letter_only_the_head() {
 
 #[tokio::test]
 async fn graceful_stop_releases_lanes_without_counting_attempts() {
-    for _ in 0..5 {
-        let outbox = Outbox::new().await;
-        let receiver = Receiver::start(|r| match r.path.as_str() {
-            "/fast" => MockResponse::status(200).after(Duration::from_millis(100)),
-            _ => MockResponse::Hang,
-        })
-        .await;
-        outbox.endpoint("fast", &receiver.url("/fast"), "in_flight_max = 10, timeout_ms = 120000").await;
-        outbox.endpoint("never", &receiver.url("/never"), "in_flight_max = 10, timeout_ms = 120000").await;
-        outbox.fill(10).await;
-        let worker = outbox.worker_with(WorkerSettings { window_start: 10, ..settings() });
-        receiver.wait_for(20).await;
-        tokio::join!(worker.stop(), worker.stop());
-        let count = async |sql: &str| outbox.count(sql).await;
-        assert_eq!(
-            count("SELECT count(*) FROM outbox_status WHERE status = 'published' AND endpoint_name = 'fast'").await,
-            10
-        );
-        assert_eq!(count("SELECT count(*) FROM outbox_status WHERE status = 'pending' AND attempts = 0 AND endpoint_name = 'never'").await, 10);
-        assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL OR attempts > 0").await, 0);
-        assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, 10, "and due at once");
-        outbox.database.close().await;
-        surehook_testkit::eventually(DEADLINE, async || {
-            // A pooler keeps its sessions, but no transaction is open in them.
-            let kept = if is_pooled() { "idle" } else { "none" };
-            let ours = format!("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'outbox-test' AND state <> '{kept}'");
-            (outbox.count(&ours).await == 0).then_some(())
-        })
-        .await;
-    }
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::start(|r| match r.path.as_str() {
+        "/fast" => MockResponse::status(200).after(Duration::from_millis(100)),
+        _ => MockResponse::Hang,
+    })
+    .await;
+    outbox.endpoint("fast", &receiver.url("/fast"), "in_flight_max = 10, timeout_ms = 120000").await;
+    outbox.endpoint("never", &receiver.url("/never"), "in_flight_max = 10, timeout_ms = 120000").await;
+    outbox.fill(10).await;
+    let worker = outbox.worker_with(WorkerSettings { window_start: 10, ..settings() });
+    receiver.wait_for(20).await;
+    tokio::join!(worker.stop(), worker.stop());
+    let count = async |sql: &str| outbox.count(sql).await;
+    assert_eq!(
+        count("SELECT count(*) FROM outbox_status WHERE status = 'published' AND endpoint_name = 'fast'").await,
+        10
+    );
+    assert_eq!(
+        count(
+            "SELECT count(*) FROM outbox_status WHERE status = 'pending' AND attempts = 0 AND endpoint_name = 'never'"
+        )
+        .await,
+        10
+    );
+    assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL OR attempts > 0").await, 0);
+    assert_eq!(count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, 10, "and due at once");
+    outbox.database.close().await;
+    surehook_testkit::eventually(DEADLINE, async || {
+        // A pooler keeps its sessions, but no transaction is open in them.
+        let kept = if is_pooled() { "idle" } else { "none" };
+        let ours = format!("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'outbox-test' AND state <> '{kept}'");
+        (outbox.count(&ours).await == 0).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -23,9 +23,8 @@ fn assert_in_order(receiver: &Receiver) {
 
 /// Enqueues these events in each of 100 lanes, with bodies of the form key/number.
 async fn fill_lanes(outbox: &Outbox, numbers: RangeInclusive<i32>) {
-    let sql =
-        "SELECT count(outbox_enqueue('Happened', key::text, convert_to(format('%s/%s', key, $1::integer), 'UTF8')))
-                 FROM generate_series(0, 99) AS key";
+    let sql = "SELECT outbox_enqueue_many(array_agg('Happened'::text), array_agg(key::text), array_agg(body))
+                 FROM generate_series(0, 99) AS key, convert_to(format('%s/%s', key, $1::integer), 'UTF8') AS body";
     for number in numbers {
         outbox.sql.execute(sql, &[&number]).await.unwrap();
     }
@@ -70,7 +69,7 @@ async fn concurrency_limit_grows_for_a_slow_receiver() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(50))).await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
-    let mut events = 20;
+    let mut events = 10;
     fill_lanes(&outbox, 1..=events).await;
     let worker = outbox.worker();
     // A busy machine adds latency, which slows the growth, so the backlog must last.

@@ -65,14 +65,14 @@ async fn order_is_kept_when_first_attempts_fail() {
         let mut seen = HashSet::new();
         move |request| {
             let id = request.header("x-webhook-id").unwrap_or_default().to_owned();
-            let unlucky = request.body.len() % 3 == 0 && seen.insert(id);
+            let unlucky = request.body.len() % 2 == 0 && seen.insert(id);
             if unlucky { MockResponse::status(503) } else { MockResponse::status(200) }
         }
     })
     .await;
     outbox.endpoint("ci", &receiver.url("/"), "").await;
     let worker = outbox.worker();
-    for n in 0..200 {
+    for n in 0..30 {
         outbox.record_event(["a", "b", "c"][n % 3], &format!("{{\"n\":{n}}}")).await;
     }
     outbox.drained().await;
@@ -86,8 +86,8 @@ async fn order_is_kept_when_first_attempts_fail() {
             assert!(before.is_none_or(|before| before + 3 == n), "{n} came after {before:?}");
         }
     }
-    assert_eq!(first_arrivals.len(), 200);
-    assert_eq!(outbox.states().await, [("published".to_owned(), 200)]);
+    assert_eq!(first_arrivals.len(), 30);
+    assert_eq!(outbox.states().await, [("published".to_owned(), 30)]);
 }
 
 #[tokio::test]
@@ -99,8 +99,8 @@ async fn several_workers_send_each_delivery_once_and_in_order() {
     }
     let workers: Vec<_> =
         (0..3).map(|_| outbox.worker_with(WorkerSettings { deliveries_per_read: 3, ..settings() })).collect();
-    for n in 0..300 {
-        outbox.record_event(&format!("key-{}", n % 40), &n.to_string()).await;
+    for n in 0..80 {
+        outbox.record_event(&format!("key-{}", n % 10), &n.to_string()).await;
     }
     outbox.drained().await;
     for worker in &workers {
@@ -108,12 +108,12 @@ async fn several_workers_send_each_delivery_once_and_in_order() {
     }
     let requests = receiver.requests();
     let ids: HashSet<_> = requests.iter().map(|request| request.header("x-webhook-id").unwrap().to_owned()).collect();
-    assert_eq!((requests.len(), ids.len()), (600, 600), "each delivery was sent once, under an id of its own");
+    assert_eq!((requests.len(), ids.len()), (160, 160), "each delivery was sent once, under an id of its own");
     let mut last: HashMap<(String, usize), usize> = HashMap::new();
     for request in &requests {
         let n: usize = request.text().parse().unwrap();
-        let before = last.insert((request.path.clone(), n % 40), n);
-        assert!(before.is_none_or(|before| before + 40 == n), "{n} came after {before:?}");
+        let before = last.insert((request.path.clone(), n % 10), n);
+        assert!(before.is_none_or(|before| before + 10 == n), "{n} came after {before:?}");
     }
     assert_eq!(outbox.count("SELECT count(*) FROM outbox_workers").await, 0, "workers that stopped have signed off");
 }

@@ -8,33 +8,9 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-/// Delivers one event to a receiver that misbehaves a few times and then accepts; returns attempts and the last error.
-async fn deliver_after_failures(responses: Vec<MockResponse>) -> (usize, String) {
-    let outbox = Outbox::new().await;
-    // Only a hanging receiver may run into the timeout.
-    let timeout = if matches!(responses[0], MockResponse::Hang) { "timeout_ms = 5000" } else { "timeout_ms = 120000" };
-    let receiver = Receiver::with_responses(responses, MockResponse::status(200)).await;
-    outbox.endpoint("ci", &receiver.url("/"), timeout).await;
-    outbox.record_event("a", "{\"z\":1,\"a\":\"é\"}").await;
-    let worker = outbox.worker();
-    outbox.drained().await;
-    worker.stop().await;
-    let requests = receiver.requests();
-    let first = &requests[0];
-    for request in &requests {
-        assert_eq!(request.body, first.body, "every attempt sends the same bytes");
-        assert_eq!(request.header("x-webhook-id"), first.header("x-webhook-id"), "and the same id");
-        assert_eq!(request.header("x-signature"), first.header("x-signature"));
-    }
-    let row = outbox.sql.query_one("SELECT status, attempts, last_error FROM outbox_status", &[]).await.unwrap();
-    assert_eq!(row.get::<_, &str>("status"), "published");
-    assert_eq!(usize::try_from(row.get::<_, i32>("attempts")).unwrap(), requests.len());
-    (requests.len(), row.get::<_, Option<String>>("last_error").unwrap_or_default())
-}
-
 #[tokio::test]
 async fn each_failure_is_retried_and_its_error_recorded() {
-    for (response, expected) in [
+    let cases = [
         (MockResponse::status(500), "HTTP 500 Internal Server Error"),
         (MockResponse::status(404), "HTTP 404 Not Found"),
         (MockResponse::status(408), "HTTP 408"),
@@ -48,11 +24,33 @@ async fn each_failure_is_retried_and_its_error_recorded() {
         (MockResponse::Hang, "no response within 5s"),
         (MockResponse::HalfHead, ""),
         (MockResponse::Garbage, "invalid HTTP"),
-    ] {
-        let what = format!("{response:?}");
-        let (requests, error) = deliver_after_failures(vec![response.clone(), response]).await;
-        assert_eq!(requests, 3, "{what}");
-        assert!(error.contains(expected) && !error.is_empty(), "{what}: {error}");
+    ];
+    let outbox = Outbox::new().await;
+    let mut receivers = Vec::new();
+    for (number, (response, _)) in cases.iter().enumerate() {
+        // Only a hanging receiver may run into the timeout.
+        let timeout = if matches!(response, MockResponse::Hang) { "timeout_ms = 5000" } else { "timeout_ms = 120000" };
+        let receiver = Receiver::with_responses([response.clone()], MockResponse::status(200)).await;
+        outbox.endpoint(&format!("ci-{number}"), &receiver.url("/"), timeout).await;
+        receivers.push(receiver);
+    }
+    outbox.record_event("a", "{\"z\":1,\"a\":\"é\"}").await;
+    let worker = outbox.worker();
+    outbox.drained().await;
+    worker.stop().await;
+
+    for (number, (response, expected)) in cases.iter().enumerate() {
+        let requests = receivers[number].requests();
+        assert_eq!(requests.len(), 2, "{response:?}");
+        assert_eq!(requests[0].body, requests[1].body, "{response:?}");
+        for header in ["x-webhook-id", "x-signature"] {
+            assert_eq!(requests[0].header(header), requests[1].header(header), "{response:?}");
+        }
+        let sql = "SELECT status, attempts, last_error FROM outbox_status WHERE endpoint_name = $1";
+        let row = outbox.sql.query_one(sql, &[&format!("ci-{number}")]).await.unwrap();
+        assert_eq!((row.get::<_, &str>(0), row.get::<_, i32>(1)), ("published", 2), "{response:?}");
+        let error: &str = row.get(2);
+        assert!(error.contains(expected) && !error.is_empty(), "{response:?}: {error}");
     }
 }
 
@@ -289,7 +287,7 @@ async fn hanging_endpoint_starves_no_other_and_holds_no_transaction() {
     outbox.endpoint("healthy", &receiver.url("/"), "event_types = '{Happened}'").await;
     outbox
         .sql
-        .execute("SELECT count(*) FROM (SELECT outbox_enqueue('Swallowed', 'key-' || i, 'x') FROM generate_series(1, 10000) AS i) AS e", &[])
+        .execute("SELECT count(*) FROM (SELECT outbox_enqueue('Swallowed', 'key-' || i, 'x') FROM generate_series(1, 200) AS i) AS e", &[])
         .await
         .unwrap();
     let worker = outbox.worker_with(WorkerSettings { grace: Duration::ZERO, ..settings() });

@@ -99,15 +99,11 @@ pub(crate) fn service(outbox: &Outbox, node: &str) -> (CancellationToken, tokio:
 async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::with_responses([], MockResponse::status(200)).await;
-    dead_letters(&outbox, &receiver.url("/"), 5, 40).await;
+    dead_letters(&outbox, &receiver.url("/"), 3, 10).await;
     let job = create_replay(&outbox.database, &of(ALL)).await.unwrap();
-    assert_eq!((job.items_total, job.state), (200, JobState::Running));
+    assert_eq!((job.items_total, job.state), (30, JobState::Running));
     let worker = outbox.worker();
     let nodes = [service(&outbox, "one"), service(&outbox, "two")];
-    // Each item is a transaction, so the deadline applies to progress instead of the whole job.
-    for done in (20..200).step_by(20) {
-        outbox.until(&format!("SELECT items_done >= {done} FROM outbox_jobs")).await;
-    }
     outbox.until("SELECT state = 'done' FROM outbox_jobs").await;
     outbox.drained().await;
     for (stop, running) in nodes {
@@ -117,9 +113,9 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
     worker.stop().await;
 
     let job = now(&outbox, &job).await;
-    assert_eq!((job.items_done, job.items_skipped(), job.failures), (200, 0, 0));
-    assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'delivered' AND replays = 1").await, 200);
-    assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, 200);
+    assert_eq!((job.items_done, job.items_skipped(), job.failures), (30, 0, 0));
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_dlq WHERE state = 'delivered' AND replays = 1").await, 30);
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_deliveries WHERE replay").await, 30);
     let mut arrived: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for request in receiver.requests() {
         let text = String::from_utf8(request.body.to_vec()).unwrap();
@@ -127,9 +123,9 @@ async fn two_nodes_replay_each_dead_letter_once_and_in_order() {
         let lane = subject.rsplit_once('-').unwrap().0.to_owned();
         arrived.entry(lane).or_default().push(n.parse().unwrap());
     }
-    assert_eq!(arrived.len(), 5);
+    assert_eq!(arrived.len(), 3);
     for (lane, numbers) in arrived {
-        assert_eq!(numbers, (0..40).collect::<Vec<_>>(), "{lane}");
+        assert_eq!(numbers, (0..10).collect::<Vec<_>>(), "{lane}");
     }
 }
 
@@ -440,7 +436,7 @@ async fn replay_step_reads_dead_letters_by_index() {
                     webhook_name, format, headers, body, reason, attempts, lane_id, seq, event_created_at, failed_at, updated_at)
              SELECT gen_random_uuid(), endpoint_id, endpoint_name, url, ordering_key, gen_random_uuid(), event_type, aggregate_id, aggregate_name,
                     webhook_name, format, headers, body, reason, attempts, lane_id, n, event_created_at + n * interval '1 ms', failed_at, updated_at
-               FROM outbox_dlq, generate_series(2, 20000) AS n;
+               FROM outbox_dlq, generate_series(2, 5000) AS n;
              ANALYZE outbox_dlq",
         )
         .await

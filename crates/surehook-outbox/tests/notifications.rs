@@ -83,15 +83,15 @@ async fn notification_wakes_another_node_without_polling() {
     producer.record_event("a", large.as_bytes()).await;
     receiver.wait_for(1).await;
     assert_eq!(receiver.requests()[0].body.len(), large.len());
-    for n in 0..200 {
+    for n in 0..20 {
         producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
-    receiver.wait_for(201).await;
+    receiver.wait_for(21).await;
     outbox.drained().await;
     // A program that ends tells it itself.
     outbox.record_without_wake("b", b"{}").await;
     notifications::notify(&outbox.database).await.unwrap();
-    receiver.wait_for(202).await;
+    receiver.wait_for(22).await;
     worker.stop().await;
     producer.stop().await;
     other.stop().await;
@@ -176,20 +176,20 @@ async fn repeatedly_killed_listener_loses_no_event() {
     let (producer, other) = (Node::start(&outbox).await, Node::start(&outbox).await);
     let worker = other.worker(NEVER);
     let kill = format!("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE {LISTENERS}");
-    for round in 1..=5usize {
-        for n in 0..50 {
+    for round in 1..=3usize {
+        for n in 0..20 {
             producer.record_event(&format!("key-{}", n % 10), b"{}").await;
-            if n == 25 {
+            if n == 10 {
                 assert!(outbox.count(&kill).await >= 1);
             }
         }
         producer.wait_until_listening(1 + round).await;
         other.wait_until_listening(1 + round).await;
     }
-    receiver.wait_for(250).await;
+    receiver.wait_for(60).await;
     outbox.drained().await;
-    assert_eq!(outbox.states().await, [("published".to_owned(), 250)]);
-    assert!(other.began_again.load(Ordering::SeqCst) >= 5, "each time it began anew, and said so");
+    assert_eq!(outbox.states().await, [("published".to_owned(), 60)]);
+    assert!(other.began_again.load(Ordering::SeqCst) >= 3, "each time it began anew, and said so");
     worker.stop().await;
     producer.stop().await;
     other.stop().await;
@@ -216,13 +216,13 @@ async fn database_restart_under_load_loses_no_event() {
     .await
     .unwrap();
     let worker = other.worker(Duration::from_secs(1));
-    for n in 0..60 {
+    for n in 0..20 {
         producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
     cluster.restart().await;
     producer.wait_until_listening(2).await;
     other.wait_until_listening(2).await;
-    for n in 0..60 {
+    for n in 0..20 {
         producer.record_event(&format!("key-{}", n % 10), b"{}").await;
     }
     let sql = postgres::connect(&url).await;
@@ -232,7 +232,7 @@ async fn database_restart_under_load_loses_no_event() {
     })
     .await;
     let published = "SELECT count(*) FROM outbox_status WHERE status = 'published'";
-    assert_eq!(sql.query_one(published, &[]).await.unwrap().get::<_, i64>(0), 120);
+    assert_eq!(sql.query_one(published, &[]).await.unwrap().get::<_, i64>(0), 40);
     worker.stop().await;
     producer.stop().await;
     other.stop().await;

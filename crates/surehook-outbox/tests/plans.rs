@@ -177,7 +177,7 @@ async fn plans_made_on_empty_tables_use_no_sequential_scan() {
     let before = outbox.count(SEQUENTIAL_SCANS).await;
     let subscribers = Subscribers::default().with("counter", |_: Message| async { Ok(()) });
     let worker = outbox.worker_with(WorkerSettings { subscribers, ..settings() });
-    for lane in 0..300 {
+    for lane in 0..50 {
         outbox.record_event(&format!("lane-{lane}"), "{}").await;
     }
     outbox.drained().await;

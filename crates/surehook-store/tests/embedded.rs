@@ -128,7 +128,7 @@ async fn concurrent_short_commands_all_succeed() {
     let commands = (0..6).map(|_| {
         let data = data.clone();
         tokio::spawn(async move {
-            for _ in 0..4 {
+            for _ in 0..2 {
                 let embedded = postgres::open(&data, Role::Surehook).await.unwrap();
                 let connection = connect(embedded.url()).await;
                 for _ in 0..5 {

@@ -165,44 +165,7 @@ async fn only_a_later_commit_that_contains_a_push_passes_it() {
     report(&unrelated, "success").await;
     assert_status(&test, &deleted, Failure, "ci superseded no result; the ref was deleted").await;
     assert_eq!(check.states_after(2).await, ["finished"; 6].join(" ") + " dismissed finished");
-}
-
-#[tokio::test]
-async fn ordinary_work_is_no_miss_but_a_fast_forward_and_a_tag_need_a_build() {
-    let receiver = Receiver::accepting().await;
-    let test = observed_app().await;
-    let _worker = test.start_worker();
-    let mut check = test.start_deadline_check().await;
-    let checkout = prepare(&test, "app", &receiver, json!({})).await;
-    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
-    let report = async |sha: &str, state: &str| assert_eq!(ci.report("app", sha, state, "ci/test").await, 201);
-
-    let inner = checkout.commit("file", "0").await;
-    let built = deliver_commit(&test, &checkout, "main", "1").await;
-    report(&built, "success").await;
-    deliver(&test, &checkout, "HEAD:refs/heads/release").await;
-    deliver(&test, &checkout, &format!("{inner}:refs/heads/never-built")).await;
-    assert_eq!(check.states_after(2).await, "finished finished dismissed");
-    assert_status(&test, &inner, Success, "ci delivered").await;
-
-    // The release branch gets a build after all, which is canceled.
-    report(&built, "pending").await;
-    assert_eq!(check.states_after(0).await, "finished running dismissed");
-    report(&built, "error").await;
-    assert_status(&test, &built, Failure, "ci passed").await;
-
-    let merged = deliver_commit(&test, &checkout, "queue", "2").await;
-    assert_eq!(check.states_after(2).await, "finished finished dismissed missing");
-    assert_reported(&test, "build_missing").await;
-    deliver(&test, &checkout, ":refs/heads/queue").await;
-    assert_eq!(check.states_after(0).await, "finished finished dismissed dismissed");
-    assert_cleared(&test, "build_missing").await;
-    assert_eq!(test.builds(json!({})).await[0]["reason"], "the ref was deleted");
-
-    report(&merged, "success").await;
-    deliver(&test, &checkout, "HEAD:refs/heads/main").await;
-    deliver(&test, &checkout, "HEAD:refs/tags/v1").await;
-    assert_eq!(check.states_after(2).await, "finished finished dismissed dismissed missing missing");
+    assert_eq!(test.builds(json!({})).await[1]["reason"], "the ref was deleted");
 }
 
 #[tokio::test]

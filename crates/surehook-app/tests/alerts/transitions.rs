@@ -1,7 +1,5 @@
 //! Which changes of an alert become events.
 
-use std::time::Duration;
-
 use serde_json::{Value, json};
 use surehook_capture::alerting::monitor::{RenderedAlert, WatchSettings, watch};
 use surehook_outbox::Database;
@@ -41,12 +39,10 @@ async fn a_process_that_freezes_during_its_check_does_not_stop_alerts() {
     assert!(surehook_store::alerts::try_lock(&frozen).await.unwrap());
     assert_eq!(alerts_sent(&test.database, &[]).await, 0);
 
-    // PostgreSQL ends the frozen transaction after 30 seconds.
-    eventually(Duration::from_secs(30) + DEADLINE, async || {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        (alerts_sent(&test.database, &[]).await == 1).then_some(())
-    })
-    .await;
+    let limit = frozen.query_one("SHOW idle_in_transaction_session_timeout", &[]).await.unwrap();
+    assert_eq!(limit.get::<_, &str>(0), "30s");
+    frozen.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '100ms'").await.unwrap();
+    eventually(DEADLINE, async || (alerts_sent(&test.database, &[]).await == 1).then_some(())).await;
 }
 
 #[tokio::test]

@@ -35,14 +35,21 @@ async fn add_repository(test: &TestApp, is_hosted: bool) -> PathBuf {
 async fn roll_back<'a>(test: &'a TestApp, path: &Path) -> Rollback<'a> {
     let work = checkout(test, path).await;
     let first = work.commit("file", "first").await;
-    test.push(&work, "HEAD:refs/heads/main").await;
-    test.push(&work, "HEAD:refs/heads/old").await;
+    work.ok(["push", "origin", "HEAD:refs/heads/main", "HEAD:refs/heads/old"]).await;
+    test.capture().await;
     let snapshot = test.git.path().join("snapshot");
     copy(path, &snapshot);
     let second = work.commit("file", "second").await;
-    for refspec in ["HEAD:refs/heads/main", "HEAD:refs/heads/later", "HEAD:refs/tags/v1", ":refs/heads/old"] {
-        test.push(&work, refspec).await;
-    }
+    work.ok([
+        "push",
+        "origin",
+        "HEAD:refs/heads/main",
+        "HEAD:refs/heads/later",
+        "HEAD:refs/tags/v1",
+        ":refs/heads/old",
+    ])
+    .await;
+    test.capture().await;
     std::fs::remove_dir_all(path).unwrap();
     copy(&snapshot, path);
     assert_held(test).await;

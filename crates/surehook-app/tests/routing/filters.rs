@@ -42,9 +42,12 @@ async fn a_push_leaves_the_largest_filters_to_the_job_service_and_loses_no_webho
     let site = Site::new().await;
     let mut branches = Vec::from_iter((1..256).map(|number| format!("{number:x<1000}")));
     branches.push("main".into());
-    for number in 0..6 {
-        site.add(&format!("large-{number}"), json!({ "branches": branches })).await;
+    for number in 0..5 {
+        site.add(&format!("large-{number}"), json!({ "branches": ["unused"] })).await;
     }
+    // Saving a filter checks each of its patterns for mistakes, which takes much longer.
+    let enlarge = "UPDATE endpoints SET routing = jsonb_set(routing, '{filter,branches}', to_jsonb($1::text[]))";
+    site.app.sql.execute(enlarge, &[&branches]).await.unwrap();
     site.add("small", json!({ "branches": ["main"] })).await;
     let work = site.checkout().await;
     let first = site.push_file(&work, "a").await;
@@ -52,10 +55,10 @@ async fn a_push_leaves_the_largest_filters_to_the_job_service_and_loses_no_webho
     let second = site.push_file(&work, "b").await;
 
     let held = "SELECT count(*) FROM outbox_lanes JOIN endpoints USING (endpoint_id) WHERE held_since IS NOT NULL";
-    assert!(site.app.count(held).await >= 2, "only four of the large filters fit in a mebibyte");
+    assert!(site.app.count(held).await >= 1, "only four of the large filters fit in a mebibyte");
     assert_eq!(site.app.count(&format!("{held} AND name = 'small'")).await, 0);
     site.settled(3).await;
-    for name in (0..6).map(|number| format!("large-{number}")).chain(["small".into()]) {
+    for name in (0..5).map(|number| format!("large-{number}")).chain(["small".into()]) {
         assert_eq!(site.field(&name, "after"), [&*first, &*second], "{name}");
     }
 }

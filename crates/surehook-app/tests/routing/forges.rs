@@ -125,6 +125,10 @@ async fn a_replay_sends_the_stored_bytes_and_headers() {
 
     for format in FORMATS {
         let requests = site.requests(format);
+        for header in ["x-webhook-id", "x-signature"] {
+            let values = site.header(format, header);
+            assert_eq!(values, [values[0].as_str(); 2], "{format} {header}");
+        }
         let events = site.header(format, &format!("x-{format}-event"));
         assert_eq!((&requests[0].body, &events[0]), (&requests[1].body, &events[1]), "{format}");
     }

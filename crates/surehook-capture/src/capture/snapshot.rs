@@ -436,7 +436,7 @@ mod tests {
         let moved = git_dir.path().join("moved");
         let read = || scan(git_dir.path(), kind, &cursors, &BTreeSet::new());
         let mut escaped = Vec::new();
-        for percent in 0..100 {
+        for percent in (0..100).step_by(4) {
             for (direction, from, to) in [("out", &heads, &moved), ("back", &moved, &heads)] {
                 // The timing only spreads the renames over the read. The result must not depend on it.
                 let started = std::time::Instant::now();

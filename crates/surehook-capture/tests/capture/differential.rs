@@ -11,19 +11,20 @@ use super::support::World;
 
 #[tokio::test]
 async fn payloads_match_git_on_unusual_histories() {
-    compare_with_git(1, "sha1").await;
-    compare_with_git(2, "sha256").await;
+    // Four pushes have one commit in each encoding.
+    compare_with_git(1, "sha1", 4).await;
+    compare_with_git(2, "sha256", 1).await;
 }
 
 #[tokio::test]
-#[ignore = "long: 30 more histories"]
+#[ignore = "long: 32 longer histories"]
 async fn payloads_match_git_on_many_unusual_histories() {
-    for seed in 3..33 {
-        compare_with_git(seed, "sha1").await;
+    for seed in 1..33 {
+        compare_with_git(seed, if seed == 2 { "sha256" } else { "sha1" }, 10).await;
     }
 }
 
-async fn compare_with_git(seed: u64, hash: &str) {
+async fn compare_with_git(seed: u64, hash: &str, pushes: usize) {
     println!("seed {seed}");
     let world = World::new().await;
     let repo = world.repository_of("app", hash).await;
@@ -32,7 +33,7 @@ async fn compare_with_git(seed: u64, hash: &str) {
     let work = world.git.at(world.git.path().join("work"));
     let mut history = History::new(&work, seed).await;
     let mut tips = std::collections::BTreeMap::<&str, String>::new();
-    for _ in 0..10 {
+    for _ in 0..pushes {
         for _ in 0..5 {
             history.commit().await;
         }

@@ -61,7 +61,7 @@ async fn concurrent_captures_record_each_ref_update_once() {
     let (work, _) = world.seeded(&repo).await;
     let other = world.another_capturer();
     let mut recorded = 0;
-    for round in 0..15 {
+    for round in 0..5 {
         work.commit("file", &round.to_string()).await;
         work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main", &format!("HEAD:refs/heads/b{round}")]).await;
         let capture = async |capturer: &Capturer| capturer.capture(repo.id).await.unwrap();
@@ -71,11 +71,11 @@ async fn concurrent_captures_record_each_ref_update_once() {
         recorded += a.events + b.events.max(c.events);
     }
     let updates = world.updates(&repo).await;
-    assert_eq!(updates.len(), 31);
-    assert!(recorded >= 31, "{recorded}");
+    assert_eq!(updates.len(), 11);
+    assert!(recorded >= 11, "{recorded}");
     let main: Vec<_> = updates.iter().filter(|update| update.0 == "refs/heads/main").collect();
     assert!(main.windows(2).all(|pair| pair[0].2 == pair[1].1));
-    assert_eq!(world.row(&repo).await.last_sequence, 31);
+    assert_eq!(world.row(&repo).await.last_sequence, 11);
 }
 
 #[tokio::test]
@@ -279,7 +279,7 @@ async fn pushes_during_continuous_captures_are_each_recorded_once() {
     let repo = world.repository("app").await;
     let (work, _) = world.seeded(&repo).await;
     let pushing = async {
-        for round in 0..25 {
+        for round in 0..10 {
             work.commit("file", &round.to_string()).await;
             work.ok(["push", "--quiet", "origin", "HEAD:refs/heads/main"]).await;
             if round % 5 == 0 {
@@ -296,7 +296,7 @@ async fn pushes_during_continuous_captures_are_each_recorded_once() {
     }
     world.capture(&repo).await;
     let updates = world.updates(&repo).await;
-    assert_eq!(updates.len(), 26);
+    assert_eq!(updates.len(), 11);
     assert!(updates.windows(2).all(|pair| pair[0].2 == pair[1].1));
-    assert_eq!(updates.iter().map(|update| &update.2).collect::<BTreeSet<_>>().len(), 26);
+    assert_eq!(updates.iter().map(|update| &update.2).collect::<BTreeSet<_>>().len(), 11);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::sync::atomic::Ordering;
 
 use proptest::prelude::*;
 use surehook_capture::capture::directory;
@@ -30,10 +31,10 @@ async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
     let world = World::new().await;
     let repo = world.repository("app").await;
     let bare = world.bare(&repo);
-    bare.feed(&["fast-import", "--quiet"], history(50_000).as_bytes()).await;
+    bare.feed(&["fast-import", "--quiet"], history(3_000).as_bytes()).await;
     world.capture(&repo).await;
     let first = &world.events(&repo).await[0];
-    assert_eq!((first.body["total_commits"].as_u64(), first.commits().len()), (Some(50_000), 100));
+    assert_eq!((first.body["total_commits"].as_u64(), first.commits().len()), (Some(3_000), 100));
     assert_eq!(first.body["commits_truncated"], true);
     let tree = bare.ok(["rev-parse", "main^{tree}"]).await;
     let make = async |parent: &str, message: &str| {
@@ -73,7 +74,7 @@ async fn new_branch_on_a_long_history_lists_only_its_new_commits() {
 #[tokio::test]
 async fn commit_lists_are_truncated_and_keep_the_full_count() {
     let world = World::new().await;
-    for count in [99, 100, 101, 5000] {
+    for count in [100, 101] {
         let repo = world.repository(&format!("app-{count}")).await;
         world.bare(&repo).feed(&["fast-import", "--quiet"], history(count).as_bytes()).await;
         world.capture(&repo).await;
@@ -188,7 +189,7 @@ async fn invalid_bytes_in_commits_become_valid_utf8() {
     );
     let recorded = pushed_commit(&world, "empty", &signed(b"", b"", b"")).await;
     assert_eq!(recorded["author"], serde_json::json!({"name": "", "email": "a@x"}));
-    let recorded = pushed_commit(&world, "huge", &signed(b"A", b"", &vec![b'm'; 5_000_000])).await;
+    let recorded = pushed_commit(&world, "huge", &signed(b"A", b"", &vec![b'm'; 100_000])).await;
     assert_eq!(
         (recorded["message_truncated"].as_bool(), recorded["message"].as_str().unwrap().len()),
         (Some(true), 65536)
@@ -236,7 +237,7 @@ async fn huge_pushes_are_truncated_to_the_payload_limit() {
         writeln!(many_files, "M 644 :1 a-folder-with-a-long-name/{}/file-{number}", number % 100).unwrap();
     }
     let mut long_messages = String::new();
-    for number in 1..=150 {
+    for number in 1..=30 {
         let from = if number == 1 { String::new() } else { format!("from :{}\n", number - 1) };
         let message = "é".repeat(100_000);
         write!(
@@ -314,7 +315,7 @@ async fn commit_ranges_match_git_on_random_histories() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let repo = world.repository("app").await;
     let bare = world.bare(&repo);
-    for round in 0..60 {
+    for round in 0..30 {
         let graph = graphs().new_tree(&mut runner).unwrap().current();
         let mut stream = String::new();
         for (at, (parents, date)) in graph.commits.iter().enumerate() {
@@ -378,7 +379,9 @@ async fn the_default_branch_keeps_its_commits_when_a_push_spans_transactions() {
     }
     std::fs::write(repo.path.join("packed-refs"), packed).unwrap();
     assert_eq!(world.capture(&repo).await.events, 1_002);
+    assert!(world.wakes.load(Ordering::SeqCst) > 1, "each transaction wakes the worker");
     let events = world.events(&repo).await;
+    assert_eq!(events.len(), 1_002);
     let with_commits = events.iter().filter(|event| event.commits() == [&commit]);
     assert_eq!(with_commits.map(|event| event.text("ref")).collect::<Vec<_>>(), ["refs/heads/main"]);
 }

@@ -272,18 +272,6 @@ async fn push_of_a_hundred_branches_gets_consecutive_sequence_numbers() {
 }
 
 #[tokio::test]
-async fn thousands_of_refs_are_captured_in_several_transactions() {
-    let world = World::new().await;
-    let repo = world.repository("app").await;
-    let (_, commit) = world.seeded(&repo).await;
-    let refs: String = (0..2_500).map(|number| format!("create refs/heads/b{number} {commit}\n")).collect();
-    world.bare(&repo).feed(&["update-ref", "--stdin"], refs.as_bytes()).await;
-    assert_eq!(world.capture(&repo).await.events, 2_501);
-    assert_eq!(world.events(&repo).await.len(), 2_501);
-    assert!(world.wakes.load(Ordering::SeqCst) > 1);
-}
-
-#[tokio::test]
 async fn baseline_produces_events_only_on_request() {
     let world = World::new().await;
     for (name, baseline, expected) in [("silent", Baseline::Silent, 0), ("sent", Baseline::Told, 1)] {

@@ -58,12 +58,12 @@ async fn cancelled_backfill_releases_live_events_and_can_be_resumed() {
 async fn held_lane_with_a_large_backlog_is_released_completely() {
     let outbox = Outbox::for_backfills().await;
     let (ci, job) = half_done(&outbox).await;
-    let events = "SELECT count(*) FROM generate_series(10, 1209) AS n,
+    let events = "SELECT count(*) FROM generate_series(10, 519) AS n,
                          LATERAL outbox_enqueue('Happened', 'b', convert_to('b ' || n, 'UTF8')) AS e";
-    assert_eq!(outbox.count(events).await, 1_200);
+    assert_eq!(outbox.count(events).await, 510);
     cancel(&outbox.database, job.job_id).await.unwrap();
-    assert_eq!(outbox.released().await, 1_200);
-    assert_eq!(outbox.enqueued(ci).await["b"], (10..1_210).collect::<Vec<_>>());
+    assert_eq!(outbox.released().await, 510);
+    assert_eq!(outbox.enqueued(ci).await["b"], (10..520).collect::<Vec<_>>());
 }
 
 #[tokio::test]

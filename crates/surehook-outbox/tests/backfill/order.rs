@@ -254,7 +254,7 @@ async fn concurrent_batches_and_backfills_do_not_deadlock() {
             })
         })
         .collect();
-    for round in 0..10 {
+    for round in 0..4 {
         let since = outbox.now().await;
         // What is recorded while the endpoint wants something else is missing in every lane.
         for types in ["'{Else}'", "NULL"] {

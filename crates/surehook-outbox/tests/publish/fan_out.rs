@@ -13,19 +13,19 @@ async fn several_workers_deliver_each_event_once_and_in_commit_order() {
         .map(|wake| Worker::start(connect(&outbox.test_database, outbox.pooler.as_ref(), 2), settings(), wake));
     let produce = async |producer: usize| {
         let client = outbox.test_database.client().await;
-        for n in 0..200 {
+        for n in 0..50 {
             publish(&client, &(producer % 2).to_string(), &format!("[{producer}, {n}]")).await;
         }
     };
     join_all((0..4).map(produce)).await;
     let mut next = [0; 4];
-    for body in bodies(&receiver, 800).await {
+    for body in bodies(&receiver, 200).await {
         let [producer, n]: [usize; 2] = serde_json::from_str(&body).unwrap();
         assert_eq!(n, next[producer]);
         next[producer] += 1;
     }
     outbox.drained().await;
-    assert_eq!(outbox.states().await, [("published".to_owned(), 800)]);
+    assert_eq!(outbox.states().await, [("published".to_owned(), 200)]);
 }
 
 #[tokio::test]

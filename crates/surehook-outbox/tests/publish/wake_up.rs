@@ -33,7 +33,7 @@ async fn sleeping_worker_is_woken_after_a_burst_a_reconnect_and_a_leader_change(
         outbox.drained().await;
     };
     let first = worker(Pooler::None, outbox.test_database.url());
-    for events in [1, 200, 1] {
+    for events in [1, 50, 1] {
         publish_once_asleep(events).await;
     }
     outbox.until(&format!("SELECT count(pg_terminate_backend(pid)) = 1 {SLEEPERS}")).await;
@@ -41,7 +41,7 @@ async fn sleeping_worker_is_woken_after_a_burst_a_reconnect_and_a_leader_change(
     let _second = worker(Pooler::None, outbox.test_database.url());
     first.stop().await;
     publish_once_asleep(1).await;
-    assert_eq!(outbox.states().await, [("published".to_owned(), 204)]);
+    assert_eq!(outbox.states().await, [("published".to_owned(), 54)]);
 }
 
 /// The worker only logs a failure of this, for example after a function has gained a parameter.

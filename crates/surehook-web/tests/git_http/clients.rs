@@ -68,7 +68,8 @@ async fn compressed_fetch_requests_for_many_refs_work() {
     let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
-    let history: String = (0..500)
+    // Git compresses a request of more than 1,024 bytes, and each wanted commit adds 50.
+    let history: String = (0..60)
         .map(|number| {
             let commit = "commit refs/heads/main\ncommitter A <a@example.org> 1700000000 +0000\ndata 4\ntext\n";
             format!("{commit}\nreset refs/tags/v{number}\nfrom refs/heads/main\n\n")
@@ -80,16 +81,16 @@ async fn compressed_fetch_requests_for_many_refs_work() {
     sandbox.ok(["clone", "--quiet", "--mirror", &server.open_url("x"), "mirror2"]).await;
     assert!(server.seen("/git-upload-pack").iter().any(|seen| seen.encoding.as_deref() == Some("gzip")));
     let refs = sandbox.at(&path).ok(["for-each-ref"]).await;
-    assert_eq!(refs.lines().count(), 501);
+    assert_eq!(refs.lines().count(), 61);
     for mirror in ["mirror", "mirror2"] {
         assert_eq!(sandbox.at(sandbox.path().join(mirror)).ok(["for-each-ref"]).await, refs);
     }
     assert_eq!(server.backend.pushes().len(), 1);
     // Diverged history: each side has commits that the other lacks.
     let clone = sandbox.clone(&server.open_url("x"), "diverged").await;
-    for number in 0..200 {
-        clone.ok(["commit", "--quiet", "--allow-empty", "--message", &format!("mine {number}")]).await;
-    }
+    let commit = "commit refs/heads/main\ncommitter A <a@example.org> 1700000001 +0000\ndata 4\nmine\n";
+    let mine = format!("{commit}from refs/remotes/origin/main\n{}", commit.repeat(199));
+    feed(&clone, &["fast-import", "--quiet"], mine.as_bytes()).await;
     let theirs = work.commit("file", "theirs").await;
     work.ok(["push", "--quiet", &server.url("x"), "main"]).await;
     clone.ok(["fetch", "--quiet"]).await;

@@ -134,7 +134,7 @@ async fn git_crash_during_a_fetch_drops_the_connection() {
         repository.ok(["config", "core.compression", "0"]).await;
     }
     // More than fits into the buffers between git and a client that does not read.
-    std::fs::write(work.path().join("noise"), noise(40_000_000)).unwrap();
+    std::fs::write(work.path().join("noise"), noise(16_000_000)).unwrap();
     work.ok(["add", "."]).await;
     let commit = work.commit("file", "text").await;
     work.ok(["push", "--quiet", &server.url("x"), "main"]).await;

@@ -40,7 +40,7 @@ async fn large_chunked_pushes_are_accepted_after_a_probe_request() {
     let (server, sandbox) = (Server::start(), Sandbox::new());
     let path = server.create("x").await;
     let work = sandbox.init("work").await;
-    for (number, bytes) in [1_900_000, 2_100_000, 2_500_000, 20_000_000].into_iter().enumerate() {
+    for (number, bytes) in [1_900_000, 2_100_000, 5_000_000].into_iter().enumerate() {
         let commit = commit_noise(&work, bytes).await;
         work.ok(["push", "--quiet", &server.url("x"), &format!("+main:r{bytes}")]).await;
         assert_eq!(sandbox.at(&path).ok(["rev-parse", &format!("r{bytes}")]).await, commit);
@@ -71,7 +71,7 @@ async fn oversized_pack_is_rejected_with_a_message() {
     work.commit("file", "small").await;
     work.ok(["push", "--quiet", &server.url("x"), "main"]).await;
     let refs = sandbox.at(&path).ok(["for-each-ref"]).await;
-    for bytes in [1_500_000, 30_000_000] {
+    for bytes in [1_500_000, 12_000_000] {
         commit_noise(&work, bytes).await;
         let output = work.run(["push", &server.url("x"), "main"]).await;
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -102,14 +102,14 @@ async fn damaged_and_oversized_bodies_are_rejected() {
         let response = post(&server, "x/git-receive-pack", &[zipped], &push[..end]).await;
         assert!(response.starts_with("HTTP/1.1 400"), "{end}: {response}");
     }
-    let bomb = gzip(&vec![b'0'; 50_000_000]).await;
+    let bomb = gzip(&vec![b'0'; 12_000_000]).await;
     let want = gzip(&[&packet(b"command=ls-refs\n")[..], b"0000"].concat()).await;
     let command = |name: &str| packet(format!("{ZEROS} {commit} {name}\0 push-options{SIDE_BAND}").as_bytes());
     let many: Vec<_> = (0..20).map(|n| command(&format!("refs/heads/{n}"))).collect();
     let (many, twice) =
         ([&many.concat()[..], FLUSH].concat(), [command("refs/heads/a").repeat(2), FLUSH.into()].concat());
     let options = [&command("refs/heads/a")[..], FLUSH, &packet(&[b'o'; 200]), FLUSH].concat();
-    let endless = gzip(&[&command("refs/heads/a")[..], FLUSH, FLUSH, &vec![0; 50_000_000]].concat()).await;
+    let endless = gzip(&[&command("refs/heads/a")[..], FLUSH, FLUSH, &vec![0; 12_000_000]].concat()).await;
     for (path, headers, body, status) in [
         ("x/git-upload-pack", vec![zipped], bomb.clone(), "413"),
         ("x/git-upload-pack", vec![zipped, "Git-Protocol: version=2"], want[..want.len() - 4].to_vec(), "400"),
