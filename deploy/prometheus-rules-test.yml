@@ -120,6 +120,13 @@ tests:
               summary: "a delivery has waited for 20m 0s"
               description: "`surehook delivery list --state pending` and `surehook delivery explain ID` show the cause."
               runbook: "docs/runbook.md#oldest_pending"
+  - name: all dead letters are outdated
+    interval: 1m
+    input_series:
+      - { series: 'surehook_outbox_dead_letters{job="surehook",instance="a:8080"}', values: "3x10" }
+      - { series: 'surehook_problems{job="surehook",instance="a:8080",kind="dead_letters",severity="error"}', values: "0x10" }
+    alert_rule_test:
+      - { eval_time: 6m, alertname: SurehookDeadLetters }
   - name: dead letters, and a blocked lane
     interval: 1m
     input_series:

@@ -68,8 +68,9 @@ groups:
           summary: "{{ $value }} lanes are blocked by a dead letter"
           description: "`surehook delivery list --state dead-letter`; then retry, replay or skip."
           runbook: "docs/runbook.md#dead_letters"
+      # The second condition excludes dead letters that later pushes have outdated.
       - alert: SurehookDeadLetters
-        expr: max(surehook_outbox_dead_letters{job="surehook"}) > 0
+        expr: max(surehook_outbox_dead_letters{job="surehook"}) > 0 and max(surehook_problems{job="surehook",kind="dead_letters"}) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} dead letters"
@@ -80,7 +81,7 @@ groups:
         expr: |
           sum(increase(surehook_attempts_total{job="surehook"}[10m])) > 0
             and sum(increase(surehook_attempts_total{job="surehook",outcome=~"success|conflict"}[10m])) == 0
-            and (max(surehook_outbox_oldest_pending_age_seconds{job="surehook"}) > 0 or max(surehook_outbox_dead_letters{job="surehook"}) > 0)
+            and (max(surehook_outbox_oldest_pending_age_seconds{job="surehook"}) > 0 or max(surehook_problems{job="surehook",kind="dead_letters"}) > 0)
         for: 5m
         labels: { severity: critical }
         annotations:

@@ -1,7 +1,6 @@
 //! One cause pages once, and an alert resolves on evidence.
 
 use serde_json::json;
-use surehook_store::alert_pages;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;
 
@@ -18,13 +17,16 @@ async fn endpoints_on_one_host_share_a_page_that_outlasts_a_restart() {
     work.commit("file", "1").await;
     test.push(&work, "HEAD:refs/heads/main").await;
     test.capture().await;
-    // The state after a restart: the alerts are open, and the circuits have ended with their worker.
     test.execute(
-        "INSERT INTO alerts (kind, subject, name, details, cause)
-         SELECT 'circuit_open', endpoint_id::text, name, 'down', 'timeout' FROM endpoints",
+        "INSERT INTO outbox_workers (worker_id, node) VALUES (gen_random_uuid(), 'earlier');
+         INSERT INTO outbox_windows (endpoint_id, worker_id, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at,
+                                     next_probe_at, updated_at)
+         SELECT endpoint_id, worker_id, 0, 1, 5, 'open', now() - interval '5 minutes', now(), now() FROM endpoints, outbox_workers",
     )
     .await;
-    alert_pages::take_due(&test.database.session().await.unwrap(), &[]).await.unwrap();
+    test.send_alerts().await;
+    // At a restart, the circuits end with their worker.
+    test.execute("DELETE FROM outbox_windows; DELETE FROM outbox_workers").await;
     let sent = "SELECT count(*) FROM alert_pages WHERE kind = 'circuit_open' AND resolved_at IS NULL";
     for _ in 0..2 {
         test.send_alerts().await;

@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use surehook_capture::alerting::heartbeat::HeartbeatTask;
-use surehook_capture::alerting::loops::LoopHealth;
+use surehook_alerting::heartbeat::HeartbeatTask;
+use surehook_alerting::loops::LoopHealth;
 use surehook_core::config::file::Config;
 use surehook_core::model::self_check::RoundOutcome;
 use surehook_core::telemetry::metrics::Metrics;

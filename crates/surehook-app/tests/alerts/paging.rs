@@ -167,3 +167,31 @@ async fn alert_about_missing_workers_is_sent_by_the_next_worker() {
     test.drained().await;
     assert_eq!(ci.requests().len(), 1);
 }
+
+#[tokio::test]
+async fn a_dead_alert_is_replayed_only_if_the_pager_would_otherwise_be_wrong() {
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let chat = Receiver::accepting().await;
+    test.add_endpoint("chat", &chat.url("/"), json!({ "alerts": true, "max_attempts": 1 })).await;
+    let check_after = async |sql: &str| {
+        test.execute(sql).await;
+        test.send_alerts().await;
+        test.drained().await;
+    };
+    let open = |subject| format!("INSERT INTO alerts (kind, subject, details) VALUES ('ref_locked', '{subject}', '')");
+    check_after(&open("shown")).await;
+    chat.respond_to_all(MockResponse::status(403));
+    check_after(&open("brief")).await;
+    check_after(&format!("UPDATE alerts SET resolved_at = now(); {}", open("lasting"))).await;
+
+    chat.respond_to_all(MockResponse::status(200));
+    let before = chat.requests().len();
+    for _ in 0..2 {
+        check_after("UPDATE outbox_dlq SET failed_at = failed_at - interval '1 minute'").await;
+    }
+    let line = |body: Value| format!("{} {}", body["subject"], body["state"]).replace('"', "");
+    let mut replayed = Vec::from_iter(chat.requests()[before..].iter().map(payload).map(line));
+    replayed.sort();
+    assert_eq!(replayed, ["lasting open", "shown resolved"]);
+}

@@ -1,7 +1,7 @@
 //! Which changes of an alert become events.
 
 use serde_json::{Value, json};
-use surehook_capture::alerting::monitor::{RenderedAlert, WatchSettings, watch};
+use surehook_alerting::monitor::{RenderedAlert, WatchSettings, watch};
 use surehook_outbox::Database;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::Receiver;

@@ -6,8 +6,8 @@ use super::cases::CASES;
 use super::site::Site;
 use super::support::Observer;
 
-/// It cannot be stored as an alert. The watchdog's tests provoke it.
-const UNSTORED: &str = "database_unwritable";
+/// These cannot be stored as alerts. The watchdog's tests provoke them.
+const UNSTORED: [&str; 2] = ["database_away", "database_unwritable"];
 
 /// The lines of the tests in this directory that call `assert_reported`.
 fn own_tests(directory: &Path) -> String {
@@ -31,7 +31,7 @@ fn each_kind_that_alerts_has_a_case_or_its_own_test() {
     let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
     let tests = ["tests", "../surehook-web/tests"].map(|tests| own_tests(&manifest_directory.join(tests))).concat();
     kinds.retain(|kind| CASES.iter().all(|case| case.kind != *kind) && !tests.contains(&format!("\"{kind}\"")));
-    assert_eq!(kinds, [UNSTORED], "add a case to cases.rs, or a test that calls assert_reported");
+    assert_eq!(kinds, UNSTORED, "add a case to cases.rs, or a test that calls assert_reported");
 }
 
 #[tokio::test]
