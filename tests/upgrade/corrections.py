@@ -56,10 +56,12 @@ def share_the_page_about_missing_builds(results):
         alert_fields(page["body"])["repositories"] = ["acme/app", "imported", "lab/app", "tea/app"]
 
 
-def remove_the_time_from_lost_hooks(results):
-    """The subject ended in the time of the outage. That outage is now a member of the connection's alert."""
-    for request in requests_of(results, "alert hooks_lost of .*"):
-        replace_text(request, "/-1$", "")
+def lose_no_hooks_that_are_recovered(results):
+    """An outage opened hooks_lost on Gitea and GitLab, although the endpoints select only pushes and pull requests."""
+    for connection in ("lab", "tea"):
+        del results[f"open alert hooks_lost of {connection}"]
+        for endpoint in ALERT_ENDPOINTS:
+            del results[f"alert hooks_lost of {connection} at {endpoint}"]
 
 
 # The formats to which each correction applies.
@@ -67,7 +69,7 @@ CORRECTIONS = {
     show_pull_requests: (2,),
     name_the_forge_account: (3,),
     share_the_page_about_missing_builds: (4,),
-    remove_the_time_from_lost_hooks: (3, 4),
+    lose_no_hooks_that_are_recovered: (3, 4, 5),
 }
 
 

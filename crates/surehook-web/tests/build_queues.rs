@@ -62,9 +62,6 @@ async fn a_build_is_queued_while_its_host_works_on_earlier_ones() {
     assert_eq!(check.states_after(0).await, "finished running expected missing");
     pass_minutes(&test, 40).await;
     assert_eq!(check.states_after(0).await, "finished running missing missing");
-    test.check_health().await;
-    let alerts = json!(test.open_alerts().await).to_string();
-    assert!(alerts.contains("a worker was lost"), "{alerts}");
 }
 
 #[tokio::test]

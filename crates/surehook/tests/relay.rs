@@ -155,7 +155,7 @@ async fn an_outage_is_reported_with_its_period_if_the_forge_cannot_repeat_events
     let server = restart_after("listed_until = '2020-01-02 03:04:05Z', gap_since = NULL, gap_found_at = NULL").await;
     let doctor = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap();
     assert!(!String::from_utf8_lossy(&doctor.stdout).contains("hooks_lost"), "no endpoint selects a relayed event");
-    site.add("ci", "acme/*", "--format gitea --event-type pull_request");
+    site.add("ci", "acme/*", "--format gitea --event-type release");
     let doctor = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap();
     assert!(!String::from_utf8_lossy(&doctor.stdout).contains("hooks_lost"), "the forge has no webhook");
     site.execute("UPDATE forges SET last_hook_at = now()").await;
