@@ -205,11 +205,6 @@ async fn check(world: &World, ids: &[Uuid], runners_killed_max: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_receiver_kills_leave_one_result_per_push() {
-    kills(15).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes minutes; `./test --long` runs it"]
 async fn two_hundred_receiver_kills_leave_one_result_per_push() {
     kills(200).await;

@@ -251,12 +251,6 @@ impl World {
         self.until(&format!("{count} push events"), &sql).await;
     }
 
-    /// Waits until the only job has completed at least this many items.
-    pub(crate) async fn until_job_items(&self, items: i64) {
-        let sql = format!("SELECT count(*) FROM outbox_jobs WHERE items_done >= {items}");
-        self.until(&format!("{items} job items"), &sql).await;
-    }
-
     /// The number of unfinished deliveries.
     pub(crate) async fn pending(&self) -> i64 {
         self.count("SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes").await

@@ -52,6 +52,9 @@ async fn a_new_endpoint_shows_its_secret_and_its_job() {
     }
     let shown = world.text(&["endpoint", "show", "ci"]);
     assert!(shown.contains("1 lane waits for older events"), "{shown}");
+    let job = text_of(&world.json(&["job", "list"])[0]["job_id"]);
+    let shown = world.text(&["job", "show", &job]);
+    assert!(shown.contains("backfill") && shown.contains("new events"), "{shown}");
     let paused = world.json(&["endpoint", "add", "second", "--repo", "*", "--url", URL]);
     assert!(paused.get("backfill").is_none());
     world.text(&["endpoint", "pause", "second"]);

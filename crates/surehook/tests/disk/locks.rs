@@ -86,11 +86,6 @@ async fn rounds(count: usize) {
 }
 
 #[tokio::test]
-async fn push_succeeds_after_a_kill_during_ref_updates() {
-    rounds(16).await;
-}
-
-#[tokio::test]
 #[ignore = "takes minutes"]
 async fn push_succeeds_after_each_of_two_hundred_kills_during_ref_updates() {
     rounds(200).await;

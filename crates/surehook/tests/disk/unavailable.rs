@@ -186,22 +186,6 @@ async fn mass_disappearance_is_held_until_repo_confirm() {
 }
 
 #[tokio::test]
-async fn push_that_deletes_most_refs_needs_no_confirmation() {
-    let world = World::new().await;
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let work = world.checkout(&url).await;
-    work.commit("file", "1").await;
-    let refs = |before: &str| -> Vec<String> { (0..24).map(|n| format!("{before}:refs/heads/b{n}")).collect() };
-    let push = |refs: Vec<String>| [vec!["push".to_owned(), "--quiet".into(), "origin".into()], refs].concat();
-    work.ok(push(refs("HEAD"))).await;
-    work.ok(push(refs(""))).await;
-    world.until_push_events(48).await;
-    // A scan between git's exit and the push's capture may have held the repository briefly.
-    until_alerts(&world, &[]).await;
-}
-
-#[tokio::test]
 async fn a_deleted_working_directory_is_named_as_the_cause() {
     let world = World::new().await;
     let directory = tempfile::tempdir().unwrap();

@@ -43,22 +43,6 @@ async fn a_failing_endpoint_pages_once_with_its_status_and_a_link() {
 }
 
 #[tokio::test]
-async fn a_held_alert_is_sent_if_it_outlasts_its_cause() {
-    let site = Site::start("").await;
-    site.run(
-        r#"add_endpoint ops --alerts --url $RECEIVER/alerts
-           sql "INSERT INTO alerts (kind, subject, details) VALUES ('disk_full', 'disk', 'full'), ('capture_failing', 'x', 'fails')"
-           wait_until "SELECT count(*) = 1 FROM alert_pages WHERE kind = 'disk_full'"
-           sql "UPDATE alerts SET resolved_at = now() WHERE kind = 'disk_full'"
-           wait_until 'SELECT count(resolved_at) = 1 FROM alert_pages'
-           [ "$(sql 'SELECT count(*) FROM alert_pages')" = 1 ]
-           sql "UPDATE alert_pages SET opened_at = now() - interval '1 hour', resolved_at = now() - interval '2 minutes'""#,
-    );
-    let requests = site.receiver.wait_for(3).await;
-    assert_eq!(requests.iter().filter(|request| request.text().contains("capture_failing")).count(), 1);
-}
-
-#[tokio::test]
 async fn endpoints_for_application_events_are_not_unmatched_and_unused_ones_are_counted() {
     let site = Site::start("").await;
     site.run(

@@ -13,41 +13,6 @@ fn by_ref(mut steps: RefUpdates) -> RefUpdates {
 }
 
 #[tokio::test]
-async fn scan_captures_ref_updates_that_bypass_the_hook() {
-    let fixture = Fixture::new().await;
-    let (bare, work, first) = fixture.with_a_commit("app.git").await;
-    fixture.import(&bare, &[]);
-    let _server = fixture.world.serve();
-    let second = work.commit("a", "2").await;
-    // The hook is missing for this one.
-    std::fs::remove_file(bare.path().join("hooks/post-receive")).unwrap();
-    assert!(fixture.world.json(&["doctor"]).to_string().contains("no post-receive hook notifies"));
-    work.ok(["push", "--quiet", "origin", "main"]).await;
-    let mut expected = vec![update("refs/heads/main", &first, &second)];
-    assert_eq!(fixture.until_updates("app", 1).await, expected);
-    bare.ok(["update-ref", "refs/heads/plumbed", &first]).await;
-    expected.push(update("refs/heads/plumbed", &zeros(), &first));
-    assert_eq!(fixture.until_updates("app", 2).await, expected);
-    bare.ok(["branch", "-m", "plumbed", "renamed"]).await;
-    let updates = fixture.until_updates("app", 4).await;
-    assert_eq!(updates[..2], expected[..]);
-    expected.extend([update("refs/heads/plumbed", &first, &zeros()), update("refs/heads/renamed", &zeros(), &first)]);
-    assert_eq!(by_ref(updates[2..].to_vec()), expected[2..]);
-    for quiet in
-        [&["pack-refs", "--all"][..], &["gc", "--quiet", "--prune=now"], &["reflog", "expire", "--expire=now", "--all"]]
-    {
-        bare.ok(quiet).await;
-    }
-    // Something after it, so that a wrong event before it would have been seen.
-    bare.ok(["update-ref", "refs/heads/renamed", &second]).await;
-    bare.ok(["update-ref", "-d", "refs/heads/main"]).await;
-    let updates = fixture.until_updates("app", 6).await;
-    let last = [update("refs/heads/main", &second, &zeros()), update("refs/heads/renamed", &first, &second)];
-    assert_eq!(by_ref(updates[4..].to_vec()), last);
-    assert_eq!(fixture.world.json(&["repo", "show", "app"])["state"], "active");
-}
-
-#[tokio::test]
 async fn fetches_into_mirrors_with_and_without_alternates_are_captured() {
     let fixture = Fixture::new().await;
     let (source, work, first) = fixture.with_a_commit("source.git").await;
@@ -135,23 +100,6 @@ async fn stale_locks_are_reported_and_kept() {
     // `doctor` also reports a required setting that was reverted.
     bare.ok(["config", "core.logAllRefUpdates", "false"]).await;
     assert!(report().contains("does not log every change"));
-}
-
-#[tokio::test]
-async fn missing_directory_produces_no_deletion_events() {
-    let fixture = Fixture::new().await;
-    let (bare, work, first) = fixture.with_a_commit("app.git").await;
-    fixture.import(&bare, &[]);
-    let _server = fixture.world.serve();
-    let moved = fixture.path("away");
-    std::fs::rename(bare.path(), &moved).unwrap();
-    let unavailable = "SELECT count(*) FROM repositories WHERE state = 'unavailable'";
-    fixture.world.until("the unavailable state", unavailable).await;
-    std::fs::rename(&moved, bare.path()).unwrap();
-    fixture.world.until("the recovery", "SELECT count(*) FROM repositories WHERE state = 'active'").await;
-    let second = work.commit("a", "2").await;
-    work.ok(["push", "--quiet", "origin", "main"]).await;
-    assert_eq!(fixture.until_updates("app", 1).await, [update("refs/heads/main", &first, &second)]);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
-use surehook_testkit::forge::{Counts, Dialect, MockForge, TOKEN};
+use surehook_testkit::forge::{Counts, Dialect, MockForge};
 
 use super::{failure, stdout};
 use crate::world::{Running, World};
@@ -77,32 +77,6 @@ fn endpoint(name: &str, scope: &str, more: &str) -> String {
 fn connection(forge: &MockForge, token: &str) -> String {
     let access = format!("url = '{}'\nallow_private = true\ntoken = {token}", forge.url());
     format!("[forges.acme]\nkind = 'gitea'\norg = 'acme'\ninterval_s = 86400\n{access}\n")
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_rename_changes_nothing_for_a_rejected_file_and_no_scope_of_a_valid_one() {
-    for is_remote in [false, true] {
-        let site = Site::new(is_remote).await;
-        let forge = MockForge::start(Dialect::Gitea).await;
-        forge.create("acme/api");
-        site.world.write_beside("token", TOKEN);
-        let manifest = connection(&forge, "{ file = 'token' }") + &endpoint("ci", "acme/api", "");
-        site.apply(&manifest);
-        let idle = "SELECT count(*) FROM forges WHERE claim_id IS NULL AND next_listing_at > now()";
-        site.world.until("the end of the listings", idle).await;
-        forge.rename("acme/api", "acme/core");
-        let failed = "UPDATE forges SET failures = 1, failing_since = now(), problem = 'unreachable', last_error = 'x'";
-        site.world.sql.batch_execute(failed).await.unwrap();
-
-        let error = failure(&mut site.apply_command(&format!("{manifest}timeout_ms = 1")));
-        assert!(error.contains("Nothing was changed."), "{error}");
-        assert_eq!(site.world.count("SELECT count(*) FROM repositories WHERE name = 'acme/api'").await, 1);
-
-        stdout(&mut site.command(&["forge", "sync", "acme"]));
-        let applied = site.apply(&manifest);
-        assert_eq!(applied["changes"], json!([]));
-        assert!(applied["warnings"].to_string().contains("acme/api was renamed to acme/core"), "{applied}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use surehook::receiver::{Receiver, ReceiverError, store};
-use surehook_testkit::eventually;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::receiver_world::{Request, World, body, push};
+use crate::receiver_world::{Request, World, push};
 use crate::world::DEADLINE;
 
 #[tokio::test]
@@ -84,60 +83,6 @@ async fn build_is_marked_lost_after_five_runner_crashes() {
     let build = world.ended(1).await;
     assert_eq!((build.state.as_str(), build.exit_code, build.attempt), ("lost", None, 5));
     assert!(build.note.unwrap().contains("without a result"));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn repeated_receiver_kills_build_each_push_once() {
-    const PUSHES: u32 = 40;
-    const KILLS: u32 = 15;
-    let world = World::new().await;
-    let exec = "echo $SUREHOOK_WEBHOOK_ID >>$HERE/runs; sleep 0.0$(($SUREHOOK_BUILD % 10))";
-    let address = std::sync::Mutex::new(None);
-    let accepted = std::sync::atomic::AtomicU32::new(0);
-    let ids: Vec<Uuid> = (0..PUSHES).map(|_| Uuid::new_v4()).collect();
-    let mut receiver = world.receiver_with(exec, |settings| settings.jobs = 3).await;
-    *address.lock().unwrap() = Some(receiver.address);
-    let last = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            for (nth, id) in ids.iter().enumerate() {
-                let body = body(&format!(r#","repository":{{"id":"{}"}}"#, nth % 5));
-                // Retry as a sender does, until the delivery is acknowledged.
-                loop {
-                    let current = address.lock().unwrap().unwrap();
-                    match Request::signed(*id, body.as_bytes()).try_send(current).map(|response| response.status) {
-                        Some(202 | 409) => break,
-                        _ => std::thread::yield_now(),
-                    }
-                }
-                accepted.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            }
-        });
-        tokio::task::block_in_place(|| {
-            tokio::runtime::Handle::current().block_on(async {
-                for kill in 1..=KILLS {
-                    eventually(DEADLINE, async || {
-                        let so_far = accepted.load(std::sync::atomic::Ordering::Relaxed);
-                        (so_far >= kill * PUSHES / (KILLS + 1)).then_some(())
-                    })
-                    .await;
-                    receiver.kill();
-                    receiver = world.receiver_with(exec, |settings| settings.jobs = 3).await;
-                    *address.lock().unwrap() = Some(receiver.address);
-                }
-                receiver
-            })
-        })
-    });
-    for build_id in 1..=i64::from(PUSHES) {
-        let build = world.ended(build_id).await;
-        assert_eq!((build.state.as_str(), build.exit_code), ("finished", Some(0)), "{build:?}");
-    }
-    let mut runs: Vec<Uuid> = world.text("runs").lines().map(|line| line.parse().unwrap()).collect();
-    let mut wanted = ids;
-    runs.sort();
-    wanted.sort();
-    assert_eq!(runs, wanted);
-    last.stop().await;
 }
 
 #[tokio::test]

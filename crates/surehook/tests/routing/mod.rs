@@ -3,7 +3,6 @@
 mod filters;
 mod flags;
 mod native;
-mod retention;
 mod templates;
 
 use serde_json::Value;

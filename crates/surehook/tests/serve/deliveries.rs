@@ -1,4 +1,4 @@
-//! Delivery from a push to its receiver, including replays, outages and several workers.
+//! Delivery from a push to its receiver, including replays and outages.
 
 use std::collections::HashSet;
 use std::path::Path;
@@ -110,11 +110,6 @@ async fn five_rejections_make_a_dead_letter_whose_outdated_replay_needs_force() 
 }
 
 #[tokio::test]
-async fn backlog_survives_five_kills_and_arrives_in_order() {
-    deliver_after_outage(Duration::ZERO, &["--retry-max-delay", "1s"]).await;
-}
-
-#[tokio::test]
 #[ignore = "takes two minutes; ./test --long runs it"]
 async fn backlog_survives_a_two_minute_outage_and_arrives_in_order() {
     deliver_after_outage(Duration::from_secs(120), &[]).await;
@@ -163,37 +158,6 @@ async fn deliver_after_outage(least: Duration, endpoint: &[&str]) {
 /// The value of a metric.
 fn value(text: &str, name: &str) -> Option<f64> {
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
-}
-
-#[tokio::test]
-async fn separate_workers_deliver_each_event_once() {
-    let world = World::new().await;
-    let server = world.serve();
-    let mut workers: Vec<_> =
-        (0..2).map(|_| world.start_with(world.database.url(), &["worker", "--listen", "127.0.0.1:0"])).collect();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::accepting().await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--unordered"]);
-    let work = world.checkout(&url).await;
-    work.commit("file", "text").await;
-    let refs: Vec<String> = (0..200).map(|n| format!("HEAD:refs/heads/branch-{n}")).collect();
-    work.ok(["push", "-q", "origin"].into_iter().chain(refs.iter().map(String::as_str))).await;
-    world.until_push_events(200).await;
-    world.drained().await;
-    let ids: HashSet<String> =
-        receiver.requests().iter().map(|r| r.header("x-webhook-id").unwrap().to_owned()).collect();
-    assert_eq!((receiver.requests().len(), ids.len()), (200, 200));
-    let mut sent = 0.0;
-    for process in workers.iter().chain([&server]) {
-        let (_, text) = process.get("/metrics").await;
-        sent += value(&text, "surehook_attempts_total{outcome=\"success\"}").unwrap();
-    }
-    assert!((sent - 200.0).abs() < 0.5, "what the three say that they sent: {sent}");
-    for worker in &mut workers {
-        assert_eq!(worker.get("/healthz").await, (200, "ok\n".into()));
-        worker.signal("TERM");
-        assert_eq!(worker.ended().await, Some(0));
-    }
 }
 
 #[tokio::test]

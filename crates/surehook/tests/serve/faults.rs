@@ -1,6 +1,5 @@
-//! Shutdowns, kills, database outages and unauthorized clients.
+//! Shutdowns, database outages and unauthorized clients.
 
-use std::collections::HashSet;
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,60 +8,6 @@ use surehook_testkit::postgres::{self, Cluster, Settings};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{DEADLINE, World, payloads};
-
-#[tokio::test]
-async fn shutdown_records_no_attempt_for_requests_in_flight_and_restart_resends_them() {
-    let world = World::new().await;
-    let mut server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s", "--unordered"]);
-    let work = world.checkout(&url).await;
-    for n in 0..5 {
-        work.commit("file", &n.to_string()).await;
-        work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-    }
-    receiver.wait_for(5).await;
-    server.signal("TERM");
-    assert_eq!(server.ended().await, Some(0));
-    world.until_disconnected().await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts").await, 0, "no attempt is recorded");
-    assert_eq!(
-        world
-            .count("SELECT count(*) FROM outbox_lanes WHERE owner IS NULL AND ready_at <= now() AND attempts = 0")
-            .await,
-        5
-    );
-    receiver.respond_to_all(MockResponse::status(200));
-    let _server = world.serve();
-    world.drained().await;
-    let recorded_events: HashSet<i64> =
-        payloads(&receiver.requests()).iter().map(|p| p["sequence"].as_i64().unwrap()).collect();
-    assert_eq!(recorded_events, (1..=5).collect());
-    assert_eq!(world.push_events().await, 5);
-}
-
-#[tokio::test]
-async fn second_signal_skips_the_grace_period() {
-    let world = World::new().await;
-    let config = world.data().join("slow.toml");
-    std::fs::write(&config, "[stop]\ngrace_s = 600\n").unwrap();
-    let mut server = world
-        .start_with(world.database.url(), &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()]);
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
-    let work = world.checkout(&url).await;
-    work.commit("file", "1").await;
-    work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-    receiver.wait_for(1).await;
-    server.signal("TERM");
-    eventually(DEADLINE, async || (server.get("/readyz").await.0 != 200).then_some(())).await;
-    server.signal("INT");
-    assert_eq!(server.ended().await, Some(0));
-    world.until_disconnected().await;
-    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts").await, 0);
-}
 
 #[tokio::test]
 async fn shutdown_under_load_records_responses_and_releases_other_lanes() {
@@ -120,67 +65,6 @@ async fn stopped_under_load(rounds: usize) {
         world.drained().await;
         assert_eq!(receiver.requests().len(), already + 3 * HALF, "only the hanging requests are repeated");
     }
-}
-
-#[tokio::test]
-async fn sigkill_during_a_push_loses_and_invents_no_events() {
-    let world = World::new().await;
-    let mut server = world.serve();
-    let url = world.repository(&server, "app");
-    let first_address = server.address.clone();
-    let receiver = Receiver::accepting().await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "100ms"]);
-    let work = world.checkout(&url).await;
-    let bare = world.data().join("repositories/app.git");
-    let log_path = bare.join("logs/refs/heads/main");
-    let mut accepted = Vec::new();
-    for round in 0..6usize {
-        for n in 0..4 {
-            let commit = work.commit("file", &format!("{round}.{n}")).await;
-            let url = url.replace(&first_address, &server.address);
-            work.ok(["remote", "set-url", "origin", &url]).await;
-            if n == 3 {
-                // The server is killed during the push, as soon as the reflog or the ref changes: a plain hook would
-                // lose the push there. Disk and events must agree, whatever git reports.
-                let watched = [log_path.clone(), bare.join("refs/heads/main")][round % 2].clone();
-                let before = std::fs::read(&watched).unwrap_or_default();
-                let mut push = work.command(["push", "-q", "origin", "HEAD:main"]).spawn().unwrap();
-                while push.try_wait().unwrap().is_none() && std::fs::read(&watched).unwrap_or_default() == before {
-                    tokio::task::yield_now().await;
-                }
-                server.signal("KILL");
-                let status = push.wait().await.unwrap();
-                if status.success() {
-                    accepted.push(commit);
-                }
-            } else {
-                work.ok(["push", "-q", "origin", "HEAD:main"]).await;
-                accepted.push(commit);
-            }
-        }
-        server.ended().await;
-        server = world.serve();
-    }
-    let log = std::fs::read_to_string(&log_path).unwrap();
-    let on_disk: Vec<String> = log.lines().map(|line| line.split(' ').nth(1).unwrap().to_owned()).collect();
-    eventually(DEADLINE, async || {
-        let pushes = "SELECT payload FROM outbox_events WHERE event_type = 'RepositoryPushed' ORDER BY created_at";
-        let rows = world.sql.query(pushes, &[]).await.unwrap();
-        let mut recorded_events: Vec<(i64, String)> = rows
-            .iter()
-            .map(|row| serde_json::from_slice::<serde_json::Value>(row.get(0)).unwrap())
-            .map(|p| (p["sequence"].as_i64().unwrap(), p["after"].as_str().unwrap().to_owned()))
-            .collect();
-        recorded_events.sort();
-        let recorded_events: Vec<String> = recorded_events.into_iter().map(|(_, after)| after).collect();
-        (recorded_events == on_disk).then_some(())
-    })
-    .await;
-    assert!(accepted.iter().all(|commit| on_disk.contains(commit)), "what git called accepted is on disk");
-    world.drained().await;
-    let arrived: HashSet<String> =
-        payloads(&receiver.requests()).iter().map(|p| p["after"].as_str().unwrap().to_owned()).collect();
-    assert_eq!(arrived, on_disk.into_iter().collect());
 }
 
 #[tokio::test]

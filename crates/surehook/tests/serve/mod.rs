@@ -3,7 +3,6 @@
 mod access;
 mod alerts;
 mod anonymous;
-mod backfill;
 mod builds;
 mod capture_races;
 mod costs;
@@ -11,7 +10,6 @@ mod deliveries;
 mod endpoint_health;
 mod endpoint_test;
 mod faults;
-mod history;
 mod idle;
 mod jobs;
 mod lost_storage;

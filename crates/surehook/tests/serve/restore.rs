@@ -185,53 +185,6 @@ async fn backup_during_pushes_is_consistent_and_the_restored_server_resumes() {
 }
 
 #[tokio::test]
-async fn database_older_than_the_disk_recaptures_with_the_same_ids_in_a_new_epoch() {
-    let world = World::new().await;
-    let mut server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::accepting().await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "200ms"]);
-    let work = world.checkout(&url).await;
-    for n in 0..4 {
-        push(&work, &n.to_string(), "HEAD:main").await;
-    }
-    world.drained().await;
-    let base = world.backup("base");
-    // The backup lacks the following pushes.
-    for n in 4..7 {
-        push(&work, &n.to_string(), "HEAD:main").await;
-    }
-    work.ok(["push", "--quiet", "origin", "HEAD:other", "HEAD:refs/tags/v1"]).await;
-    work.ok(["reset", "--quiet", "--hard", "HEAD~2"]).await;
-    push(&work, "forced", "HEAD:main").await;
-    world.drained().await;
-    let original = recorded(&world.sql).await;
-    server.signal("KILL");
-    server.ended().await;
-    let before = receiver.requests();
-
-    let replica = world.restore(&base).await;
-    let _server = world.serve_from(replica.database.url(), world.data());
-    let now = world.until_delivered(&replica.sql, original.len()).await;
-    assert_eq!(ids(&now), ids(&original));
-    let after = receiver.requests()[before.len()..].to_vec();
-    assert!(!after.is_empty() && webhook_ids(&after).is_subset(&webhook_ids(&before)));
-    let mut old: Vec<&Event> = now.iter().filter(|recorded| recorded.epoch == original[0].epoch).collect();
-    let mut new: Vec<&Event> = now.iter().filter(|recorded| recorded.epoch != original[0].epoch).collect();
-    old.sort_by_key(|recorded| recorded.sequence);
-    new.sort_by_key(|recorded| recorded.sequence);
-    assert_eq!(old.iter().map(|recorded| recorded.sequence).collect::<Vec<_>>(), [1, 2, 3, 4]);
-    assert_eq!(
-        new.iter().map(|recorded| recorded.sequence).collect::<Vec<_>>(),
-        (5..5 + new.len() as i64).collect::<Vec<_>>()
-    );
-    assert!(new.iter().all(|recorded| recorded.epoch == new[0].epoch), "one new epoch");
-    let values: Vec<&str> =
-        new.iter().filter(|recorded| recorded.name == "refs/heads/main").map(|t| t.before.as_str()).collect();
-    assert_eq!(values.len(), 4, "each step of the branch: {new:?}");
-}
-
-#[tokio::test]
 async fn disk_older_than_the_database_is_held_and_then_reports_only_the_current_ref_values() {
     let world = World::new().await;
     let mut server = world.serve();

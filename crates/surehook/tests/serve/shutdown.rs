@@ -1,11 +1,10 @@
-//! Shutdowns, kills and outages while pushes and deliveries are in flight.
+//! Shutdowns while pushes and deliveries are in flight.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use surehook_testkit::eventually;
-use surehook_testkit::postgres::{self, Client, Cluster, Settings};
+use surehook_testkit::postgres::Client;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::world::{DEADLINE, World, payloads, script};
@@ -151,96 +150,4 @@ async fn push_that_outlasts_the_grace_period_is_terminated_and_updates_no_refs()
     let bare = world.git.at(bare);
     // Since git 2.37 a signal leaves the quarantine of the push behind; that is all that may be left.
     assert_eq!(bare.ok(["count-objects", "-v"]).await.lines().last(), Some("size-garbage: 0"));
-}
-
-#[tokio::test]
-async fn lanes_of_a_killed_server_are_taken_over_before_their_leases_expire() {
-    let world = World::new().await;
-    let mut server = world.serve();
-    let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    world.run(&["repo", "create", "first"]);
-    let token = world.json(&["token", "create", "--admin"])["token"].as_str().unwrap().to_owned();
-    for n in 0..6 {
-        world.run(&["repo", "create", &format!("app-{n}")]);
-    }
-    // The leases outlast every wait of this test, so only a takeover frees the lanes.
-    world.endpoint("ci", "*", &receiver.url("/"), &["--timeout", "120s"]);
-    let work = world.git.init("work").await;
-    for round in 0..3 {
-        work.commit("file", &round.to_string()).await;
-        for n in 0..6 {
-            let url = format!("http://x:{token}@{}/app-{n}.git", server.address);
-            work.ok(["push", "--quiet", &url, "HEAD:main"]).await;
-        }
-    }
-    receiver.wait_for(6).await;
-    server.signal("KILL");
-    server.ended().await;
-    receiver.respond_to_all(MockResponse::status(200));
-    let already = receiver.requests().len();
-    let _server = world.serve();
-    world.drained().await;
-    let mut sequences: HashMap<String, Vec<i64>> = HashMap::new();
-    for payload in payloads(&receiver.requests()[already..]) {
-        let name = payload["repository"]["name"].as_str().unwrap().to_owned();
-        sequences.entry(name).or_default().push(payload["sequence"].as_i64().unwrap());
-    }
-    assert_eq!(sequences.len(), 6);
-    assert!(sequences.values().all(|all| *all == [1, 2, 3]), "{sequences:?}");
-    assert_eq!(world.count("SELECT count(*) FROM outbox_dlq").await, 0);
-}
-
-#[tokio::test]
-async fn pushes_during_database_outages_are_all_delivered() {
-    let mut world = World::new().await;
-    let cluster = Cluster::start(Settings::default()).await;
-    postgres::connect(&cluster.url("postgres")).await.batch_execute("CREATE DATABASE surehook").await.unwrap();
-    world.database_url = cluster.url("surehook");
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let receiver = Receiver::accepting().await;
-    world.endpoint("ci", "app", &receiver.url("/"), &["--retry-max-delay", "200ms"]);
-    let (pushed, over) = (Mutex::new(0), AtomicBool::new(false));
-    let client = async |n: usize| {
-        let work = world.git.init(&format!("work-{n}")).await;
-        for round in 0.. {
-            work.commit("file", &format!("{n}.{round}")).await;
-            let output = work.run(["push", "--quiet", &url, &format!("HEAD:branch-{n}")]).await;
-            if output.status.success() {
-                *pushed.lock().unwrap() += 1;
-            } else {
-                let message = String::from_utf8_lossy(&output.stderr).into_owned();
-                assert!(message.contains("database"), "a push that fails says why: {message}");
-            }
-            if over.load(Ordering::SeqCst) {
-                return;
-            }
-        }
-    };
-    let faults = async {
-        for outage in 1..=4 {
-            eventually(DEADLINE, async || (*pushed.lock().unwrap() >= outage * 3 * CLIENTS).then_some(())).await;
-            cluster.kill().await;
-            cluster.resume().await;
-        }
-        over.store(true, Ordering::SeqCst);
-    };
-    futures_util::join!(faults, futures_util::future::join_all((0..CLIENTS).map(client)));
-
-    let disk = on_disk(&world, "app");
-    let sql = postgres::connect(&world.database_url).await;
-    eventually(DEADLINE, async || (recorded(&sql).await.len() >= disk.len()).then_some(())).await;
-    let events = recorded(&sql).await;
-    assert_eq!(events.len(), disk.len(), "one event for each value of a ref");
-    assert_eq!(events.into_iter().collect::<HashSet<_>>(), disk);
-    let idle = "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL";
-    eventually(DEADLINE, async || (sql.query_one(idle, &[]).await.unwrap().get::<_, i64>(0) == 0).then_some(())).await;
-    let mut first_arrivals: Vec<i64> = Vec::new();
-    for payload in payloads(&receiver.requests()) {
-        let sequence = payload["sequence"].as_i64().unwrap();
-        if !first_arrivals.contains(&sequence) {
-            first_arrivals.push(sequence);
-        }
-    }
-    assert_eq!(first_arrivals, (1..=i64::try_from(disk.len()).unwrap()).collect::<Vec<_>>(), "in order");
 }

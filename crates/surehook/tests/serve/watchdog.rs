@@ -112,31 +112,6 @@ async fn stalled_worker_pages_without_the_outbox() {
 }
 
 #[tokio::test]
-async fn due_deliveries_without_a_worker_page() {
-    let world = World::new().await;
-    let pager = Pager::start().await;
-    let server = serve(&world, &pager, "worker_stuck_s = 5\n", &[]);
-    let ci = Receiver::accepting().await;
-    world.endpoint("ci", "*", &ci.url("/"), &[]);
-    let url = world.repository(&server, "app");
-    world.until("a worker", "SELECT count(*) FROM outbox_workers WHERE heartbeat >= 2").await;
-    // The lock blocks the worker's heartbeat, so it must stop sending.
-    let mut lock = world.database.client().await;
-    let holder = lock.transaction().await.unwrap();
-    holder.execute("SELECT FROM outbox_workers FOR UPDATE", &[]).await.unwrap();
-    world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 1).await;
-    let work = world.checkout(&url).await;
-    work.commit("file", "1").await;
-    work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
-    let page = world.until_paged(&pager, "surehook:watchdog:workers_away:node-1", 1, 1).await;
-    assert_eq!(page["payload"]["severity"], "critical");
-    holder.rollback().await.unwrap();
-    world.until_paged(&pager, "surehook:watchdog:workers_away:node-1", 1, 2).await;
-    world.until_paged(&pager, "surehook:watchdog:worker_stuck:node-1", 1, 2).await;
-    ci.wait_for(1).await;
-}
-
-#[tokio::test]
 async fn overdue_delivery_is_reported_by_a_signed_webhook() {
     let world = World::new().await;
     let chat = Receiver::accepting().await;

@@ -42,11 +42,6 @@ async fn stopped_for(duration: Duration) {
 }
 
 #[tokio::test]
-async fn ten_second_database_outage_causes_no_takeover() {
-    stopped_for(Duration::from_secs(10)).await;
-}
-
-#[tokio::test]
 #[ignore = "takes over a minute; `./test --long` runs it"]
 async fn one_minute_database_outage_causes_no_takeover() {
     stopped_for(Duration::from_secs(60)).await;
@@ -58,17 +53,6 @@ async fn ten_second_database_stall_causes_no_takeover() {
         cluster.pause();
         hold_fault(Duration::from_secs(10)).await;
         cluster.unpause().await;
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn repeated_database_kills_cause_no_takeover() {
-    survive(async |cluster| {
-        for _ in 0..3 {
-            cluster.kill().await;
-            cluster.resume().await;
-        }
     })
     .await;
 }

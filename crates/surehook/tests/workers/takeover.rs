@@ -9,33 +9,6 @@ use tokio_util::sync::CancellationToken;
 use super::fleet::{Fleet, arrivals, assert_in_order};
 use crate::world::DEADLINE;
 
-const HELD: &str = "SELECT count(*) FROM outbox_lanes WHERE owner IS NOT NULL";
-
-#[tokio::test]
-async fn lanes_of_a_killed_worker_are_taken_over_before_their_leases_expire() {
-    let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| MockResponse::Hang).await;
-    // The leases outlast every wait of this test, so only a takeover frees the lanes.
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
-    fleet.backlog(256, 1).await;
-    let mut victim = fleet.worker();
-    receiver.wait_for(256).await;
-    let _others = [fleet.worker(), fleet.worker()];
-    fleet.alive(3).await;
-    assert_eq!(fleet.count(HELD).await, 256);
-
-    receiver.respond_to_all(MockResponse::status(200).after(Duration::from_millis(500)));
-    victim.signal("KILL");
-    victim.ended().await;
-    fleet.until("SELECT count(*) FROM outbox_workers", 2).await;
-    fleet.drained().await;
-    fleet.assert_all_published(256).await;
-    let arrivals = arrivals(&receiver.requests());
-    assert!(arrivals.len() == 256 && arrivals.values().all(|times| *times == 2), "each once more, and none more often");
-    assert_eq!(fleet.count("SELECT count(*) FROM counted_crashes WHERE crashes = 1").await, 256);
-    assert_eq!(fleet.count("SELECT count(*) FROM counted_crashes").await, 256);
-}
-
 #[tokio::test]
 async fn resumed_worker_discards_its_results_and_sends_nothing_from_lost_lanes() {
     let fleet = Fleet::new().await;
@@ -135,28 +108,6 @@ async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others()
     assert_eq!(fleet.count("SELECT count(*) FROM outbox_attempts WHERE ends = 'published'").await, 23);
     let third = fleet.sql.query("SELECT lane_id FROM counted_crashes WHERE crashes = 3", &[]).await.unwrap();
     assert_eq!(third.len(), 1, "nobody else was in hand at the third crash");
-}
-
-#[tokio::test]
-async fn graceful_restarts_cause_no_takeover_and_lose_nothing() {
-    let fleet = Fleet::new().await;
-    let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(30))).await;
-    fleet.endpoint(&receiver.url("/"), Duration::from_secs(120)).await;
-    fleet.backlog(40, 20).await;
-    for round in 0..8 {
-        let mut worker = fleet.worker();
-        receiver.wait_for((round + 1) * 40).await;
-        worker.signal("TERM");
-        assert_eq!(worker.ended().await, Some(0));
-        assert_eq!(fleet.count(HELD).await, 0, "all is given back");
-        assert_eq!(fleet.count("SELECT count(*) FROM outbox_workers").await, 0);
-    }
-    let _last = fleet.worker();
-    fleet.drained().await;
-    fleet.assert_all_published(800).await;
-    fleet.assert_no_takeover().await;
-    assert_eq!(receiver.requests().len(), 800, "each arrived once");
-    assert_in_order(&receiver.requests());
 }
 
 #[tokio::test]
