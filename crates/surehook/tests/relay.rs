@@ -42,7 +42,7 @@ impl Site {
 
     /// Starts a server, and points the forge's webhook at it.
     fn serve(&self) -> Running {
-        let server = self.world.serve();
+        let server = self.world.serve_alerting();
         self.forge.set_hook(&format!("http://{}{}", server.address, self.path), &self.secret);
         server
     }

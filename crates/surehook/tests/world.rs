@@ -27,8 +27,7 @@ const PROGRAM_CONNECTIONS: &str =
 
 /// Notifications wake the worker, so it rarely depends on a poll. Ten polls a second were a third of an idle server's
 /// CPU time.
-const SERVE_CONFIG: &str =
-    "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 500\n[alerts]\nevery_s = 1\n";
+const SERVE_CONFIG: &str = "[stop]\ngrace_s = 2\n[scan]\nevery_s = 1\n[upkeep]\nevery_s = 1\n[worker]\npoll_ms = 500\n";
 
 /// The binary under test. `TEST_SUREHOOK` names another one, to check that a regression test fails on a release.
 pub(crate) fn program() -> &'static str {
@@ -184,9 +183,18 @@ impl World {
         self.serve_with(&self.database_url)
     }
 
+    /// Like [`Self::serve`], for a test that waits for alerts. Frequent health checks are expensive.
+    pub(crate) fn serve_alerting(&self) -> Running {
+        self.serve_configured(&self.database_url, &format!("{SERVE_CONFIG}[alerts]\nevery_s = 1\n"))
+    }
+
     pub(crate) fn serve_with(&self, url: &str) -> Running {
+        self.serve_configured(url, SERVE_CONFIG)
+    }
+
+    fn serve_configured(&self, url: &str, settings: &str) -> Running {
         let config = self.data().join("surehook.toml");
-        std::fs::write(&config, SERVE_CONFIG).unwrap();
+        std::fs::write(&config, settings).unwrap();
         self.start_with(url, &["serve", "--listen", "127.0.0.1:0", "--config", config.to_str().unwrap()])
     }
 

@@ -164,9 +164,49 @@ mod tests {
     }
 
     #[test]
+    fn durations_parse_as_they_are_typed_and_printed() {
+        for (text, seconds) in [
+            ("5 min", 300),
+            ("3 days", 259_200),
+            ("1 days", 86_400),
+            ("1h30m", 5_400),
+            ("1H30M", 5_400),
+            ("1.5h", 5_400),
+            ("7D", 604_800),
+            ("1w", 604_800),
+            ("2 h 1 min", 7_260),
+            ("1 min 15 s", 75),
+            (" 90000\u{a0}ms ", 90),
+            ("PT5M", 300),
+        ] {
+            assert_eq!(parse_s(text), Ok(seconds), "{text}");
+        }
+        for (text, reason) in [("10", "unit"), ("1M", "months"), ("1 year", "fixed length"), ("2h ago", "negative")] {
+            let error = parse_s(text).unwrap_err();
+            assert!(error.contains(reason), "{text}: {error}");
+        }
+    }
+
+    #[test]
     fn times_parse_as_ages_or_timestamps() {
-        assert!(matches!(parse_since("2h"), Ok(Since::AgoMs(7_200_000))));
-        assert!(matches!(parse_since("2026-01-31T08:00:00Z"), Ok(Since::At(_))));
-        assert!(parse_since("yesterday").is_err());
+        for (text, minutes) in [("2h", 120), ("1 h 5 min ago", 65), ("3 days", 4320), ("now", 0), ("in 5 min", -5)] {
+            assert!(matches!(parse_since(text), Ok(Since::AgoMs(ms)) if ms == minutes * 60_000), "{text}");
+        }
+        for midnight in [
+            "2020-12-24",
+            "2020-12-24 00:00 UTC",
+            "2020-12-24T00:00",
+            "2020-12-24T00:00:00.000001Z",
+            "2020-12-24 01:00:00+01",
+            " 2020-12-23 20:30:00 -0330 ",
+        ] {
+            assert!(
+                matches!(parse_since(midnight), Ok(Since::At(at)) if at.as_second() == 1_608_768_000),
+                "{midnight}"
+            );
+        }
+        for wrong in ["yesterday", "01/02/2020", "2020-02-30", "2020-12-24 08:00 CST"] {
+            assert!(parse_since(wrong).is_err(), "{wrong}");
+        }
     }
 }

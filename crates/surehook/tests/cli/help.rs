@@ -1,13 +1,6 @@
-//! The help of every command, and what usage errors offer.
-
-use clap::{Command, CommandFactory as _};
-use surehook::cli::Cli;
+//! When the program prints its help, and what usage errors offer.
 
 use super::world::program;
-
-const SHORT_HELP_LINES_MAX: usize = 40;
-/// Where a long option begins in its line. A short form comes before it.
-const FLAG_COLUMN: usize = 6;
 
 fn help(path: &[&str], flag: &str) -> String {
     let output = program().env("COLUMNS", "100").args(path).arg(flag).output().unwrap();
@@ -22,38 +15,6 @@ fn usage_error(command: &mut std::process::Command) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// Checks the help of a command and of all commands below it.
-fn check(command: &Command, path: &[&str]) {
-    let short = help(path, "-h");
-    assert!(short.lines().count() <= SHORT_HELP_LINES_MAX, "{path:?} -h is too long:\n{short}");
-    let long = help(path, "--help");
-    let options = command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(clap::Arg::get_long);
-    let is_listed = |name: &str| {
-        let mut flags = long.lines().filter_map(|line| line.get(FLAG_COLUMN..)?.split(' ').next());
-        flags.any(|flag| flag.strip_prefix("--") == Some(name))
-    };
-    for name in options {
-        assert!(is_listed(name), "{path:?} --help lacks --{name}:\n{long}");
-    }
-    // Only the first page lists the global options, and the others refer to it.
-    assert_eq!(is_listed("database-url"), path.is_empty(), "{path:?}:\n{long}");
-    assert_eq!(long.contains("others; see surehook --help"), !path.is_empty(), "{path:?}:\n{long}");
-    for child in command.get_subcommands() {
-        let name = child.get_name();
-        assert_eq!(long.contains(&format!("\n  {name}  ")), !child.is_hide_set(), "{name}:\n{long}");
-        assert!(child.is_hide_set() || short.contains(&format!(" {name}")), "{name}:\n{short}");
-        // `drill` passes its arguments to another program.
-        if !child.is_hide_set() && name != "drill" {
-            check(child, &[path, &[name]].concat());
-        }
-    }
-}
-
-#[test]
-fn the_short_help_fits_on_a_screen_and_the_long_help_is_complete() {
-    check(&Cli::command(), &[]);
-}
-
 #[test]
 fn a_missing_command_prints_the_help() {
     for path in [&[][..], &["repo"], &["endpoint"]] {
@@ -66,7 +27,8 @@ fn a_missing_command_prints_the_help() {
 
 #[test]
 fn global_options_parse_at_every_level_although_the_help_omits_them() {
-    help(&["--reveal", "forge", "--data", "/dev/null/data", "add", "--json"], "--help");
+    let text = help(&["--reveal", "forge", "--data", "/dev/null/data", "add", "--json"], "--help");
+    assert!(text.contains("others; see surehook --help"), "{text}");
 }
 
 #[test]

@@ -19,54 +19,13 @@ fn utf_16(text: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn durations_accept_typed_and_printed_forms() {
+async fn options_take_durations_ages_and_dates() {
     let (world, _) = with_event("{}").await;
-    for (text, seconds) in [
-        ("5 min", 300),
-        ("3 days", 259_200),
-        ("1 days", 86_400),
-        ("1h30m", 5_400),
-        ("1H30M", 5_400),
-        ("1.5h", 5_400),
-        ("7D", 604_800),
-        ("1w", 604_800),
-        ("2 h 1 min", 7_260),
-        ("1 min 15 s", 75),
-        (" 90000\u{a0}ms ", 90),
-        ("PT5M", 300),
-    ] {
-        assert_eq!(world.json(&["endpoint", "set", "ci", "--max-age", text])["max_age_s"], seconds, "{text}");
-    }
-    for (text, reason) in [("10", "unit"), ("1M", "months"), ("1 year", "fixed length"), ("2h ago", "negative")] {
-        let output = world.run(&["endpoint", "set", "ci", "--max-age", text]);
-        assert_eq!(output.status.code(), Some(2), "{text}");
-        assert!(String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
-    }
-}
-
-#[tokio::test]
-async fn times_accept_typed_and_printed_forms() {
-    let (world, _) = with_event("{}").await;
+    assert_eq!(world.json(&["endpoint", "set", "ci", "--max-age", "1h30m"])["max_age_s"], 5_400);
     world.dead_letter_head(&text_of(&world.json(&["delivery", "list"])[0]["delivery_id"])).await;
     let count = |option, time| world.json(&["dlq", "list", option, time]).as_array().unwrap().len();
-    for (time, since) in [("1 h 5 min ago", 1), ("3 days", 1), ("now", 0), ("in 5 min", 0), ("1000000w", 1)] {
+    for (time, since) in [("2020-12-24", 1), ("in 5 min", 0), ("1000000w", 1)] {
         assert_eq!((count("--since", time), count("--until", time)), (since, 1 - since), "{time}");
-    }
-    for (failed_at, since) in [("2020-12-24 00:00:01Z", 1), ("2020-12-23 23:59:59Z", 0)] {
-        world.client.batch_execute(&format!("UPDATE outbox_dlq SET failed_at = '{failed_at}'")).await.unwrap();
-        for midnight in [
-            "2020-12-24",
-            "2020-12-24 00:00 UTC",
-            "2020-12-24T00:00",
-            "2020-12-24T00:00:00.000001Z",
-            "2020-12-24 01:00:00+01",
-            " 2020-12-23 20:30:00 -0330 ",
-        ] {
-            assert_eq!(count("--since", midnight), since, "{midnight}");
-        }
-    }
-    for wrong in ["01/02/2020", "2020-02-30", "2020-12-24 08:00 CST"] {
-        assert_eq!(world.run(&["dlq", "list", "--since", wrong]).status.code(), Some(2), "{wrong}");
     }
 }
 

@@ -25,68 +25,6 @@ use uuid::Uuid;
 use world::*;
 
 #[test]
-fn every_command_has_help_with_an_example() {
-    let commands = [
-        "",
-        "serve",
-        "worker",
-        "receive",
-        "receive list",
-        "receive log",
-        "receive requeue",
-        "demo",
-        "doctor",
-        "backup",
-        "restore",
-        "repo",
-        "repo create",
-        "repo list",
-        "repo show",
-        "repo delete",
-        "token",
-        "token create",
-        "token list",
-        "token revoke",
-        "endpoint",
-        "endpoint add",
-        "endpoint backfill",
-        "endpoint list",
-        "endpoint show",
-        "endpoint set",
-        "endpoint pause",
-        "endpoint resume",
-        "endpoint remove",
-        "event",
-        "event list",
-        "event show",
-        "delivery",
-        "delivery list",
-        "delivery show",
-        "delivery explain",
-        "delivery retry",
-        "delivery skip",
-        "dlq",
-        "dlq list",
-        "dlq show",
-        "dlq replay",
-        "dlq dismiss",
-        "job",
-        "job list",
-        "job show",
-        "job cancel",
-        "job resume",
-    ];
-    for command in commands {
-        let printed: Vec<&str> = command.split_whitespace().collect();
-        let output = program().args(&printed).arg("--help").output().unwrap();
-        let help = String::from_utf8(output.stdout).unwrap();
-        assert!(output.status.success() && help.contains("Usage: surehook"), "{command}");
-        let is_group = help.contains("<COMMAND>") && !["", "receive"].contains(&command);
-        assert!(is_group || help.contains("Example"), "{command} has no example:\n{help}");
-    }
-}
-
-#[test]
 fn usage_errors_exit_with_code_2() {
     for arguments in [
         &["nonsense"][..],

@@ -2,7 +2,6 @@
 
 use surehook_testkit::postgres::{self, Cluster, Settings, connect};
 
-use super::server::Server;
 use super::{assert_mentions, exits};
 use crate::world::{World, script};
 
@@ -22,19 +21,6 @@ async fn a_paused_standby_is_never_dumped() {
     run(0, empty.url(), &["restore", "backup", "--data", "restored"]);
     assert_mentions(&run(0, empty.url(), &["repo", "list"]), &["recent"]);
     assert_mentions(&run(1, &both, &["backup", "stale"]), &["target_session_attrs=read-write"]);
-}
-
-#[tokio::test]
-async fn backup_and_restore_use_the_certificates() {
-    let Some(server) = Server::start().await else { return };
-    server.present("modern").await;
-    let url = "user=certified sslmode=verify-full sslrootcert=ca.crt sslcert=client.crt sslkey=client.key";
-    exits(0, server.surehook(url).args(["repo", "create", "app"]));
-    exits(0, server.surehook(url).args(["backup", "backup"]));
-    connect(&server.cluster.url("postgres")).await.batch_execute("CREATE DATABASE \"a=b c\"").await.unwrap();
-    let url = format!("{url} dbname='a=b c'");
-    exits(0, server.surehook(&url).args(["restore", "backup", "--data", "restored"]));
-    exits(0, server.surehook(&url).args(["repo", "show", "app"]));
 }
 
 #[tokio::test]

@@ -6,9 +6,15 @@ use super::server::Server;
 use super::{assert_mentions, exits};
 use crate::world::World;
 
+/// The parts share a server. The last leaves password and service files behind.
 #[tokio::test]
-async fn connection_strings_are_read_as_psql_reads_them() {
+async fn connection_settings_work_as_in_psql() {
     let Some(server) = Server::start().await else { return };
+    connection_strings_are_read_as_psql_reads_them(&server).await;
+    passwords_and_services_have_libpq_precedence(&server).await;
+}
+
+async fn connection_strings_are_read_as_psql_reads_them(server: &Server) {
     server.present("self").await;
     let port = server.port;
     let socket = server.cluster.data().parent().unwrap().display().to_string();
@@ -49,9 +55,7 @@ async fn connection_strings_are_read_as_psql_reads_them() {
     }
 }
 
-#[tokio::test]
-async fn passwords_and_services_have_libpq_precedence() {
-    let Some(server) = Server::start().await else { return };
+async fn passwords_and_services_have_libpq_precedence(server: &Server) {
     server.present("self").await;
     server.compare("user=scram", &[], Err("PGPASSWORD"));
     server.compare("user=scram", &[("PGPASSWORD", "p@ss:w/rd x")], Ok(()));

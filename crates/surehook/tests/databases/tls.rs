@@ -1,12 +1,23 @@
 //! TLS modes and certificates: surehook connects exactly where psql does.
 
+use surehook_testkit::postgres::connect;
+
 use super::server::Server;
 use super::{assert_mentions, exits};
 use crate::world::World;
 
+/// The parts share a server. The first needs it without TLS, and the last leaves default certificates behind.
 #[tokio::test]
-async fn every_sslmode_has_its_libpq_meaning() {
+async fn tls_works_as_in_psql() {
     let Some(server) = Server::start().await else { return };
+    every_sslmode_has_its_libpq_meaning(&server).await;
+    certificates_made_with_plain_openssl_are_verified(&server).await;
+    invalid_certificates_are_rejected(&server).await;
+    an_unverified_certificate_is_logged_once(&server).await;
+    client_certificates_and_channel_binding_authenticate(&server).await;
+}
+
+async fn every_sslmode_has_its_libpq_meaning(server: &Server) {
     server.compare("user=postgres sslmode=prefer", &[], Ok(()));
     server.compare("user=postgres sslmode=require", &[], Err("does not support TLS"));
     server.present("modern").await;
@@ -41,9 +52,7 @@ async fn every_sslmode_has_its_libpq_meaning() {
     exits(0, server.surehook("sslrootcert=system").env("SSL_CERT_FILE", "ca.crt").args(["backup", "backup"]));
 }
 
-#[tokio::test]
-async fn certificates_made_with_plain_openssl_are_verified() {
-    let Some(server) = Server::start().await else { return };
+async fn certificates_made_with_plain_openssl_are_verified(server: &Server) {
     for (name, root) in
         [("debian", "debian"), ("self", "self"), ("common_name", "ca"), ("chained", "ca"), ("version1", "ca")]
     {
@@ -57,9 +66,7 @@ async fn certificates_made_with_plain_openssl_are_verified() {
     server.compare("sslmode=verify-ca sslrootcert=ca.crt sslcrl=revoked.crl", &[], Err("certificate"));
 }
 
-#[tokio::test]
-async fn invalid_certificates_are_rejected() {
-    let Some(server) = Server::start().await else { return };
+async fn invalid_certificates_are_rejected(server: &Server) {
     for (name, host, error) in [
         ("overridden", "localhost", "host name"),
         ("expired", "localhost", "expired"),
@@ -75,9 +82,7 @@ async fn invalid_certificates_are_rejected() {
     }
 }
 
-#[tokio::test]
-async fn client_certificates_and_channel_binding_authenticate() {
-    let Some(server) = Server::start().await else { return };
+async fn client_certificates_and_channel_binding_authenticate(server: &Server) {
     server.present("self").await;
     for (url, expected) in [
         ("user=scram password='p@ss:w/rd x' channel_binding=require", Ok(())),
@@ -94,6 +99,8 @@ async fn client_certificates_and_channel_binding_authenticate() {
     ] {
         server.compare(url, &[], expected);
     }
+    backup_and_restore_use_the_certificates(server).await;
+
     let defaults = server.home().join(".postgresql");
     std::fs::create_dir(&defaults).unwrap();
     for (from, to) in [("self.crt", "root.crt"), ("client.crt", "postgresql.crt"), ("client.key", "postgresql.key")] {
@@ -105,9 +112,7 @@ async fn client_certificates_and_channel_binding_authenticate() {
     exits(1, server.surehook("user=plain sslcertmode=require").args(["token", "list"]));
 }
 
-#[tokio::test]
-async fn an_unverified_certificate_is_logged_once() {
-    let Some(server) = Server::start().await else { return };
+async fn an_unverified_certificate_is_logged_once(server: &Server) {
     server.present("debian").await;
     let verified = format!("?sslmode=verify-full&sslrootcert={}/debian.crt", server.home().display());
     for (query, warnings) in [("", 1), (verified.as_str(), 0)] {
@@ -119,4 +124,14 @@ async fn an_unverified_certificate_is_logged_once() {
         assert_eq!(log.matches("is not verified").count(), warnings, "{log}");
         assert_eq!(exits(0, server.surehook(&url).arg("doctor")).matches("is not verified").count(), warnings);
     }
+}
+
+async fn backup_and_restore_use_the_certificates(server: &Server) {
+    let url = "user=certified sslmode=verify-full sslrootcert=self.crt sslcert=client.crt sslkey=client.key";
+    exits(0, server.surehook(url).args(["repo", "create", "app"]));
+    exits(0, server.surehook(url).args(["backup", "certified"]));
+    connect(&server.cluster.url("postgres")).await.batch_execute("CREATE DATABASE \"a=b c\"").await.unwrap();
+    let url = format!("{url} dbname='a=b c'");
+    exits(0, server.surehook(&url).args(["restore", "certified", "--data", "restored"]));
+    exits(0, server.surehook(&url).args(["repo", "show", "app"]));
 }

@@ -60,7 +60,8 @@ async fn full_repository_volume_rejects_pushes_and_recovers() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         char::from(b' ' + u8::try_from((state >> 33) % 95).unwrap())
     };
-    let large: String = (0..16_000_000).map(|_| random()).collect();
+    std::fs::write(root.join("ballast"), vec![0; 6 << 20]).unwrap();
+    let large: String = (0..3_000_000).map(|_| random()).collect();
     work.commit("large", &large).await;
     for what in ["too large", "full"] {
         if what == "full" {

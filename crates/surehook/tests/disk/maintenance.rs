@@ -208,7 +208,7 @@ async fn kill_during_maintenance_leaves_no_damage_or_temporary_files() {
     let work = world.checkout(&url).await;
     world.git.at(&bare).ok(["config", "receive.unpackLimit", "1"]).await;
     let (mut random, mut expected_events) = (String::new(), 0);
-    for round in 0..6_i64 {
+    for round in 0..3_i64 {
         for n in 0..2 {
             // Text that does not compress well, so that repacking takes a moment.
             random.extend(

@@ -42,7 +42,7 @@ fn swap(a: &Path, b: &Path) {
 #[tokio::test]
 async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
     let world = World::new().await;
-    let mut server = world.serve();
+    let mut server = world.serve_alerting();
     let url = world.repository(&server, "app");
     world.run(&["repo", "create", "other"]);
     let work = world.checkout(&url).await;
@@ -70,7 +70,7 @@ async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
     // A restart does not create a second storage in the empty directory.
     server.signal("KILL");
     server.ended().await;
-    server = world.serve();
+    server = world.serve_alerting();
     let url = url.replace(url.split(['@', '/']).nth(3).unwrap(), &server.address);
     work.ok(["remote", "set-url", "origin", &url]).await;
     assert!(rejected_push(&work).await.contains("unavailable"));
@@ -91,7 +91,7 @@ async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
 #[tokio::test]
 async fn swapped_repository_rejects_pushes_and_is_captured_after_its_return() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "app");
     world.run(&["repo", "create", "other"]);
     let work = world.checkout(&url).await;
@@ -126,7 +126,7 @@ async fn swapped_repository_rejects_pushes_and_is_captured_after_its_return() {
 #[tokio::test]
 async fn unreadable_ref_raises_an_alert_and_is_not_reported_as_deleted() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "app");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -156,7 +156,7 @@ async fn unreadable_ref_raises_an_alert_and_is_not_reported_as_deleted() {
 #[tokio::test]
 async fn mass_disappearance_is_held_until_repo_confirm() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "team/app");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;

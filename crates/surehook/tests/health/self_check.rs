@@ -57,8 +57,8 @@ async fn every_kind_of_process_passes_and_leaves_no_trace() {
     std::fs::write(hooks.join("system"), format!("[core]\nhooksPath = {}\n", hooks.display())).unwrap();
     let git = format!("#!/bin/sh\nGIT_CONFIG_SYSTEM='{}/system' exec git \"$@\"\n", hooks.display());
     world.environment.push(("SUREHOOK_GIT", script(&hooks, "git-with-hooks", &git)));
-    let mut active = world.serve();
-    let standby = world.serve();
+    let mut active = world.serve_alerting();
+    let standby = world.serve_alerting();
     let other_storage = serve_in(&world, &world.data().join("other"));
     let worker = world.start_with(&world.database_url, &["worker"]);
     for _ in 0..3 {
@@ -94,7 +94,7 @@ async fn every_kind_of_process_passes_and_leaves_no_trace() {
 #[tokio::test]
 async fn the_third_failure_in_a_row_opens_an_alert_that_names_the_step() {
     let world = stepped_world().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let reject = "CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not today'; END $$;
                   CREATE CONSTRAINT TRIGGER reject AFTER INSERT ON repository_refs INITIALLY DEFERRED
                       FOR EACH ROW EXECUTE FUNCTION reject()";
@@ -136,7 +136,7 @@ async fn a_slow_step_is_not_reported_as_a_broken_disk_and_hides_no_lock() {
     let git =
         format!("#!/bin/sh\nwhile [ $1 = init ] && [ -e '{}' ]; do sleep 0.2; done\nexec git \"$@\"\n", slow.display());
     world.environment.push(("SUREHOOK_GIT", script(world.git.path(), "slow-git", &git)));
-    let server = world.serve();
+    let server = world.serve_alerting();
     for _ in 0..3 {
         world.run_loop("self_check").await;
     }
@@ -154,7 +154,7 @@ async fn a_slow_step_is_not_reported_as_a_broken_disk_and_hides_no_lock() {
 #[tokio::test]
 async fn a_push_that_waits_for_a_locked_row_opens_an_alert() {
     let world = stalling_world().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let work = world.checkout(&world.repository(&server, "app")).await;
     work.commit("file", "one").await;
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
@@ -226,8 +226,8 @@ async fn a_server_with_a_hung_disk_gives_its_lease_to_a_standby_until_the_disk_w
 #[tokio::test]
 async fn the_lease_is_renewed_during_the_clean_up_after_a_takeover() {
     let world = stepped_world().await;
-    let mut first = world.serve();
-    let second = world.serve();
+    let mut first = world.serve_alerting();
+    let second = world.serve_alerting();
     let holder = world.database.client().await;
     holder.batch_execute("BEGIN; LOCK TABLE repositories").await.unwrap();
     first.signal("KILL");

@@ -37,7 +37,7 @@ async fn every_repository_that_a_watch_misses_is_reported() {
     for (target, link) in [(".store/1.git", "hidden.git"), ("c++.git", "alias.git"), ("../imported.git", "link.git")] {
         symlink(target, root.join(link)).unwrap();
     }
-    let server = world.serve();
+    let server = world.serve_alerting();
     world.run(&["repo", "import", text(&root.join("../imported.git"))]);
     let watch = world.json(&["repo", "watch", text(&root), "--exclude=old"]);
     let skipped = Vec::from_iter(watch["skipped"].as_array().unwrap().iter().map(|at| at["path"].as_str().unwrap()));
@@ -78,7 +78,7 @@ async fn an_endpoint_that_followed_a_rename_is_reported_when_the_old_name_gets_a
     discover();
     assert_eq!(unmatched(), 0, "no push has been missed");
 
-    let server = world.serve();
+    let server = world.serve_alerting();
     let work = world.checkout(text(&app)).await;
     work.commit("file", "text").await;
     work.ok(["push", "--quiet", "origin", "main"]).await;
@@ -132,7 +132,7 @@ async fn rejected_hooks_and_refs_set_aside_are_reported() {
     let world = World::new().await;
     let upstream = world.git.init("upstream").await;
     let commit = upstream.commit("file", "text").await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let remote = world.json(&["repo", "follow", &format!("file://{}", text(upstream.path())), "--interval=1d"]);
     let status = || world.json(&["repo", "remotes", "upstream"])["status"].as_str().unwrap().to_owned();
     let accepted = format!("X-Gitlab-Token: {}", remote["hook_secret"].as_str().unwrap());

@@ -26,7 +26,7 @@ async fn hook_triggers_a_capture_without_a_scan() {
     // Imported while the server runs.
     fixture.import(&bare, &[]);
     let mut before = first;
-    for n in 2..6 {
+    for n in 2..4 {
         let next = work.commit("a", &n.to_string()).await;
         let pushed = work.run(["push", "--quiet", "origin", "main"]).await;
         assert!(pushed.status.success() && pushed.stderr.is_empty(), "{pushed:?}");

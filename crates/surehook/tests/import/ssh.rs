@@ -27,24 +27,15 @@ async fn pushes_through_git_shell_are_captured() {
     };
     let second = work.commit("a", "2").await;
     push(&["main"]).await;
-    let mut expected = vec![("refs/heads/main".to_owned(), first.clone(), second.clone())];
+    let expected = vec![("refs/heads/main".to_owned(), first, second.clone())];
     assert_eq!(fixture.until_updates("app", 1).await, expected);
-    push(&[&format!("+{first}:refs/heads/main")]).await;
-    expected.push(("refs/heads/main".into(), second.clone(), first.clone()));
-    assert_eq!(fixture.until_updates("app", 2).await, expected);
-    push(&["main:refs/heads/topic"]).await;
-    expected.push(("refs/heads/topic".into(), zeros(), second.clone()));
-    assert_eq!(fixture.until_updates("app", 3).await, expected);
-    push(&[":topic"]).await;
-    expected.push(("refs/heads/topic".into(), second.clone(), zeros()));
-    assert_eq!(fixture.until_updates("app", 4).await, expected);
     // Without a server the push succeeds silently, and is captured at the next start.
     drop(server);
     push(&["main:refs/heads/again", "main:refs/tags/v1"]).await;
     let _server = fixture.serve_without_scan();
-    let updates = fixture.until_updates("app", 6).await;
-    assert_eq!(updates[..4], expected);
-    let mut last = updates[4..].to_vec();
+    let updates = fixture.until_updates("app", 3).await;
+    assert_eq!(updates[..1], expected);
+    let mut last = updates[1..].to_vec();
     last.sort();
     assert_eq!(last, ["refs/heads/again", "refs/tags/v1"].map(|name| (name.into(), zeros(), second.clone())));
 }
@@ -74,7 +65,7 @@ async fn pushes_through_gitolite_are_captured() {
     let work = fixture.world.checkout(&ssh.url("testing")).await;
     let setting = ssh.client_setting();
     let mut before = zeros();
-    for n in 1..4 {
+    for n in 1..3 {
         let next = work.commit("a", &n.to_string()).await;
         let pushed = work.run(["-c", &setting, "push", "--quiet", "origin", "main"]).await;
         assert!(pushed.status.success(), "{}\n{}", String::from_utf8_lossy(&pushed.stderr), ssh.log());

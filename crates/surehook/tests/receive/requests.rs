@@ -49,7 +49,7 @@ async fn unusual_but_valid_deliveries_are_accepted() {
         format!("{}\n", push()),
         format!("\u{feff}{}", push()),
         push().replace(',', ",\r\n"),
-        body(&format!(r#","message":"{}""#, "x".repeat(4_000_000))),
+        body(&format!(r#","message":"{}""#, "x".repeat(2_200_000))),
         body(r#","pusher":{"name":"nul \u0000"},"repository":{"name":"\u0000"},"event_id":"\u0000""#),
     ] {
         for content_type in ["application/json", "application/json; charset=utf-8", "Application/JSON ;x=y"] {

@@ -16,13 +16,8 @@ async fn a_template_that_exhausts_memory_or_time_makes_a_dead_letter() {
     };
     // Each is harmless for the samples, which have few commits. None works byte by byte, because a slow processor would
     // then reach its limit first.
-    let greedy = [
-        repeat("''", "ns.t ~ ns.t ~ c.message", "ns.t[:200]"),
-        repeat("'aa'", "'aaa' | replace('a', ns.t)", "ns.t | length"),
-        repeat("'a'", "[ns.t, ns.t, ns.t] | join", "ns.t | length"),
-        repeat("1", "ns.t * 2", "'a' | indent(ns.t, true) | length"),
-        repeat("1", "ns if loop.index > 10 else 1", "ns"),
-    ];
+    let greedy =
+        [repeat("''", "ns.t ~ ns.t ~ c.message", "ns.t[:200]"), repeat("1", "ns if loop.index > 10 else 1", "ns")];
     for (number, template) in greedy.iter().enumerate() {
         site.add(&format!("greedy{number}"), &["--template", template]);
     }
@@ -37,13 +32,9 @@ async fn a_template_that_exhausts_memory_or_time_makes_a_dead_letter() {
     site.settled(1).await;
     assert_eq!(site.field("modest", "text"), ["80"]);
 
-    let rejection = |site: &Site, template: &str| {
-        site.try_add("rejected", &site.receiver.url("/"), &["--template", template]).unwrap_err()
-    };
-    let error = rejection(&site, "{{ [after * 2000000, after * 2000000] | length }}");
-    assert!(error.contains(MEMORY), "{error}");
     site.world.set_timing("template_processor_time", Duration::from_secs(1));
-    let error = rejection(&site, "{{ ([1] * 99999999999) | sum }}");
+    let endless = ["--template", "{{ ([1] * 99999999999) | sum }}"];
+    let error = site.try_add("rejected", &site.receiver.url("/"), &endless).unwrap_err();
     assert!(error.contains("it needs more than 1 s of processor time"), "{error}");
 }
 

@@ -106,7 +106,7 @@ async fn each_endpoint_presents_only_its_own_certificate_and_its_expiry_alerts()
     site.add("moved", &["bob.pem"]);
     site.add("none", &[]);
     site.add("stranger", &["stranger.crt", "stranger.key"]);
-    let server = world.serve();
+    let server = world.serve_alerting();
     for (name, is_accepted) in [("a", true), ("b", true), ("none", false), ("stranger", false), ("moved", false)] {
         enqueue(world, name, "{}").await;
         assert_eq!(attempts(world, name, "outcome", 1).await[0] == "success", is_accepted, "{name}");

@@ -13,7 +13,7 @@ async fn url_credentials_become_basic_auth_and_are_never_shown() {
     let mut shown = add(&world, "ci", &format!(" http://user:p%40ssword@{address}/a@b "), &[]);
     shown += &world.run(&["endpoint", "set", "ci", "--max-attempts", "1"]);
     enqueue(&world, "ci", "{}").await;
-    let _server = world.serve();
+    let _server = world.serve_alerting();
     let id = &attempts(&world, "ci", "delivery_id", 1).await[0];
     let request = &receiver.requests()[0];
     assert_eq!((&*request.path, request.header("authorization")), ("/a@b", Some("Basic dXNlcjpwQHNzd29yZA==")));

@@ -39,7 +39,7 @@ async fn each_credential_gets_the_right_status_and_git_exits() {
         }
         let at = credentials.map(|token| format!("x:{token}@")).unwrap_or_default();
         let url = format!("http://{at}{}/app.git", server.address);
-        let mut git = work.command(["push", &url, "HEAD:main"]).spawn().unwrap();
+        let mut git = work.command(["push", &url, "HEAD:main"]).stderr(std::process::Stdio::null()).spawn().unwrap();
         let ended = try_eventually(DEADLINE, async || git.try_wait().unwrap()).await;
         assert_eq!(ended.map(|status| status.success()), Some(push == 200), "{what}");
     }

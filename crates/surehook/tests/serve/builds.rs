@@ -14,7 +14,7 @@ async fn start(receiver: &Receiver) -> (World, Running) {
     let mut world = World::new().await;
     world.enable_loop_control();
     world.set_loop_interval("builds", NEVER);
-    let server = world.serve();
+    let server = world.serve_alerting();
     world.endpoint("ci", "*", &receiver.url("/"), &["--expect-status", "ci/*", "--expect-within", "1h"]);
     (world, server)
 }
@@ -100,7 +100,7 @@ async fn deadlines_survive_kills_and_do_not_count_downtime() {
                       UPDATE build_checks SET alive_at = alive_at - interval '1 day';
                       UPDATE commit_statuses SET created_at = created_at - interval '10 days'";
         world.sql.batch_execute(outage).await.unwrap();
-        server = world.serve();
+        server = world.serve_alerting();
         world.run_loop("builds").await;
         assert_eq!(world.count("SELECT count(*) FROM expected_builds WHERE state = 'expected'").await, 1);
     }

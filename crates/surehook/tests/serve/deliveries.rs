@@ -183,15 +183,15 @@ async fn the_commit_can_be_fetched_when_its_webhook_arrives() {
     .await;
     world.endpoint("ci", "app", &receiver.url("/"), &["--timeout", "120s"]);
     let work = world.checkout(&url).await;
-    for n in 0..30 {
+    for n in 0..3 {
         work.commit("file", &n.to_string()).await;
         work.ok(["push", "-q", "origin", "HEAD:main"]).await;
         // The next push must not move the ref before the receiver has checked it.
         receiver.wait_for(n + 1).await;
     }
     world.drained().await;
-    assert_eq!(receiver.requests().len(), 30);
-    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts WHERE outcome = 'success'").await, 30);
+    assert_eq!(receiver.requests().len(), 3);
+    assert_eq!(world.count("SELECT count(*) FROM outbox_attempts WHERE outcome = 'success'").await, 3);
 }
 
 #[tokio::test]

@@ -232,7 +232,7 @@ async fn hosted_repositories_of_a_lost_storage_are_restored_pushed_again_or_dele
 #[tokio::test]
 async fn a_lost_worker_is_forgotten_through_the_api() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let lost = "INSERT INTO outbox_workers_lost (worker_id, node, heartbeat_at, lost_at)
                 VALUES (gen_random_uuid(), 'gone (process 7)', now() - interval '1 hour', now() - interval '1 hour')";
     world.sql.batch_execute(lost).await.unwrap();

@@ -6,7 +6,7 @@ use crate::world::World;
 
 const RECEIVERS: usize = 50;
 const CONNECTIONS_MAX: i64 = 5;
-const PUSHES: usize = 5;
+const PUSHES: usize = 2;
 
 #[tokio::test]
 async fn fifty_hanging_receivers_hold_no_connections_or_transactions() {

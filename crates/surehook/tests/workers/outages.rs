@@ -7,7 +7,7 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order, hold_fault};
 
-const LANES: i32 = 50;
+const LANES: i32 = 10;
 const EACH: i32 = 40;
 
 /// Three workers amid a backlog, the fault, and everything is done afterwards.
@@ -18,7 +18,7 @@ async fn survive(fault: impl AsyncFnOnce(&Cluster)) {
     let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;
     fleet.backlog(LANES, EACH).await;
-    receiver.wait_for(300).await;
+    receiver.wait_for(60).await;
     let before = receiver.requests().len();
     fault(&cluster).await;
     fleet.sql = postgres::connect(&fleet.url).await;

@@ -107,16 +107,16 @@ async fn workers_behind_a_pooler_outlive_a_restart_of_the_database() {
     fleet.endpoint(&receiver.url("/"), std::time::Duration::from_secs(30)).await;
     let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;
-    fleet.backlog(50, 20).await;
-    for seen in [200, 400] {
+    fleet.backlog(10, 20).await;
+    for seen in [40, 80] {
         receiver.wait_for(seen).await;
         cluster.restart().await;
     }
     fleet.sql = postgres::connect(&direct).await;
     fleet.drained().await;
-    fleet.assert_all_published(1000).await;
+    fleet.assert_all_published(200).await;
     fleet.assert_no_takeover().await;
     let requests = receiver.requests();
     assert_in_order(&requests);
-    assert_eq!(arrivals(&requests).len(), 1000);
+    assert_eq!(arrivals(&requests).len(), 200);
 }

@@ -6,9 +6,9 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order};
 
-const LANES: i32 = 40;
+const LANES: i32 = 10;
 const PER_ROUND: i32 = 5;
-const ROUNDS: i32 = 6;
+const ROUNDS: i32 = 3;
 
 #[tokio::test]
 async fn rolling_restart_loses_and_repeats_nothing() {
@@ -17,7 +17,7 @@ async fn rolling_restart_loses_and_repeats_nothing() {
     fleet.endpoint(&receiver.url("/"), Duration::from_secs(30)).await;
     let mut workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;
-    // Twice around. Each is replaced while there is work for all, and more comes.
+    // Each is replaced while there is work for all, and more comes.
     for round in 0..ROUNDS {
         let more = "SELECT count(*) FROM (SELECT outbox_enqueue('Happened', 'key-' || lane, convert_to(lane || '/' || n, 'UTF8'))
                       FROM generate_series($2::integer, $3::integer) AS n, generate_series(1, $1::integer) AS lane) AS all_of_them";

@@ -3,6 +3,8 @@
 
 pub(super) mod globals;
 mod groups;
+#[cfg(test)]
+mod tests;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -26,7 +28,7 @@ pub(super) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
     if let Ok(matches) = parser().try_get_matches() {
         return matches;
     }
-    let arranged = || globals::refer_to("surehook --help", globals::hide_in_commands(arrange(parser(), "surehook")));
+    let arranged = || lay_out(parser());
     arranged().try_get_matches().unwrap_or_else(|error| {
         // The parser prints the help itself only if no option is set, even in the environment.
         if error.kind() == ErrorKind::MissingSubcommand
@@ -39,6 +41,10 @@ pub(super) fn matches_or_exit(parser: impl Fn() -> Command) -> ArgMatches {
         let words = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
         super::hints::add(without_hidden_commands(error, &parser()), parser(), &words, Path::new(".")).exit()
     })
+}
+
+fn lay_out(parser: Command) -> Command {
+    globals::refer_to("surehook --help", globals::hide_in_commands(arrange(parser, "surehook")))
 }
 
 fn arrange(command: Command, path: &str) -> Command {

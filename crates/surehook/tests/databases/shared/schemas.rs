@@ -23,7 +23,7 @@ async fn installations_are_independent(pooler: Option<&Pgbouncer>) {
     }
     // The other installation's alert lock must not stop this one's alerts.
     execute(&plain, "SELECT pg_advisory_lock(hashtext('surehook.alerts'))").await;
-    let server = named.serve();
+    let server = named.serve_alerting();
     let checkout = named.checkout(&named.repository(&server, "app")).await;
     checkout.commit("file", "text").await;
     checkout.ok(["push", "origin", "HEAD:refs/heads/main"]).await;
