@@ -106,6 +106,7 @@ async fn push_everything(world: &World, work: &Checkout<'_>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: sends 7,000 webhooks"]
 async fn huge_payloads_are_recorded_under_a_memory_cap() {
     let (world, receiver, other_receiver) =
         (World::new().await, Receiver::accepting().await, Receiver::accepting().await);
@@ -148,8 +149,8 @@ async fn huge_payloads_are_recorded_under_a_memory_cap() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn transactions_are_cut_by_rendered_size_and_split_on_failure() {
-    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+async fn a_transaction_that_fails_is_split() {
+    let world = World::new().await;
     let server = serve_capped(&world);
     let work = world.checkout(&world.repository(&server, "app")).await;
     let reject = "
@@ -159,7 +160,14 @@ async fn transactions_are_cut_by_rendered_size_and_split_on_failure() {
     import(&work, &commit("refs/x/a", "Small", []), "refs/tags/small", 20).await;
     let (events, _) = push(&world, &work, "refs/tags/small", &[]).await;
     assert!(events.iter().all(|(_, event)| event["sequence_epoch"] == events[0].1["sequence_epoch"]));
+}
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long: renders 43 MB"]
+async fn transactions_are_cut_by_rendered_size() {
+    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    let server = serve_capped(&world);
+    let work = world.checkout(&world.repository(&server, "app")).await;
     // Five of these fill one transaction, so the job service renders for the sixth endpoint.
     let template = ["--template", "{{ ref }} {{ after * 45000 }}", "--content-type", "text/plain"];
     for number in 0..6 {

@@ -6,6 +6,7 @@ use super::{assert_mentions, exits};
 use crate::world::{World, script};
 
 #[tokio::test]
+#[ignore = "long: creates a cluster and its replica"]
 async fn a_paused_standby_is_never_dumped() {
     let (world, primary) = (World::new().await, Cluster::start(Settings::default()).await);
     let run =

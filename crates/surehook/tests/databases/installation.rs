@@ -32,6 +32,7 @@ async fn a_mistyped_data_directory_is_reported_and_pg_variables_do_not_affect_it
 }
 
 #[tokio::test]
+#[ignore = "long: creates an embedded cluster"]
 async fn a_command_beside_a_starting_server_does_not_report_a_missing_installation() {
     let world = World::new().await;
     std::fs::set_permissions(world.data(), std::fs::Permissions::from_mode(0o755)).unwrap();

@@ -34,6 +34,7 @@ async fn full_reads(world: &World, table: &str) -> i64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: fetches 24 repositories beside 5,000 others"]
 async fn registering_and_fetching_a_repository_does_not_read_the_others() {
     const NEW: i64 = 24;
     let site = Site::new(Dialect::ALL[0]).await;

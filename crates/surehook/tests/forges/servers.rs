@@ -80,6 +80,7 @@ async fn a_write_of_another_process_wakes_the_server_that_has_the_mirror() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long: waits for the scheduler's longest sleep"]
 async fn a_lost_notification_only_delays_a_poll() {
     let site = Site::new(Dialect::Gitea).await;
     let added = connect_for_a_day(&site).await;

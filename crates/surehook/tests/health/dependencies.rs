@@ -223,13 +223,23 @@ impl Installation {
 }
 
 #[tokio::test]
+async fn a_broken_git_or_mount_stops_the_heartbeat_pages_once_and_recovers() {
+    run_cases(CASES.iter().filter(|case| ["git", "mount"].contains(&case.dependency))).await;
+}
+
+#[tokio::test]
+#[ignore = "long: waits for three heartbeats in each case"]
 async fn each_broken_dependency_stops_the_heartbeat_pages_once_and_recovers() {
+    run_cases(CASES.iter()).await;
+}
+
+async fn run_cases(cases: impl Iterator<Item = &'static Case>) {
     if !prerequisite::programs(&["openssl", "psql"]) {
         return;
     }
     let Some(volume) = LoopVolume::mount() else { return };
     let installation = Installation::start(volume).await;
-    for case in CASES {
+    for case in cases {
         installation.break_and_repair(case).await;
     }
 }

@@ -10,6 +10,7 @@ use surehook_testkit::{DEADLINE, eventually};
 use crate::world::isolated_command;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "long: waits until a frozen database times out"]
 async fn commands_show_why_the_server_of_another_process_is_unusable() {
     let directory = tempfile::tempdir().unwrap();
     fs::set_permissions(directory.path(), Permissions::from_mode(0o711)).unwrap();

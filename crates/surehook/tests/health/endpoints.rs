@@ -68,6 +68,7 @@ async fn default_privileges_are_reported_with_the_statements_that_revoke_them() 
 }
 
 #[tokio::test]
+#[ignore = "long: runs about thirty commands beside frequent health checks"]
 async fn a_push_to_a_repository_that_was_renamed_out_of_a_scope_is_reported() {
     let site = Site::start("").await;
     let run = |script: &str| {

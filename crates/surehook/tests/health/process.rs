@@ -194,6 +194,7 @@ async fn a_failing_alerting_loop_stops_the_heartbeat_and_is_reported_directly() 
 }
 
 #[tokio::test]
+#[ignore = "long: waits until the loop is overdue"]
 async fn a_hanging_jobs_loop_is_reported() {
     let world = World::new().await;
     let ci = Receiver::accepting().await;

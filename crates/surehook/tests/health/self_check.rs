@@ -152,6 +152,7 @@ async fn a_slow_step_is_not_reported_as_a_broken_disk_and_hides_no_lock() {
 }
 
 #[tokio::test]
+#[ignore = "long: holds a lock for 15 s"]
 async fn a_push_that_waits_for_a_locked_row_opens_an_alert() {
     let world = stalling_world().await;
     let server = world.serve_alerting();

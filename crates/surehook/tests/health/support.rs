@@ -18,6 +18,13 @@ pub(crate) async fn assert_cleared(world: &World, server: &Running, kind: &str) 
     Observer::new(world, server).expect(kind, false).await;
 }
 
+/// Waits until an alert of this kind is open, or until none is.
+pub(super) async fn expect_alert(world: &World, kind: &str, is_open: bool) {
+    let open = format!("SELECT FROM alerts WHERE kind = '{kind}' AND resolved_at IS NULL");
+    let sql = format!("SELECT count(*) WHERE EXISTS ({open}) = {is_open}");
+    world.until(&format!("an open {kind} alert = {is_open}"), &sql).await;
+}
+
 /// An administrator who is signed in to the dashboard.
 pub(crate) struct Observer<'a> {
     world: &'a World,
@@ -37,8 +44,7 @@ impl<'a> Observer<'a> {
 
     /// Waits until the alerts, `doctor`, `doctor --server`, the dashboard and the metric agree with `is_present`.
     pub(crate) async fn expect(&self, kind: &str, is_present: bool) {
-        let open = format!("SELECT count(*) FROM alerts WHERE kind = '{kind}' AND resolved_at IS NULL");
-        self.until("alerts", kind, is_present, async || self.world.count(&open).await > 0).await;
+        expect_alert(self.world, kind, is_present).await;
         self.expect_notice(kind, is_present).await;
     }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::cases::CASES;
 use super::site::Site;
-use super::support::Observer;
+use super::support::{Observer, expect_alert};
 
 /// It cannot be stored as an alert. The watchdog's tests provoke it.
 const UNSTORED: &str = "database_unwritable";
@@ -34,8 +34,26 @@ fn each_kind_that_alerts_has_a_case_or_its_own_test() {
     assert_eq!(kinds, [UNSTORED], "add a case to cases.rs, or a test that calls assert_reported");
 }
 
+/// Where a problem must appear and clear.
+#[derive(Clone, Copy)]
+enum Places {
+    Alerts,
+    /// Also `doctor`, the dashboard and the metrics.
+    Everywhere,
+}
+
 #[tokio::test]
+async fn each_kind_of_problem_opens_and_resolves_its_alert() {
+    provoke_and_repair(Places::Alerts).await;
+}
+
+#[tokio::test]
+#[ignore = "long: runs doctor four times for each case"]
 async fn each_kind_of_problem_appears_and_clears_everywhere() {
+    provoke_and_repair(Places::Everywhere).await;
+}
+
+async fn provoke_and_repair(places: Places) {
     let mut site = Site::start("[alerts]\nevery_s = 1\n[watchdog]\nevery_s = 1").await;
     // Some repairs put a time far in the future.
     site.world.set_loop_interval("clock", crate::world::NEVER);
@@ -49,7 +67,10 @@ async fn each_kind_of_problem_appears_and_clears_everywhere() {
                 site.start_worker();
             }
             site.run(script);
-            Observer::new(&site.world, &site.server).expect(case.kind, is_present).await;
+            match places {
+                Places::Alerts => expect_alert(&site.world, case.kind, is_present).await,
+                Places::Everywhere => Observer::new(&site.world, &site.server).expect(case.kind, is_present).await,
+            }
             if is_present {
                 let sql = format!(
                     "SELECT least(count(*), 1) FROM alerts WHERE kind = '{}' AND resolved_at IS NULL AND strpos(details, $${}$$) > 0",

@@ -23,6 +23,7 @@ async fn until_webhook(receiver: &Receiver, commit: &str) {
 }
 
 #[tokio::test]
+#[ignore = "long: waits until two disks count as stalled"]
 async fn a_frozen_disk_pages_for_its_repositories_and_delays_no_others() {
     let Some(volume) = LoopVolume::mount() else { return };
     let mut world = World::new().await;

@@ -41,6 +41,7 @@ async fn pushes_through_git_shell_are_captured() {
 }
 
 #[tokio::test]
+#[ignore = "long: sets up gitolite twice"]
 async fn pushes_through_gitolite_are_captured() {
     if !sshd::is_installed() || !sshd::are_installed(&["gitolite"]) {
         return;

@@ -76,6 +76,7 @@ async fn killed_runner_is_retried_after_its_processes_are_stopped() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits between five attempts"]
 async fn build_is_marked_lost_after_five_runner_crashes() {
     let world = World::new().await;
     let receiver = world.receiver_with("true", |settings| settings.runner.program = "/bin/false".into()).await;

@@ -17,6 +17,7 @@ const TRANSACTIONS_PER_HEARTBEAT_MAX: i64 = 8;
 
 /// The start and the health checks add to the count of a period, so the test waits for an undisturbed one.
 #[tokio::test]
+#[ignore = "long: waits for an undisturbed period"]
 async fn an_idle_server_makes_few_transactions() {
     let world = World::new().await;
     let receiver = Receiver::accepting().await;

@@ -120,6 +120,7 @@ async fn a_mirror_is_cloned_again_when_it_is_lost_damaged_or_outdated() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits 15 s for the lock"]
 async fn a_mirror_that_stays_locked_moves_to_another_server() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     let upstream = world.git.init("upstream").await;

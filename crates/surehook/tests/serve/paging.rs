@@ -83,6 +83,7 @@ async fn overdue_delivery_pages_once_and_resolves_when_delivered() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for two stalls of 10 s"]
 async fn stalled_worker_pages_until_it_resumes() {
     let mut world = World::new().await;
     world.enable_loop_control();

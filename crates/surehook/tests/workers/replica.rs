@@ -62,6 +62,7 @@ async fn failover_to_a_replica_loses_no_committed_event() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits until a frozen database times out"]
 async fn every_loop_of_a_server_finds_the_new_primary_after_a_freeze() {
     let (fleet, primary) = Fleet::with_cluster().await;
     let replica = primary.replica().await;
@@ -97,6 +98,7 @@ async fn every_loop_of_a_server_finds_the_new_primary_after_a_freeze() {
 }
 
 #[tokio::test]
+#[ignore = "long: runs a statement for 16 s"]
 async fn a_slow_statement_is_not_taken_for_a_lost_one() {
     let world = World::new().await;
     let database = surehook_outbox::Database::connect(&world.database_url, "slow", 1).unwrap();

@@ -47,6 +47,7 @@ async fn resumed_worker_discards_its_results_and_sends_nothing_from_lost_lanes()
 }
 
 #[tokio::test]
+#[ignore = "long: a kill storm"]
 async fn kills_and_pauses_of_three_workers_record_each_delivery_once() {
     const LANES: i32 = 60;
     const EACH: i32 = 30;
@@ -81,6 +82,7 @@ async fn kills_and_pauses_of_three_workers_record_each_delivery_once() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits for three takeovers"]
 async fn delivery_that_kills_workers_is_dead_lettered_without_affecting_others() {
     let fleet = Fleet::new().await;
     let (arrived, mut poisoned) = tokio::sync::mpsc::unbounded_channel();

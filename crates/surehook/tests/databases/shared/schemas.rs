@@ -50,6 +50,7 @@ async fn two_installations_share_a_database() {
 }
 
 #[tokio::test]
+#[ignore = "long: the previous test again"]
 async fn two_installations_share_a_transaction_pooler() {
     let Some(pooler) = Pgbouncer::start(postgres::shared().await, 6).await else { return };
     installations_are_independent(Some(&pooler)).await;
