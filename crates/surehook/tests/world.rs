@@ -86,7 +86,7 @@ impl World {
             sql,
             git: Sandbox::new(),
             environment: Vec::new(),
-            data: tempfile::tempdir().unwrap(),
+            data: surehook_testkit::memory_directory(),
         }
     }
 
