@@ -14,12 +14,12 @@ const FLAPPING_S: Seconds = 600;
 
 /// The subject of a fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Affected {
-    pub endpoint: String,
-    pub source: String,
+pub(super) struct Affected {
+    pub(super) endpoint: String,
+    pub(super) source: String,
     /// Empty for an application's events.
-    pub ref_name: String,
-    pub is_build: bool,
+    pub(super) ref_name: String,
+    pub(super) is_build: bool,
 }
 
 /// A delivery from its first failure until it succeeds, or a build from its deadline until it ends.
@@ -33,7 +33,7 @@ struct Fault {
     until: Option<Seconds>,
 }
 
-pub struct Oracle {
+pub(super) struct Oracle {
     started_at: Timestamp,
     faults: Vec<Fault>,
     successes: Vec<(Affected, Seconds)>,
@@ -47,11 +47,11 @@ struct ShownPage<'a> {
 }
 
 impl Oracle {
-    pub fn new(started_at: Timestamp) -> Self {
+    pub(super) fn new(started_at: Timestamp) -> Self {
         Self { started_at, faults: Vec::new(), successes: Vec::new() }
     }
 
-    pub fn record_failure(&mut self, affected: Affected, id: &str, status: u16, now: Seconds) {
+    pub(super) fn record_failure(&mut self, affected: Affected, id: &str, status: u16, now: Seconds) {
         let patience_s = match status {
             _ if affected.endpoint == ORDERS => 0,
             // This may be a redeployment, until the fourth attempt has failed.
@@ -65,11 +65,11 @@ impl Oracle {
     }
 
     /// The result of a build ahead can restart the deadline.
-    pub fn expect_build(&mut self, affected: Affected, commit: &str, now: Seconds) {
+    pub(super) fn expect_build(&mut self, affected: Affected, commit: &str, now: Seconds) {
         self.add_fault(affected, commit, now + BUILD_DEADLINE_S, BUILD_DEADLINE_S + CHECK_EVERY_S);
     }
 
-    pub fn record_success(&mut self, affected: Affected, id: &str, now: Seconds) {
+    pub(super) fn record_success(&mut self, affected: Affected, id: &str, now: Seconds) {
         for fault in self.faults.iter_mut().filter(|fault| fault.affected == affected && fault.id == id) {
             fault.until.get_or_insert(now);
         }
@@ -77,12 +77,12 @@ impl Oracle {
     }
 
     /// Whether all faults have ended, and a late page would have been sent.
-    pub fn is_settled(&self, now: Seconds) -> bool {
+    pub(super) fn is_settled(&self, now: Seconds) -> bool {
         self.faults.iter().all(|fault| fault.until.is_some_and(|until| now - until >= CHECK_EVERY_S))
     }
 
     /// Returns the first rule that the pager's present state breaks.
-    pub fn judge(&self, pager: &RecordingPager, pages_max: usize, now: Seconds) -> Result<(), String> {
+    pub(super) fn judge(&self, pager: &RecordingPager, pages_max: usize, now: Seconds) -> Result<(), String> {
         let is_about_outage =
             |incident: &&Incident| pager.failed_at.is_some() && incident.trigger["kind"] == "alert_endpoint_failing";
         let incidents = pager.incidents.iter().filter(|incident| !is_about_outage(incident));

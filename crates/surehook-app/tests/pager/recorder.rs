@@ -7,46 +7,46 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 use super::Seconds;
 
 /// A repaired pager has its messages after this long, because they are retried at least once a minute.
-pub const CATCH_UP_S: Seconds = 120;
+pub(super) const CATCH_UP_S: Seconds = 120;
 
-pub struct Incident {
+pub(super) struct Incident {
     /// The body of its first message.
-    pub trigger: Value,
-    pub resolved_at: Option<Seconds>,
+    pub(super) trigger: Value,
+    pub(super) resolved_at: Option<Seconds>,
 }
 
-pub struct RecordingPager {
+pub(super) struct RecordingPager {
     receiver: Receiver,
     requests_read: usize,
     status: u16,
     /// The last time at which it was out of order.
-    pub failed_at: Option<Seconds>,
-    pub incidents: Vec<Incident>,
+    pub(super) failed_at: Option<Seconds>,
+    pub(super) incidents: Vec<Incident>,
 }
 
 impl RecordingPager {
     /// Adds it as an alert endpoint.
-    pub async fn start(test: &TestApp) -> Self {
+    pub(super) async fn start(test: &TestApp) -> Self {
         let receiver = Receiver::accepting().await;
         test.add_endpoint("pager", &receiver.url("/"), json!({ "alerts": true, "retry_max_delay_ms": 30_000 })).await;
         Self { receiver, requests_read: 0, status: 200, failed_at: None, incidents: Vec::new() }
     }
 
-    pub fn respond_with(&mut self, status: u16) {
+    pub(super) fn respond_with(&mut self, status: u16) {
         self.status = status;
         self.receiver.respond_to_all(MockResponse::status(status));
     }
 
-    pub fn has_caught_up(&self, now: Seconds) -> bool {
+    pub(super) fn has_caught_up(&self, now: Seconds) -> bool {
         self.failed_at.is_none_or(|at| now - at >= CATCH_UP_S)
     }
 
-    pub fn open_incidents(&self) -> impl Iterator<Item = &Incident> {
+    pub(super) fn open_incidents(&self) -> impl Iterator<Item = &Incident> {
         self.incidents.iter().filter(|incident| incident.resolved_at.is_none())
     }
 
     /// Reads the new requests. Call it before the status changes.
-    pub fn read_messages(&mut self, now: Seconds) {
+    pub(super) fn read_messages(&mut self, now: Seconds) {
         let requests = self.receiver.requests().split_off(self.requests_read);
         self.requests_read += requests.len();
         if self.status != 200 {

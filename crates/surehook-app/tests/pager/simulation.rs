@@ -17,8 +17,8 @@ use super::recorder::RecordingPager;
 use super::stories::{Action, BuildBehavior, CI, DEPLOY, ORDERS, Story};
 use super::{CLOCK, Seconds};
 
-pub const CHECK_EVERY_S: Seconds = 30;
-pub const BUILD_DEADLINE_S: Seconds = 60;
+pub(super) const CHECK_EVERY_S: Seconds = 30;
+pub(super) const BUILD_DEADLINE_S: Seconds = 60;
 /// Actions and retries happen at multiples of this.
 const STEP_S: Seconds = 10;
 /// Every page has resolved this long after the last repair.
@@ -47,7 +47,7 @@ struct Simulation {
 }
 
 /// Returns the first broken rule. The test's output has the events that led to it.
-pub async fn run(story: Story) -> Result<(), String> {
+pub(super) async fn run(story: Story) -> Result<(), String> {
     let mut simulation = Simulation::start(story.actions.iter().map(|(_, source, _)| *source).collect()).await;
     let last_action_at = story.actions.last().unwrap().0;
     let mut actions = story.actions.into_iter().peekable();

@@ -8,20 +8,20 @@ use super::Seconds;
 use super::recorder::CATCH_UP_S;
 
 /// Receives pushes with the default retries, and reports builds.
-pub const CI: &str = "ci";
+pub(super) const CI: &str = "ci";
 /// Receives pushes on the same host, and is retried every half minute.
-pub const DEPLOY: &str = "deploy";
+pub(super) const DEPLOY: &str = "deploy";
 /// Receives an application's events. Its first rejection makes a dead letter.
-pub const ORDERS: &str = "orders";
+pub(super) const ORDERS: &str = "orders";
 
 const MAIN: &str = "refs/heads/main";
-pub const TOPIC: &str = "refs/heads/topic";
+pub(super) const TOPIC: &str = "refs/heads/topic";
 const TAG: &str = "refs/tags/v1";
 /// Longer than any fault may go without a page.
 const LASTING_S: Seconds = 270;
 
 #[derive(Clone, Copy, Debug)]
-pub enum Action {
+pub(super) enum Action {
     /// Pushes a commit to this ref.
     Push(&'static str),
     /// Publishes this many events, each with its own aggregate.
@@ -37,18 +37,18 @@ pub enum Action {
 
 /// What the CI server does with the unfinished builds of a repository.
 #[derive(Clone, Copy, Debug)]
-pub enum BuildBehavior {
+pub(super) enum BuildBehavior {
     Finish,
     Ignore,
     KeepRestarting,
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Story {
+pub(super) struct Story {
     /// In order, each with its time and source.
-    pub actions: Vec<(Seconds, &'static str, Action)>,
+    pub(super) actions: Vec<(Seconds, &'static str, Action)>,
     /// The most pages that a person should get for it.
-    pub pages_max: usize,
+    pub(super) pages_max: usize,
 }
 
 struct StoryBuilder {
@@ -57,7 +57,7 @@ struct StoryBuilder {
     actions: Vec<(Seconds, &'static str, Action)>,
 }
 
-pub fn any_story(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn any_story(source: &'static str) -> BoxedStrategy<Story> {
     prop_oneof![
         steady(source),
         flapping(source),
@@ -73,7 +73,7 @@ pub fn any_story(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// The stories overlap, each with its own start.
-pub fn together(stories: Vec<BoxedStrategy<Story>>) -> impl Strategy<Value = Story> {
+pub(super) fn together(stories: Vec<BoxedStrategy<Story>>) -> impl Strategy<Value = Story> {
     let delayed = Vec::from_iter(stories.into_iter().map(|story| (story, select(&[0, 10, 30, 60]))));
     delayed.prop_map(|stories| {
         let mut all = Story::default();
@@ -87,7 +87,7 @@ pub fn together(stories: Vec<BoxedStrategy<Story>>) -> impl Strategy<Value = Sto
 }
 
 /// Short faults, and then a lasting one.
-pub fn flapping(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn flapping(source: &'static str) -> BoxedStrategy<Story> {
     let faults = (select(&[DEPLOY, ORDERS]), select(&[400, 401, 413]), 6..=8, select(&[30, 60]));
     generate(source, 3, faults, |story, (endpoint, status, short_faults, pause_s)| {
         let short_s = if endpoint == ORDERS { 30 } else { 100 };
@@ -99,7 +99,7 @@ pub fn flapping(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// A second endpoint of the host fails in the same way, and the first one is repaired.
-pub fn two_endpoints(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn two_endpoints(source: &'static str) -> BoxedStrategy<Story> {
     let faults = (select(&[(CI, DEPLOY), (DEPLOY, CI)]), select(&[400, 401, 413]));
     generate(source, 2, faults, |story, ((first, second), status)| {
         story.fail(first, status).wait(100).fail(second, status).wait(100);
@@ -108,7 +108,7 @@ pub fn two_endpoints(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// The build of a topic branch is missing, and then that of the default branch or a tag.
-pub fn worsening_builds(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn worsening_builds(source: &'static str) -> BoxedStrategy<Story> {
     let behavior = select(&[BuildBehavior::Ignore, BuildBehavior::KeepRestarting]);
     generate(source, 2, (behavior, select(&[MAIN, TAG])), |story, (behavior, important_ref)| {
         story.then(Push(MAIN)).wait(10).then(Builds(behavior)).then(Push(TOPIC)).wait(120);
@@ -117,7 +117,7 @@ pub fn worsening_builds(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// One event is a dead letter. Some succeed and one more fails, and then ten times as many fail.
-pub fn worsening_events(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn worsening_events(source: &'static str) -> BoxedStrategy<Story> {
     generate(source, 3, (rejection(), 0..=20_usize, 20..=30_usize), |story, (status, successes, failures)| {
         story.fail(ORDERS, status).wait(60).then(Respond(ORDERS, 200)).then(Publish(successes)).wait(30);
         story.fail(ORDERS, status).wait(120).then(Publish(failures)).wait(120).repair(ORDERS);
@@ -125,7 +125,7 @@ pub fn worsening_events(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// The pager is out of order for more than five attempts when a fault begins, and again when it ends.
-pub fn failing_pager(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn failing_pager(source: &'static str) -> BoxedStrategy<Story> {
     let faults = (select(&[404, 500]), select(&[200, 404, 500, 503]), rejection());
     generate(source, 1, faults, |story, (at_trigger, at_resolve, status)| {
         story.then(Pager(at_trigger)).fail(ORDERS, status).wait(180).then(Pager(200)).wait(CATCH_UP_S + 30);
@@ -134,14 +134,14 @@ pub fn failing_pager(source: &'static str) -> BoxedStrategy<Story> {
 }
 
 /// Ordinary work, during which a proxy responds for the CI server for 45 s.
-pub fn redeployment(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn redeployment(source: &'static str) -> BoxedStrategy<Story> {
     generate(source, 0, select(&[404, 500]), |story, status| {
         story.fail(CI, status).then(Publish(3)).wait(45).then(Respond(CI, 200)).then(Push(TOPIC));
     })
 }
 
 /// One delivery gets another error at each attempt.
-pub fn alternating_errors(source: &'static str) -> BoxedStrategy<Story> {
+pub(super) fn alternating_errors(source: &'static str) -> BoxedStrategy<Story> {
     generate(source, 1, Just(vec![400, 401, 404, 500, 502]).prop_shuffle(), |story, statuses| {
         story.then(Push(MAIN));
         for status in statuses.repeat(2) {
