@@ -31,33 +31,33 @@ fn check<S: Strategy>(cases: u32, strategy: S, run: impl AsyncFn(S::Value) -> Re
 
 #[test]
 fn flapping_delays_the_resolve_and_never_the_page() {
-    check(1, stories::flapping("api"), simulation::run);
+    check(1, stories::flapping("app"), simulation::run);
 }
 
 #[test]
 fn a_page_resolves_when_all_that_it_named_has_recovered() {
-    check(1, stories::two_endpoints("api"), simulation::run);
+    check(1, stories::two_endpoints("app"), simulation::run);
 }
 
 #[test]
 fn a_fault_that_gets_worse_sends_a_message() {
-    let both = vec![stories::worsening_builds("api"), stories::worsening_events("web")];
+    let both = vec![stories::worsening_builds("app"), stories::worsening_events("web")];
     check(1, stories::together(both), simulation::run);
 }
 
 #[test]
 fn a_page_counts_when_it_has_arrived() {
-    check(1, stories::failing_pager("api"), simulation::run);
+    check(1, stories::failing_pager("app"), simulation::run);
 }
 
 #[test]
 fn a_redeployment_sends_nothing_and_alternating_errors_send_one_page() {
-    let both = vec![stories::redeployment("api"), stories::alternating_errors("web")];
+    let both = vec![stories::redeployment("app"), stories::alternating_errors("web")];
     check(1, stories::together(both), simulation::run);
 }
 
 #[test]
 #[ignore = "takes minutes"]
 fn the_rules_hold_for_any_faults_at_once() {
-    check(30, stories::together(["api", "web", "shop"].map(stories::any_story).into()), simulation::run);
+    check(30, stories::together(["app", "web", "shop"].map(stories::any_story).into()), simulation::run);
 }
