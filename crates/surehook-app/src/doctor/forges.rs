@@ -61,7 +61,9 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     let kind = if forge.status == ForgeHealth::Rejected { Kind::ForgeRejected } else { Kind::ForgeUnreachable };
     let mut details = forge.last_error.clone()?;
     if matches!(forge.last_error_cause, Cause::NotFound | Cause::Http(300..=399)) {
-        details += &format!("; if the organization was renamed, run: surehook forge set {} --org NAME", forge.name);
+        // In the other order, the endpoints would miss the pushes that have waited.
+        details += "; if the organization was renamed, add NAME/* to the scopes of its endpoints";
+        details += &format!(", and then run: surehook forge set {} --org NAME", forge.name);
     }
     let failure = problem(kind, forge, &details).with_cause(forge.last_error_cause);
     Some(Problem { is_tentative: !failure_persists, ..failure })
