@@ -6,7 +6,7 @@ import os
 import pytest
 from harness.surehook import start
 from playwright.sync_api import expect, sync_playwright
-from support import PUBLIC_URL, Project, embedded_database, receiver, sign_in
+from support import PUBLIC_URL, Project, embedded_database, open_overview, receiver
 
 NUMBERS = itertools.count(1)
 TIMEOUT_MS = 60_000
@@ -83,4 +83,4 @@ def new_page(browser, origin):
 @pytest.fixture
 def page(new_page, admin_token):
     """An administrator's page."""
-    return sign_in(new_page(), admin_token)
+    return open_overview(new_page(), admin_token)

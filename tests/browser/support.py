@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment
 from harness.surehook import Repository
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 
 # Only printed, never contacted.
 PUBLIC_URL = "https://git.example.invalid"
@@ -66,6 +66,13 @@ def sign_in(page, token, path="/"):
     fill(page, "Access token", token)
     press(page, "Sign in")
     expect(page.get_by_role("button", name="Sign out")).to_be_visible()
+    return page
+
+
+def open_overview(page: Page, token: str) -> Page:
+    """Signs in without rendering the form."""
+    assert page.request.post("sign-in", form={"token": token}, max_redirects=0).status == 303
+    page.goto("./")
     return page
 
 

@@ -10,7 +10,7 @@ from harness.history import Clone
 from harness.processes import run
 from harness.surehook import start
 from playwright.sync_api import expect
-from support import check_page, embedded_database, fill, follow, press, see, sign_in
+from support import check_page, embedded_database, fill, follow, open_overview, press, see
 
 SOURCES = ["On a forge", "On this machine", "Hosted by surehook", "From your own transactions"]
 
@@ -29,7 +29,7 @@ def origin(surehook):
 
 @pytest.fixture
 def page(new_page, surehook):
-    return sign_in(new_page(), surehook("token", "create", "--admin")["token"])
+    return open_overview(new_page(), surehook("token", "create", "--admin")["token"])
 
 
 def expect_done(page, steps):

@@ -1,4 +1,4 @@
-"""An organization of 200 repositories: searching them, and the page of their forge."""
+"""An organization with two pages of repositories: searching them, and the page of their forge."""
 
 import pytest
 from harness import mock_forge
@@ -12,7 +12,7 @@ from support import check_page, fill, follow, press, see
 def forge(surehook):
     """A paused connection, whose repositories are registered but never fetched."""
     with mock_forge.start("gitea") as mock:
-        for number in range(200):
+        for number in range(168, 200):
             mock("create", f"large/{'svc' if number % 2 else 'web'}-{number:03}")
         settings = {"name": "large", "kind": "gitea", "url": mock.url, "org": "large", "token": mock.token}
         yield mock, Api.admin(surehook)("POST", "/forges", settings | {"allow_private": True, "paused": True})
@@ -60,7 +60,7 @@ def test_repositories_are_found_and_their_forge_is_inspected(page, project, forg
     follow(page, "Show repositories")
     expect(rows).to_have_count(30)
     follow(page, "Next page")
-    expect(rows.first).to_contain_text("large/svc-061")
+    expect(rows.first).to_contain_text("large/web-196")
 
 
 def test_a_repository_shows_its_access_settings(page, project, surehook):

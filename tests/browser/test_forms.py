@@ -5,7 +5,7 @@ import re
 import pytest
 from harness import mock_forge
 from harness.api import Api
-from playwright.sync_api import expect
+from playwright.sync_api import Page, expect
 from support import PAGES, check_page, fill, press
 
 # The endpoint form uses the fields of fields.rs, and no value is wrong for the filter in mod.rs.
@@ -90,6 +90,20 @@ def expect_error_at(page, label):
     assert not re.search(r"(?<!\w)--[a-z]", message), message
 
 
+def submit_each_mistake(page: Page, button: str, valid: dict[str, str | bool], mistakes: list[tuple[str, str]]) -> None:
+    """Corrects each mistake while it makes the next, on the same page."""
+    corrections = valid
+    for label, wrong in mistakes:
+        correct = corrections.get(label, page.get_by_label(label, exact=True).input_value())
+        enter(page, corrections | {label: wrong})
+        press(page, button)
+        expect_error_at(page, label)
+        corrections = {label: correct}
+    for name, value in (valid | dict(mistakes[-1:])).items():
+        if value is not True:
+            assert page.get_by_label(name, exact=True).input_value() == value, f"{page.url}, {name}"
+
+
 def test_every_form_shows_an_error_at_its_field(page, project, forge, surehook, origin, receiver_url):
     project.add_endpoint(f"{receiver_url}/200", "native")
     project.push("Upstream")
@@ -99,16 +113,10 @@ def test_every_form_shows_an_error_at_its_field(page, project, forge, surehook, 
     with_fields = {file.name for file in PAGES.rglob("*.rs") if "Field::new" in file.read_text()}
     assert with_fields - WITHOUT_OWN_ERRORS == set(cases)
 
-    for path, button, valid, mistakes in (form for of_file in cases.values() for form in of_file):
-        for label, wrong in mistakes:
+    for of_file in cases.values():
+        for path, button, valid, mistakes in of_file:
             page.goto(path)
-            typed = valid | {label: wrong}
-            enter(page, typed)
-            press(page, button)
-            expect_error_at(page, label)
-            for name, value in typed.items():
-                if value is not True:
-                    assert page.get_by_label(name, exact=True).input_value() == value, f"{path}, {name}"
+            submit_each_mistake(page, button, valid, mistakes)
         check_page(page)
     surehook("repo", "delete", mirror["name"], "--yes")
 

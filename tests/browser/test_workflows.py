@@ -1,9 +1,8 @@
 """An operator's tasks, done by clicks."""
 
 import re
-import tempfile
-from pathlib import Path
 
+from harness.directories import public_directory
 from harness.processes import server, wait_for
 from playwright.sync_api import expect
 from support import MARKUP, check_page, fill, follow, press, see
@@ -135,9 +134,7 @@ def test_an_endpoint_is_managed_without_showing_or_losing_credentials(page, proj
 
 def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, surehook, tmp_path):
     page, log = new_page(), tmp_path / "log"
-    with tempfile.TemporaryDirectory(prefix="surehook-demo.", dir="/var/tmp") as data:
-        # Under root, the embedded PostgreSQL runs as another user.
-        Path(data).chmod(0o755)
+    with public_directory() as data:
         with server([surehook.command[0], "demo", "--data", data], None, log):
             page.goto(wait_for("the link", lambda: re.search(r"(http\S+code=\S+)\n", log.read_text()))[1])
             press(page, "Open the dashboard")
@@ -162,7 +159,6 @@ def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook,
             fill(page, label, value)
 
     def save(expected):
-        check_page(page)
         press(page, "Save changes")
         see(page, "Saved endpoint")
         stored = surehook("endpoint", "show", project.name)
@@ -185,6 +181,7 @@ def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook,
     page.get_by_label("Count all transient failures").check()
     expected = {name: value for _, _, name, value in fields}
     expected |= {"signature_prefix": "sha256=", "count_every_silence": True, "allow_private": False}
+    check_page(page)
     save(expected)
 
     edit({"Timeout in milliseconds": "", "Requests per second": "", "Accepted statuses": ""})

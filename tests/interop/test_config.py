@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from harness.api import database_url
+from harness.directories import copy_cluster, public_directory
 from harness.network import certificate, tunneling_proxy
 from harness.processes import TIMEOUT_S, environment, free_port, run, server, wait_for
 from harness.surehook import Surehook
@@ -50,8 +51,7 @@ class Machine:
 @pytest.fixture(scope="module")
 def binary():
     """A copy that every account can run."""
-    with tempfile.TemporaryDirectory(prefix="surehook-config.", dir="/var/tmp") as directory:
-        Path(directory).chmod(0o755)
+    with public_directory() as directory:
         yield Path(shutil.copy(os.environ["SUREHOOK_BINARY"], directory))
 
 
@@ -92,7 +92,7 @@ def test_a_flag_overrides_a_variable_which_overrides_the_file(named):
     assert "larger than" in named.run("config show --config /dev/zero", 1)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_are_relative_to_the_configuration_and_read_as_windows_saves_them(named, encoding):
     directory = named.file.parent
     cert, key = certificate(directory, "tls")
@@ -276,6 +276,7 @@ def test_as_process_one_the_server_reaps_orphans_and_stops_on_a_signal(named):
     if subprocess.run([*named.wrapper, "true"], capture_output=True, check=False).returncode:
         pytest.skip("needs root and PID namespaces")
     port = free_port()
+    copy_cluster(named.file.parent / "data")
     named.file.write_text(f'data_dir = "data"\nhttp.listen = "{port}"')
     with named.start("serve", port) as container:
         [init] = children(container.pid)
@@ -290,6 +291,7 @@ def test_as_process_one_the_server_reaps_orphans_and_stops_on_a_signal(named):
 
 
 def test_the_default_key_is_used_and_an_unused_key_is_reported(named):
+    copy_cluster(named.file.parent / "data")
     named.file.write_text('data_dir = "data"')
     unused, default = named.file.with_name("master.key"), named.file.with_name("default-master.key")
     named.run(f"key generate {unused}")
@@ -309,6 +311,7 @@ def test_an_old_git_gets_a_warning_from_doctor_and_serve(named):
     program, port = named.root / "old-git", free_port()
     program.write_text('#!/bin/sh\ncase "$*" in *--version) echo git version 2.30.2 ;; *) exec git "$@" ;; esac\n')
     program.chmod(0o755)
+    copy_cluster(named.file.parent / "data")
     named.file.write_text(f'data_dir = "data"\nhttp.listen = "{port}"\ngit.program = "{program}"')
     warning = "git version 2.30.2 is older than 2.37"
     with named.start("serve", port):

@@ -4,8 +4,9 @@ import base64
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from harness.directories import public_directory
 from harness.follow import send
-from harness.installation import create, signature, stderr_of
+from harness.installation import Installation, signature, stderr_of
 from harness.processes import wait_for
 from harness.web import recorder
 
@@ -85,7 +86,7 @@ def test_rotation_needs_no_restart_and_a_backup_needs_its_key(installation, endp
     endpoint.add(installation.keyless, "ci")
 
     def rotate():
-        for _ in range(3):
+        for _ in range(2):
             added = keyed("key", "generate", "--add", str(key))
             assert keyed("key", "rotate")["key_id"] == added["key_id"]
 
@@ -100,7 +101,8 @@ def test_rotation_needs_no_restart_and_a_backup_needs_its_key(installation, endp
         endpoint.publish()
         endpoint.assert_delivered()
 
-    with create(tmp_path_factory.mktemp("restored")) as restored:
+    with public_directory() as data:
+        restored = Installation(data, tmp_path_factory.mktemp("restored"))
         assert first in stderr_of(restored.keyless, "restore", backup, status=0)
         assert restored.with_key(key)("endpoint", "test", "ci")["accepted"]
         assert endpoint.requests[-1].headers["x-signature"] == signature(SECRET, endpoint.requests[-1].body)

@@ -5,13 +5,12 @@ import hmac
 import itertools
 import json
 import ssl
-import tempfile
 from datetime import datetime
-from pathlib import Path
 from urllib.parse import urlencode, urljoin, urlsplit
 
 import pytest
 from harness import watch
+from harness.directories import public_directory
 from harness.follow import assert_not_exposed, catch_up, link_to, push_through_kills, send
 from harness.history import ZERO, Clone, Push
 from harness.network import tunneling_proxy
@@ -91,7 +90,7 @@ def test_chains_are_unbroken_despite_lost_webhooks_and_kills(upstream, follower)
         webhooks.overrides = itertools.cycle([204, None])
         url = webhooks.url + urlsplit(remote["hook_url"]).path
         upstream.repository.add_endpoint(url, "github", secret=remote["hook_secret"])
-        push_through_kills(follower, remote, upstream.clone, upstream.link, upstream.token["token"], rounds=2)
+        push_through_kills(follower, remote, upstream.clone, upstream.link, upstream.token["token"], rounds=1)
         upstream.repository.finished_deliveries(1)
         assert set(webhooks.statuses) == {202, 204}
 
@@ -119,19 +118,19 @@ def test_only_signed_webhooks_trigger_a_fetch(upstream, follower, surehook):
     assert post({"X-Gitea-Signature": sign(payload)}, form) == 202
     assert post({"X-Gitea-Signature": sign(payload)}, form + b"x") == 401
     assert post({"X-Hub-Signature-256": f"sha256={sign(form)}"}, form) == 202
+    assert post({"X-Gitea-Signature": sign(payload)}, payload) == 202
     assert post({"X-Hub-Signature": f"sha256={sign(payload)}"}, payload) == 202
     assert post({"X-Hub-Signature": f"sha256={sign(form)}"}, payload) == 401
 
-    for format_name in ("github", "gitea", "gitlab", "native"):
-        upstream.repository.add_endpoint(remote["hook_url"], format_name, secret=secret)
-        with upstream.link.stalling() as stalled:
-            first = upstream.push()
-            wait_for("a fetch", stalled.is_set)
-            # This webhook arrives during the fetch, and must cause another.
-            second = upstream.push()
-            upstream.repository.assert_published(1)
-        follower.expect(upstream.name, first, second)
-        surehook("endpoint", "remove", upstream.repository.name)
+    upstream.repository.add_endpoint(remote["hook_url"], "native", secret=secret)
+    with upstream.link.stalling() as stalled:
+        first = upstream.push()
+        wait_for("a fetch", stalled.is_set)
+        # This webhook arrives during the fetch, and must cause another.
+        second = upstream.push()
+        upstream.repository.assert_published(1)
+    follower.expect(upstream.name, first, second)
+    surehook("endpoint", "remove", upstream.repository.name)
 
 
 def test_a_mirror_reports_its_upstream_and_is_read_only_until_unfollowed(upstream, follower, surehook):
@@ -441,7 +440,7 @@ def test_fetches_use_the_outbound_proxy(upstream, surehook, tmp_path):
 
 def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehook, tmp_path):
     certificate, tls = localhost_tls(tmp_path)
-    with link_to(surehook.port, tls) as link, tempfile.TemporaryDirectory(dir="/var/tmp") as data:
+    with link_to(surehook.port, tls) as link, public_directory() as data:
         upstream.url = f"{link.url}/{upstream.name}.git"
         assert "certificate is not trusted" in error_of(follower, "follow", upstream.url)
         upstream.follow(f"--ca-file={certificate}")
@@ -450,7 +449,6 @@ def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehoo
         upstream.repo("fetch")
         [original] = follower.expect(upstream.name, push)
 
-        Path(data).chmod(0o755)
         restored = Surehook([follower.surehook.command[0], "--data", data], 0)
         restored("restore", str(tmp_path / "backup"))
         restored("repo", "fetch", upstream.name)

@@ -3,11 +3,11 @@
 import os
 import re
 import subprocess
-import tempfile
 from pathlib import Path
 
 import pytest
 from harness import mock_forge
+from harness.directories import public_directory
 from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, run, wait_for
 from harness.surehook import start
@@ -79,10 +79,8 @@ def surehook(tmp_path_factory):
 
 @pytest.fixture
 def reader(surehook):
-    # Not in pytest's private directory: root runs a restored PostgreSQL under another account.
-    with tempfile.TemporaryDirectory(prefix="surehook-guides.", dir="/var/tmp") as directory, recorder() as recorded:
-        Path(directory).chmod(0o755)
-        yield Reader(surehook, Path(directory), *recorded)
+    with public_directory() as directory, recorder() as recorded:
+        yield Reader(surehook, directory, *recorded)
         for endpoint in surehook("endpoint", "list"):
             surehook("endpoint", "remove", endpoint["name"])
         for repository in surehook("repo", "list"):

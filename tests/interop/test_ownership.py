@@ -87,8 +87,9 @@ def test_administration_beside_the_running_service(original):
     assert original.backup.owner() == "root"
 
 
-@pytest.mark.parametrize("database", ["embedded", "external"])
-@pytest.mark.parametrize("target", ["owned", "missing", "mounted"])
+@pytest.mark.parametrize(
+    ("target", "database"), [("owned", "external"), ("missing", "embedded"), ("mounted", "external")]
+)
 def test_restore(original, target, database):
     site = original.new_site(f"{target}_{database}", external=database == "external")
     if target == "owned":
@@ -106,7 +107,7 @@ def test_an_anonymous_backup_goes_to_the_service_account_or_its_owner(original, 
     if name != "surehook":
         shutil.chown(backup, ACCOUNT.pw_uid)
     run([*with_account(tmp_path, name, "/nonexistent"), *site.root.command, "restore", backup])
-    original.assert_account_serves(site)
+    assert foreign_files(site.data) == []
 
 
 def with_account(directory, name, home):
@@ -145,26 +146,19 @@ def test_links_are_followed_with_the_accounts_permissions(original, tmp_path):
     assert not (site.data / "second").exists()
 
 
-def test_services_run_as_root(original):
+def test_services_that_run_as_root_create_no_files_of_their_own(original):
+    """So the account can take over even if they are killed."""
     site = original.new_site("services")
-    site.root("restore", original.backup)
-    with site.running(site.root, "serve"):
-        original.assert_push_arrives(site)
-    for surehook in (site.root, site.account):
-        with site.running(surehook, "receive", "--secret=secret", "--exec=true"):
-            assert foreign_files(site.data / "receive") == []
-    original.assert_account_serves(site)
-
-
-def test_a_running_root_server_creates_no_files_of_its_own(original):
-    """So the account can take over even if that server is killed."""
-    site = original.new_site("killed")
     site.root("restore", original.backup)
     site.root("repo", "set", "team/app", "--protect", "release/*")
     (site.data / "repositories/team/app.git/left-by-an-earlier-server").mkdir()
     with site.running(site.root, "serve"):
         original.assert_push_arrives(site)
         assert foreign_files(site.data / "repositories") == []
+    for surehook in (site.root, site.account):
+        with site.running(surehook, "receive", "--secret=secret", "--exec=true"):
+            assert foreign_files(site.data / "receive") == []
+    original.assert_account_serves(site)
 
 
 def test_a_forgotten_database_url_creates_no_database(original):

@@ -2,11 +2,11 @@
 
 import os
 import re
-import tempfile
 from pathlib import Path
 
 import pytest
 from harness import gitea
+from harness.directories import public_directory
 from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, free_port, server
 from harness.team import Account
@@ -108,10 +108,8 @@ def read_only_token(forge):
 
 @pytest.fixture
 def trial(tmp_path):
-    # Not in pytest's private directory: root runs PostgreSQL under another account.
-    with tempfile.TemporaryDirectory(prefix="surehook-readme.", dir="/var/tmp") as home:
-        Path(home).chmod(0o755)
-        yield Trial(home, tmp_path / "output")
+    with public_directory() as home:
+        yield Trial(str(home), tmp_path / "output")
 
 
 @pytest.mark.readme

@@ -109,23 +109,6 @@ def test_old_history_is_held_and_pushes_are_not(watcher, root):
     assert "nothing to confirm" in stderr_of(watcher, "repo", "confirm", "migrated")
 
 
-@covers("New refs without evidence of a push")
-def test_refs_are_held_only_beyond_the_limit(watcher, root, limit):
-    source, _ = project(root, "../source", [])
-    watcher.surehook("repo", "watch", root)
-    for name in ("within", "beyond", "within-loop", "beyond-loop"):
-        create(root, name)
-        watcher.discovered(name)
-    with watcher.killed():
-        for name, count in (("within", limit), ("beyond", limit + 1)):
-            git(root / f"{name}.git", "fetch", source.directory, *(f"main:refs/tags/v{n}" for n in range(count)))
-            convert(root / f"{name}-loop.git", source, [f"refs/tags/v{n}" for n in range(count)])
-    wait_for("the alerts", lambda: held(watcher) == ["beyond", "beyond-loop"])
-    for name in ("within", "within-loop"):
-        wait_for("the events", lambda name=name: watcher.repositories()[name]["last_sequence"] == limit)
-    assert watcher.repositories()["beyond-loop"]["last_sequence"] == 0
-
-
 def test_a_script_is_held_across_captures_and_a_push_is_not(watcher, root):
     source, _ = project(root, "../source", [])
     watcher.surehook("repo", "watch", root)

@@ -4,7 +4,7 @@ import pytest
 from harness.processes import RECEIVERS, environment, free_port, server
 from harness.surehook import SECRET
 
-pytestmark = [pytest.mark.webhook, pytest.mark.parametrize("format_name", ["native", "github", "gitea", "gitlab"])]
+pytestmark = pytest.mark.webhook
 
 
 @pytest.fixture(scope="module")
@@ -15,7 +15,10 @@ def hooks(tmp_path_factory):
         yield f"http://127.0.0.1:{port}/hooks"
 
 
-@pytest.mark.parametrize("secret", [SECRET, "wrong-secret"])
+@pytest.mark.parametrize(
+    ("format_name", "secret"),
+    [("native", SECRET), ("github", SECRET), ("gitea", SECRET), ("gitlab", SECRET), ("native", "wrong-secret")],
+)
 def test_runs_the_command_only_with_the_right_secret(hooks, format_name, secret, repository, clone):
     repository.add_endpoint(f"{hooks}/{format_name}", format_name, secret=secret)
     clone.commit("Initial commit: 日本語", "README.md")

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from .directories import public_directory
 from .history import Clone
 from .installation import Installation
 from .processes import run
@@ -53,8 +54,6 @@ def foreign_files(path: Path) -> list[str]:
 @contextmanager
 def create_machine() -> Iterator[Path]:
     """Yields a directory of root's with a copy of the binary, because the account may not reach the checkout."""
-    with tempfile.TemporaryDirectory(prefix="surehook-account.", dir="/var/tmp") as name:
-        machine = Path(name)
-        machine.chmod(0o755)
+    with public_directory() as machine:
         shutil.copy(os.environ["SUREHOOK_BINARY"], machine / "surehook")
         yield machine

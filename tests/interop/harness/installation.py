@@ -3,12 +3,12 @@
 import hmac
 import os
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from urllib.parse import quote
 
+from .directories import migrated_data_directory
 from .processes import TIMEOUT_S, environment, free_port, run, server, wait_for
 from .surehook import Surehook
 
@@ -58,7 +58,5 @@ class Installation:
 
 @contextmanager
 def create(files: Path) -> Iterator[Installation]:
-    with tempfile.TemporaryDirectory(prefix="surehook-secrets.", dir="/var/tmp") as data:
-        # Under root, the embedded PostgreSQL runs as another user.
-        Path(data).chmod(0o755)
-        yield Installation(Path(data), files)
+    with migrated_data_directory() as data:
+        yield Installation(data, files)

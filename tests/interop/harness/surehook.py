@@ -2,13 +2,13 @@
 
 import json
 import os
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from .directories import migrated_data_directory
 from .processes import Command, free_port, run, server, wait_for
 
 SECRET = "interop-secret"
@@ -72,10 +72,10 @@ def all_events(format_name: str) -> list[str]:
 
 @contextmanager
 def start(log: Path, *options: str, launcher: Command = ()) -> Iterator[Surehook]:
-    with tempfile.TemporaryDirectory(prefix="surehook-interop.", dir="/var/tmp") as data:
-        # Under root, the embedded PostgreSQL runs as another user.
-        Path(data).chmod(0o755)
-        surehook = Surehook([*launcher, Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
+    with migrated_data_directory() as data:
+        surehook = Surehook(
+            [*launcher, Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", str(data)], free_port()
+        )
         command = [*surehook.command, "serve", f"--listen=127.0.0.1:{surehook.port}", *options]
         with server(command, surehook.port, log):
             wait_for("surehook to start", lambda: f"://127.0.0.1:{surehook.port}" in log.read_text())

@@ -3,13 +3,13 @@
 import os
 import re
 import signal
-import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
+from .directories import migrated_data_directory
 from .history import Push
 from .processes import free_port, server, wait_for
 from .surehook import Surehook
@@ -89,10 +89,8 @@ class Watcher:
 
 @contextmanager
 def start(log: Path, config: str = "") -> Iterator[Watcher]:
-    with tempfile.TemporaryDirectory(prefix="surehook-watch.", dir="/var/tmp") as data, recorder() as (url, requests):
-        # Under root, the embedded PostgreSQL runs as another user.
-        Path(data).chmod(0o755)
-        watcher = Watcher(Path(data), log, requests, config)
+    with migrated_data_directory() as data, recorder() as (url, requests):
+        watcher = Watcher(data, log, requests, config)
         with watcher.process:
             watcher.serve()
             watcher.surehook("endpoint", "add", "all", "--repo=*", "--url", url, "--allow-private")

@@ -17,6 +17,10 @@ UNIT_TESTS = {
         "a_reconstructed_event_has_the_whole_description_up_to_a_limit",
     ),
     "Fields that are read from a hook": ("surehook-forge/src/outline.rs", "the_number_of_fields_is_limited"),
+    "New refs without evidence of a push": (
+        "surehook-capture/src/capture/evidence/tests.rs",
+        "many_refs_that_no_push_created_are_held",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),

@@ -41,8 +41,7 @@ def newest_event(api, repository):
 
 @covers("Memory for larger deliveries")
 def test_the_largest_hook_reaches_many_endpoints(connection, add_endpoint, limit):
-    count = 20
-    assert count * HOOK_BYTES > limit
+    count = limit // HOOK_BYTES + 2
     with sink() as receiver:
         for _ in range(count):
             add_endpoint(relayed(receiver.url))
