@@ -111,3 +111,24 @@ async fn ordinary_events_send_no_page() {
     world.sql.batch_execute(overdue).await.unwrap();
     assert_eq!(changes(&pager.wait_for(1).await), ["polls_overdue open"]);
 }
+
+#[tokio::test]
+async fn an_overdue_poll_is_only_a_warning_once_a_server_has_started_after_a_long_stop() {
+    let world = World::new().await;
+    stop(&mut world.serve()).await;
+    world.sql.batch_execute(FOLLOW).await.unwrap();
+    // A worker has been checking for alerts all the time.
+    let long_stop = "UPDATE storage_leases SET expires_at = now() - interval '1 day';
+                     UPDATE remotes SET next_poll_at = now() - interval '1 day';
+                     UPDATE alert_checks SET due_at = now() + interval '1 minute'";
+    world.sql.batch_execute(long_stop).await.unwrap();
+    let overdue_poll = || {
+        let output = world.command(&world.database_url, &["doctor"]).output().unwrap();
+        let report = String::from_utf8(output.stdout).unwrap();
+        report.lines().find(|line| line.contains("a poll is overdue")).expect(&report).to_owned()
+    };
+    assert!(overdue_poll().starts_with("fail"));
+    let _server = world.serve();
+    let finding = overdue_poll();
+    assert!(finding.starts_with("warn") && finding.contains("catching up"), "{finding}");
+}

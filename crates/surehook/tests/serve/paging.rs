@@ -1,6 +1,7 @@
 //! A server's alert reaches a mock of PagerDuty as one trigger and one resolve.
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use surehook_testkit::eventually;
 use surehook_testkit::pager::Pager;
@@ -158,4 +159,36 @@ async fn muted_alerts_are_listed_but_not_sent() {
     );
     assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type = 'surehook.alert'").await, 0);
     assert!(pager.receiver.requests().is_empty());
+}
+
+#[tokio::test]
+#[ignore = "long: pushes until some pushes meet the scan"]
+async fn ref_update_that_bypasses_the_server_pages_and_a_push_does_not() {
+    let world = World::new().await;
+    let server = start(&world, "serve", &config(&world, "drift_quiet_s = 600\n"), &[]);
+    let pager = Pager::start().await;
+    world.add_pager(&pager);
+    let url = world.repository(&server, "app");
+    let work = world.checkout(&url).await;
+    // The scan runs each second, so that some of these pushes meet it.
+    for n in 0..20 {
+        work.commit("file", &n.to_string()).await;
+        work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
+    }
+    world.until("all events", "SELECT (count(*) = 20)::integer::bigint FROM outbox_events").await;
+    let bare = world.data().join("repositories/app.git");
+    let moved = Command::new("git")
+        .args(["-C", bare.to_str().unwrap(), "update-ref", "refs/heads/past", "refs/heads/main"])
+        .status()
+        .unwrap();
+    assert!(moved.success());
+    let page = world.until_paged(&pager, "surehook:drift:", 1, 0).await;
+    assert_eq!(page["payload"]["severity"], "warning");
+    let summary = page["payload"]["summary"].as_str().unwrap();
+    assert!(summary.starts_with("app: the scan found 1 ref update"), "{summary}");
+    assert_eq!(world.count("SELECT count(*) FROM outbox_events WHERE event_type <> 'surehook.alert'").await, 21);
+
+    let quiet = "UPDATE alerts SET seen_at = seen_at - interval '600 seconds' WHERE kind = 'drift'";
+    world.sql.batch_execute(quiet).await.unwrap();
+    world.until_paged(&pager, "surehook:drift:", 1, 1).await;
 }
