@@ -238,9 +238,11 @@ step_pooled() {
     TEST_POOLED=1 cargo_tests --test outbox -- --skip lost_responses:: --skip notifications:: --skip plans::
 }
 
-# The ignored tests, including the kill storms.
+# The ignored tests, including the kill storms, and the Python tests with the marker `slow`.
 step_slow() {
     RUST_TEST_THREADS=2 cargo_tests --tests -- --ignored
+    binaries
+    tests/interop/run slow
 }
 
 step_properties() {

@@ -116,6 +116,7 @@ def test_stored_and_waiting_webhooks_survive_every_change_of_the_key(installatio
         site.assert_received("ci", "d", second)
 
 
+@pytest.mark.slow
 def test_a_busy_lane_continues_when_its_renderings_are_encrypted(installation, site):
     keyed, branches = installation.keyed, [f"b{number:03}" for number in range(600)]
     with installation.running(keyed, "serve"):

@@ -438,6 +438,7 @@ def test_fetches_use_the_outbound_proxy(upstream, surehook, tmp_path):
             wait_for("the server's poll to fail", lambda: "proxy" in str(upstream.repo("remotes")["last_error"]))
 
 
+@pytest.mark.slow
 def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehook, tmp_path):
     certificate, tls = localhost_tls(tmp_path)
     with link_to(surehook.port, tls) as link, public_directory() as data:

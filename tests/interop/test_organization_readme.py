@@ -12,7 +12,7 @@ from harness.processes import wait_for
 from harness.surehook import start
 from harness.web import recorder
 
-pytestmark = pytest.mark.organization
+pytestmark = pytest.mark.follow_gitea
 
 ROOT = Path(__file__).parents[2]
 

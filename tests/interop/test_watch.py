@@ -192,6 +192,7 @@ def test_a_capture_during_a_removal_sends_nothing(watcher, root, first_removed):
     assert watcher.surehook("alert", "list") == []
 
 
+@pytest.mark.slow
 def test_only_current_accepted_deletions_are_exempt_from_the_hold(watcher, root):
     clone, bare = create(root, "held"), root / "held.git"
     main = push(clone)
@@ -386,6 +387,7 @@ def test_problems_are_reported(watcher, root):
     assert "link is no longer excluded" in stderr_of(watcher, "repo", "watch", root, "--exclude=broken", status=0)
 
 
+@pytest.mark.slow
 def test_a_restored_backup_resumes_with_the_same_ids(tmp_path):
     root, backup = tmp_path / "git", tmp_path / "backup"
     root.mkdir()

@@ -75,6 +75,7 @@ def test_pushes_are_recorded_under_the_hooks_path_of_forgejo(watcher, root):
     assert not (root / "forgejo.git/hooks").exists()
 
 
+@pytest.mark.slow
 def test_packing_many_refs_starts_the_hook_once(watcher, root):
     clone, bare = create(root, "packed"), root / "packed.git"
     commit = push(clone).after

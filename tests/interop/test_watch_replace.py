@@ -69,6 +69,7 @@ def test_endpoints_pass_to_a_replacement_and_follow_a_rename(watcher, root, grou
 @pytest.mark.parametrize(
     ("replaced", "how"), [("", "moved"), ("", "copied"), ("team", "moved"), ("team/app.git", "moved")]
 )
+@pytest.mark.slow
 def test_a_directory_that_becomes_a_link_stays_watched(watcher, root, replaced, how):
     group = f"{how}{len(replaced)}"
     clone, name = create(root, "team/app"), f"{group}/team/app"

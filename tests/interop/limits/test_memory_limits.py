@@ -54,6 +54,7 @@ def test_the_largest_hook_reaches_many_endpoints(connection, add_endpoint, limit
 
 
 @pytest.mark.parametrize("event,field", [("push", "sender"), ("pull_request", "pull_request"), ("status", "commit")])
+@pytest.mark.slow
 def test_a_hook_of_tiny_values_is_not_parsed_whole(connection, event, field):
     """As a tree, each of these objects would take about a hundred times its size."""
     start = connection.body("acme/d", 200, event)[:-1] + f', "{field}": {{"items": ['.encode()
@@ -62,6 +63,7 @@ def test_a_hook_of_tiny_values_is_not_parsed_whole(connection, event, field):
     assert connection.send(body, event).startswith("Accepted. Ref updates" if event == "push" else "Stored")
 
 
+@pytest.mark.slow
 def test_published_events_reach_many_endpoints(surehook, api):
     count = 1000
     with sink() as receiver:
@@ -83,6 +85,7 @@ def test_published_events_reach_many_endpoints(surehook, api):
     ("Memory for the API", "reads"),
     ("Memory for backfills", "backfills"),
 )
+@pytest.mark.slow
 def test_a_stored_hook_is_used_in_parallel(api, routes, connection, add_endpoint, limit, kind):
     clients = 8
     assert clients * HOOK_BYTES > limit
@@ -135,6 +138,7 @@ def test_hanging_receivers_hold_up_no_push(api, add_endpoint, push_is_delivered,
 
 
 @covers("Memory for inbound hooks")
+@pytest.mark.slow
 def test_all_large_inputs_at_once(api, connection, add_endpoint, push_is_delivered, limit):
     """While a hanging receiver keeps large deliveries waiting, hooks, reads, events and pushes still pass."""
     bodies = [connection.body(name, HOOK_BYTES, "at once") for name in connection.repositories]
@@ -156,6 +160,7 @@ def test_all_large_inputs_at_once(api, connection, add_endpoint, push_is_deliver
 
 
 @covers("Large response while others wait")
+@pytest.mark.slow
 def test_a_client_that_stops_reading_loses_its_memory(api, connection, limit):
     connection.send(connection.body("acme/c", HOOK_BYTES, "stalled"))
     path = f"/events/{newest_event(api, 'acme/c')}"
@@ -179,6 +184,7 @@ def test_a_manifest_of_tiny_values_is_not_parsed(api, limit, start, item, end):
     assert f"more than {limit // MIB} MiB" in response.json["detail"]
 
 
+@pytest.mark.slow
 def test_a_route_that_declares_nothing_is_bounded(surehook, api):
     """No code of the audit log knows about memory."""
     add = f"""INSERT INTO audit_log (actor, channel, action, target, details)

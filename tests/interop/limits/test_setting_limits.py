@@ -180,6 +180,7 @@ def test_template_memory(api, limit):
 
 
 @covers("Template processor time")
+@pytest.mark.slow
 def test_template_processor_time(api, limit):
     # A constant expression is evaluated during compilation, so no sample is rendered.
     refused = api.send(*ENDPOINT.split(), {"body_template": "{{ 2 in [1] * 99999999999 }}"})
