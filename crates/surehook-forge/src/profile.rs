@@ -54,6 +54,8 @@ pub struct HookProfile {
     pub is_often_per_repository: bool,
     /// Whether they can have headers that name the installation, which their bodies do not determine.
     pub has_site_headers: bool,
+    /// Whether Git can fetch the commits of any fork from a repository, so that a reported id proves nothing.
+    pub shares_commits_with_forks: bool,
     /// Where to add the webhook of an organization.
     pub place: fn(org: &str) -> String,
     /// The values to enter besides the URL and the secret, one a line.

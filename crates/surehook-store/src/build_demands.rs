@@ -9,6 +9,7 @@ use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::build_reports::inspect_pushes;
+use super::forges::reports::bodies::listed_commits;
 use super::pull_request_changes;
 
 /// By event and endpoint.
@@ -20,8 +21,16 @@ pub(super) async fn of_targets(database: &Database, targets: &[&BuildTarget]) ->
     let Some(first) = targets.first() else { return Ok(demands) };
     let event_ids = Vec::from_iter(targets.iter().map(|target| target.event_id));
     let rules = rules(database, first.repository_id, &event_ids).await?;
+    let listed = listed_commits(&database.session().await?, first.repository_id, &event_ids).await?;
     let mut decide = |event_id: Uuid, change: DeliveredChange<'_>| {
-        demands.extend(rules.iter().map(|(endpoint_id, rules)| ((event_id, *endpoint_id), rules.demand(change))));
+        for (endpoint_id, rules) in &rules {
+            let key = (event_id, *endpoint_id);
+            let change = match (change, listed.get(&key)) {
+                (DeliveredChange::Push(push), Some(commits)) => DeliveredChange::ListedPush(push, commits),
+                _ => change,
+            };
+            demands.insert(key, rules.demand(change));
+        }
     };
     // A missing build outlasts its event.
     for event_id in &event_ids {
@@ -31,7 +40,7 @@ pub(super) async fn of_targets(database: &Database, targets: &[&BuildTarget]) ->
         for (event_id, facts) in pull_request_changes::facts(database, &event_ids).await? {
             decide(event_id, DeliveredChange::PullRequest(&facts));
         }
-    } else if rules.iter().any(|(_, rules)| !rules.filter.options().is_empty()) {
+    } else if listed.values().any(Vec::is_empty) || rules.iter().any(|(_, rules)| !rules.filter.options().is_empty()) {
         inspect_pushes(database, &event_ids, |event_id, _, push| decide(event_id, DeliveredChange::Push(&push)))
             .await?;
     }

@@ -67,6 +67,8 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
         rows: "true",
         columns: &[("listening_since", Past), ("listening_until", Past)],
     },
+    TimeColumns { table: "forge_reports", rows: "t.is_pending", columns: &[("received_at", Past)] },
+    TimeColumns { table: "forge_awaited_refs", rows: "true", columns: &[("found_at", Past), ("awaited_since", Past)] },
     TimeColumns { table: "forge_unreported_changes", rows: "true", columns: &[("found_at", Past)] },
     TimeColumns {
         table: "status_reads",

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use jiff::Timestamp;
 use serde::Serialize;
+use surehook_forge::hooks::RepositoryAddresses;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -60,6 +61,17 @@ impl RepositoryIdentity {
             // The name of a watched repository may have a prefix, and lacks the forge's capitalization.
             Some(path) if path.contains('/') && Path::new(name).ends_with(path.to_lowercase()) => path,
             _ => name,
+        }
+    }
+
+    /// The values that a forge's body must have to be passed on.
+    pub(crate) fn addresses(&self) -> RepositoryAddresses<'_> {
+        RepositoryAddresses {
+            forge_id: self.forge_id,
+            full_name: self.full_name(),
+            web_url: &self.web_url,
+            clone_url: &self.clone_url,
+            ssh_url: self.ssh_url.as_deref(),
         }
     }
 

@@ -72,7 +72,7 @@ pub async fn mark_dropped(client: &impl Sql, connection_id: Uuid, delivery_id: &
     client.execute(sql, &[&connection_id, &delivery_id]).await.map(drop)
 }
 
-/// Deletes the ids that are older than the retention period, and too old for a forge to repeat.
+/// Deletes the ids that are older than the retention period, and too old for a forge to repeat, and expired reports.
 pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<(), DatabaseError> {
     let sql = format!(
         "DELETE FROM forge_hooks WHERE ctid = ANY (ARRAY(
@@ -81,7 +81,7 @@ pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<()
     );
     let days = i32::from(retention_days).clamp(KEPT_DAYS_MIN, 36_500);
     while client.execute(&sql, &[&days]).await? == EXPIRED_PER_STATEMENT {}
-    Ok(())
+    crate::forges::reports::remove_expired(client, retention_days).await
 }
 
 /// Records that a server accepts the webhooks of the forges that cannot repeat any. If none did for a while, records that

@@ -20,6 +20,17 @@ use crate::{TestApp, request, view};
 /// The first failure of a listing or a poll already has an alert.
 const ALERT_AFTER: Duration = Duration::ZERO;
 const REFILL_BUDGETS: &str = "UPDATE forge_budgets SET spent_until = now(), git_spent_until = now()";
+const END_REPORT_WAITS: &str = "
+    WITH awaited AS (
+        UPDATE forge_awaited_refs
+           SET found_at = found_at - interval '1 day', awaited_since = awaited_since - interval '1 day'
+        RETURNING repository_id
+    ), pending AS (
+        UPDATE forge_reports SET received_at = received_at - interval '1 day' WHERE is_pending RETURNING upstream_id
+    )
+    UPDATE remotes SET next_poll_at = now()
+     WHERE failures = 0
+       AND (repository_id IN (SELECT repository_id FROM awaited) OR upstream_id IN (SELECT upstream_id FROM pending))";
 
 /// Whether a run of polls is limited to what the request budgets have left.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -72,10 +83,18 @@ impl TestApp {
         self.poll_due_remotes(Pace::Budgeted).await;
     }
 
-    /// Runs the listings, and then the polls, as if their intervals had passed.
+    /// Runs the listings, and then the polls, as if their intervals and then any wait for a webhook had passed.
     pub async fn run_scheduled_polls(&self) {
         self.execute("UPDATE forges SET next_listing_at = now(); UPDATE remotes SET next_poll_at = now()").await;
         self.run_triggered_polls().await;
+        self.end_report_waits().await;
+    }
+
+    /// Polls the repositories that wait for a webhook of their forge, as if that wait had passed.
+    pub async fn end_report_waits(&self) {
+        if self.sql.execute(END_REPORT_WAITS, &[]).await.expect("the statement succeeds") > 0 {
+            self.poll_due_remotes(Pace::Unlimited).await;
+        }
     }
 
     /// Compares the pull requests of each connection, as if its interval and every backoff had passed.

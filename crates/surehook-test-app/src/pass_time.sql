@@ -16,3 +16,6 @@ UPDATE remotes SET next_poll_at = next_poll_at - interval '1 second' * :seconds,
                    last_success_at = last_success_at - interval '1 second' * :seconds,
                    last_hook_at = last_hook_at - interval '1 second' * :seconds;
 UPDATE forge_recovery SET started_at = started_at - interval '1 second' * :seconds;
+UPDATE forge_reports SET received_at = received_at - interval '1 second' * :seconds WHERE is_pending;
+UPDATE forge_awaited_refs SET found_at = found_at - interval '1 second' * :seconds,
+                              awaited_since = awaited_since - interval '1 second' * :seconds;

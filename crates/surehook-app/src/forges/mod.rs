@@ -22,6 +22,7 @@ use futures_util::future::join_all;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_capture::repository::remote::PollMode;
+use surehook_capture::routing::EventRouter;
 use surehook_core::message;
 use surehook_core::model::budget::Priority;
 use surehook_core::model::first_fetch::FirstFetch;
@@ -182,6 +183,7 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
     let remove = async {
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
+        Box::pin(forges::waiting_events::release_all(&transaction, &EventRouter, id, None)).await?;
         let released = forges::remove(&transaction, id).await?;
         transaction.commit().await.map(|()| released)
     };
@@ -223,7 +225,7 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
         let mut polls = Vec::new();
         for remote in round {
             let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
-            polls.push(poller.poll_reserved(remote, PollMode::Fetch, Some(reservation)));
+            polls.push(poller.poll_reserved(remote, PollMode::Immediate, Some(reservation)));
         }
         has_fetched |= !polls.is_empty();
         let polled = join_all(polls).await;
@@ -346,6 +348,7 @@ fn audit_details(settings: &ForgeSettings, app_id: Option<i64>) -> serde_json::V
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
         "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused, "app_id": app_id,
+        "push_body_from": settings.push_body_from,
     })
 }
 

@@ -1,36 +1,53 @@
-//! Stores what a forge's webhook says about a ref update: its account, and what the webhook subscribes to.
+//! Stores a forge's webhook about a ref update, and what it shows about its repository and its subscriptions.
 
-use surehook_forge::hooks::{PushHook, PushedBranch, Pusher};
+use surehook_core::model::forge::PushBodyFrom;
+use surehook_forge::hooks::{PushedBranch, ReceivedHook};
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::forges::pushers::{self, ForgePusher, PushedRef};
+use surehook_store::forges::reports::{self, NewReport, UpstreamKey};
 use surehook_store::forges::silence::{self, HookTopic};
+use surehook_store::forges::{self, Forge, identities};
 use uuid::Uuid;
 
-/// `is_identified` says that the webhook is known to be about the repository of the mirror.
-pub(super) async fn record(
+use super::relay::Target;
+
+/// A webhook that has sent a push can be expected to report more of them.
+pub(super) async fn expect_more(
     client: &impl Sql,
     connection_id: Uuid,
-    upstream_id: i64,
-    push: &PushHook,
-    is_identified: bool,
+    branch: PushedBranch,
 ) -> Result<(), DatabaseError> {
-    if let Some(pushed) = pushed_ref(push, push.after.as_deref())
-        && let Some(Pusher { name, account_id, email }) = push.pusher.clone()
-    {
-        let before = pushed_ref(push, push.before.as_deref()).filter(|_| is_identified);
-        let pusher = ForgePusher { name, account_id, email };
-        pushers::record(client, connection_id, upstream_id, &pushed, &pusher, before.as_ref()).await?;
-    }
-    // A webhook that has sent this event can be expected to report these changes.
-    let topics: &[HookTopic] = match push.branch {
-        None => return Ok(()),
-        Some(PushedBranch::Default) => &[HookTopic::DefaultBranch],
-        Some(PushedBranch::Other) => &[HookTopic::DefaultBranch, HookTopic::OtherBranch],
+    let topics: &[HookTopic] = match branch {
+        PushedBranch::Default => &[HookTopic::DefaultBranch],
+        PushedBranch::Other => &[HookTopic::DefaultBranch, HookTopic::OtherBranch],
     };
     silence::expect(client, connection_id, topics).await
 }
 
-/// `None` if `value` is not an object id.
-fn pushed_ref(push: &PushHook, value: Option<&str>) -> Option<PushedRef> {
-    PushedRef::parse(push.ref_name.as_deref()?, value?)
+/// Stores the report. `is_identified` says that the webhook is known to be about the repository of the mirror.
+pub(super) async fn store(
+    client: &impl Sql,
+    forge: &Forge,
+    target: &Target,
+    request: &ReceivedHook<'_>,
+    body: &[u8],
+    is_identified: bool,
+) -> Result<(), DatabaseError> {
+    let Some(push) = &request.push else { return Ok(()) };
+    let body = match forge.settings.push_body_from {
+        PushBodyFrom::Forge => request.claims(body).map(|claims| (body, claims)),
+        PushBodyFrom::Mirror => None,
+    };
+    if let Some(repository_id) = target.repository_id {
+        identities::save_facts(client, repository_id, &request.repository_facts()).await?;
+    }
+    let report = NewReport { kind: request.report_kind(), push, is_identified, body };
+    reports::insert(client, target.key(forge), &report).await
+}
+
+/// Makes the repository's poll due, or a listing if it has no mirror. Call it after the report is committed.
+pub(super) async fn trigger_poll(client: &impl Sql, key: UpstreamKey) -> Result<(), DatabaseError> {
+    if !forges::signal_repository(client, key.connection_id, key.upstream_id).await? {
+        forges::signal(client, key.connection_id).await?;
+    }
+    Ok(())
 }

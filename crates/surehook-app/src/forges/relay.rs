@@ -1,4 +1,4 @@
-//! Accepts the webhooks of a forge connection. Ref updates trigger a poll, and other events go into the outbox.
+//! Accepts the webhooks of a forge connection. Ref updates are stored for a poll, and other events go into the outbox.
 
 use http::HeaderMap;
 use serde_json::Value;
@@ -6,15 +6,16 @@ use sha2::{Digest as _, Sha256};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
 use surehook_core::model::comparison::{HookVerdict, PullSource, judge_hook};
-use surehook_core::model::forge::{ForgeKind, name_in};
+use surehook_core::model::forge::{ForgeKind, PushBodyFrom, name_in};
 use surehook_forge::Profile;
 use surehook_forge::hooks::{Change, HookError, PullHook, ReceivedHook, Subject};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
+use surehook_store::forges::reports::UpstreamKey;
 use surehook_store::forges::silence::{self, HookTopic};
-use surehook_store::forges::{self, Forge, SecretKind, access, identities, members};
+use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, waiting_events};
 use surehook_store::relay::{self, ID_BYTES_MAX};
 use surehook_store::remotes;
 use uuid::Uuid;
@@ -124,9 +125,9 @@ impl ConnectionHook {
         forges::record_hook(&session, id, request.site_headers.as_ref()).await?;
         let upstream_id = request.subject.as_ref().and_then(|subject| subject.id);
         let mirror = mirror_of(&session, id, request.subject.as_ref()).await?;
-        if let Some(upstream_id) = upstream_id {
-            // Before the poll is triggered, so that it finds the update and its account.
-            note_contents(&session, id, upstream_id, mirror.as_ref(), &request).await?;
+        let is_identified = mirror.as_ref().is_some_and(|mirror| mirror.is_certain);
+        if upstream_id.is_some() {
+            note_topic(&session, id, &request).await?;
         }
         if let Some(is_from_organization) = request.is_from_organization {
             let is_from_own_app = request.is_from_app && forges::credentials::app_id(&session, id).await?.is_some();
@@ -135,49 +136,50 @@ impl ConnectionHook {
         let target = locate(&session, &forge, mirror, &request).await?;
         silence::refute(&session, id, upstream_id, forge.last_hook_at).await?;
 
-        let delivery_id = delivery_id(&request, body);
-        let relayed = Relayed::new(kind, &request.name, request.subtype);
         let transaction = session.transaction().await?;
-        let outcome = match (relay::store_id(&transaction, id, &delivery_id).await?, relayed, target) {
-            (false, ..) => HookOutcome::Duplicate,
-            (true, Some(relayed), Some(target)) => {
-                let event = RelayedEvent { name: &delivery_id, relayed, body, outline: &request.outline };
-                if is_superseded(&transaction, &forge, &target, &request, body).await? {
-                    HookOutcome::Superseded
-                } else if target.enqueue(&transaction, &EventRouter, id, event).await? {
-                    HookOutcome::Stored
-                } else {
-                    HookOutcome::Unselected
-                }
-            }
-            (true, _, None) => HookOutcome::OtherRepository,
-            (true, None, _) if request.is_ref_update() => HookOutcome::RefUpdate,
-            (true, None, _) => HookOutcome::OtherEvent,
-        };
-        if matches!(outcome, HookOutcome::OtherRepository | HookOutcome::Unselected) {
-            relay::mark_dropped(&transaction, id, &delivery_id).await?;
-        }
+        let outcome = store(&transaction, &forge, target.as_ref(), &request, body, is_identified).await?;
         transaction.commit().await?;
+        let Some(key) = target.map(|target| target.key(&forge)) else { return Ok(outcome) };
+        if request.is_ref_update() {
+            push_hooks::trigger_poll(&session, key).await?;
+        }
         drop(session);
         if matches!(outcome, HookOutcome::Stored) {
+            Box::pin(waiting_events::release_ready(&app.database, &EventRouter, key)).await?;
             app.wake_workers().await;
         }
         Ok(outcome)
     }
 }
 
+/// Sends the relayed events whose wait for a push has ended without a poll, as after a crash or during a failure.
+pub async fn release_waiting(app: &App) -> Result<(), AppError> {
+    let repositories = waiting_events::repositories(&app.database.session().await?).await?;
+    for key in repositories {
+        if waiting_events::release_ready(&app.database, &EventRouter, key).await? {
+            app.wake_workers().await;
+        }
+    }
+    Ok(())
+}
+
 impl Target {
-    /// Adds an event to the outbox.
+    pub(super) fn key(&self, forge: &Forge) -> UpstreamKey {
+        UpstreamKey { connection_id: forge.connection_id, upstream_id: self.upstream_id }
+    }
+
+    /// Adds an event to the outbox, or lets it wait for the pushes that were reported before it.
     /// Returns false if it is not stored, because no endpoint selects it and their limit is reached.
     pub(super) async fn enqueue(
         &self,
         transaction: &Transaction<'_>,
         router: &dyn Router,
-        connection_id: Uuid,
+        forge: &Forge,
         event: RelayedEvent<'_>,
     ) -> Result<bool, DatabaseError> {
         let RelayedEvent { name, relayed, body, outline } = event;
-        // A lane of its own, so that outsiders' events cannot delay pushes. It stays when the mirror appears.
+        let connection_id = forge.connection_id;
+        let shares_lane_of_pushes = forge.settings.push_body_from == PushBodyFrom::Forge;
         let key = format!("{connection_id}/{}", self.upstream_id);
         let aggregate_id = self.repository_id.map_or_else(|| key.clone(), |id| id.to_string());
         let event_type = relayed.event_type();
@@ -187,7 +189,7 @@ impl Target {
             payload: body,
             event_id: Some(Uuid::new_v5(&connection_id, name.as_bytes())),
             aggregate_name: Some(&self.name),
-            ordering_key: Some(&key),
+            ordering_key: Some(if shares_lane_of_pushes { &aggregate_id } else { &key }),
             idempotency_key: None,
         };
         // The webhooks that report on builds are rarely selected, and count even if they are not stored.
@@ -195,22 +197,60 @@ impl Target {
         if !forges::unselected_hooks::admit(transaction, connection_id, &event).await? {
             return Ok(false);
         }
+        // A waiting event is routed to all endpoints, and a reconstructed one must not be.
+        let can_wait = shares_lane_of_pushes && !forge.settings.paused && !relayed.is_reconstructed();
+        if !can_wait {
+            Box::pin(waiting_events::release_all(transaction, &EventRouter, connection_id, Some(self.upstream_id)))
+                .await?;
+        } else if waiting_events::insert_if_behind(transaction, self.key(forge), &event).await? {
+            return Ok(true);
+        }
         enqueue_routed(transaction, router, &[event], &[]).await?;
         Ok(true)
     }
 }
 
-/// Stores a ref update with its account, and what the webhook is shown to subscribe to.
-async fn note_contents(
-    client: &impl Sql,
-    connection_id: Uuid,
-    upstream_id: i64,
-    mirror: Option<&Mirror>,
+/// Stores the id of a webhook together with its event or its report.
+async fn store(
+    transaction: &Transaction<'_>,
+    forge: &Forge,
+    target: Option<&Target>,
     request: &ReceivedHook<'_>,
-) -> Result<(), DatabaseError> {
-    if let Some(push) = &request.push {
-        let is_identified = mirror.is_some_and(|mirror| mirror.is_certain);
-        push_hooks::record(client, connection_id, upstream_id, push, is_identified).await?;
+    body: &[u8],
+    is_identified: bool,
+) -> Result<HookOutcome, DatabaseError> {
+    let id = forge.connection_id;
+    let delivery_id = delivery_id(request, body);
+    let relayed = Relayed::new(forge.settings.kind, &request.name, request.subtype);
+    let outcome = match (relay::store_id(transaction, id, &delivery_id).await?, relayed, target) {
+        (false, ..) => HookOutcome::Duplicate,
+        (true, Some(relayed), Some(target)) => {
+            let event = RelayedEvent { name: &delivery_id, relayed, body, outline: &request.outline };
+            if is_superseded(transaction, forge, target, request, body).await? {
+                HookOutcome::Superseded
+            } else if target.enqueue(transaction, &EventRouter, forge, event).await? {
+                HookOutcome::Stored
+            } else {
+                HookOutcome::Unselected
+            }
+        }
+        (true, _, None) => HookOutcome::OtherRepository,
+        (true, None, Some(target)) if request.is_ref_update() => {
+            push_hooks::store(transaction, forge, target, request, body, is_identified).await?;
+            HookOutcome::RefUpdate
+        }
+        (true, None, _) => HookOutcome::OtherEvent,
+    };
+    if matches!(outcome, HookOutcome::OtherRepository | HookOutcome::Unselected) {
+        relay::mark_dropped(transaction, id, &delivery_id).await?;
+    }
+    Ok(outcome)
+}
+
+/// Stores what the webhook is shown to subscribe to.
+async fn note_topic(client: &impl Sql, connection_id: Uuid, request: &ReceivedHook<'_>) -> Result<(), DatabaseError> {
+    if let Some(branch) = request.push.as_ref().and_then(|push| push.branch) {
+        push_hooks::expect_more(client, connection_id, branch).await?;
     } else if request.pull.is_some() {
         silence::expect(client, connection_id, &[HookTopic::PullRequest]).await?;
     }
@@ -243,7 +283,7 @@ async fn is_superseded(
     }
 }
 
-/// Finds the repository of a webhook, and triggers the poll or listing that it calls for.
+/// Finds the repository of a webhook, and triggers the listing that it calls for.
 async fn locate(
     client: &impl Sql,
     forge: &Forge,
@@ -265,9 +305,6 @@ async fn locate(
             Some((repository_id, Change::Deleted | Change::Transferred(_))) => {
                 members::record_removal(client, repository_id).await?;
                 needs_listing = true;
-            }
-            Some((repository_id, Change::Pushed(name))) if is_storable(&name.as_str()) => {
-                members::record_push(client, repository_id, name).await?;
             }
             _ => {}
         }
@@ -291,15 +328,7 @@ async fn locate(
             (_, None) => {}
         }
         if let Some(current) = current {
-            if let (None, Some(Change::Pushed(name))) = (repository_id, &subject.change)
-                && is_storable(&name.as_str())
-            {
-                access::record_push(client, id, upstream_id, name).await?;
-            }
             needs_listing |= name.is_some() && name != mirror_name.as_deref();
-            if request.is_ref_update() {
-                needs_listing |= !forges::signal_repository(client, id, upstream_id).await?;
-            }
             target = Some(Target { upstream_id, repository_id, name: current });
         }
     }

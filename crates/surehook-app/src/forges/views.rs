@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, PushBodyFrom};
 use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::{PollError, RemoteProblem};
 use surehook_core::model::schedule::Work;
@@ -63,6 +63,9 @@ pub struct ForgeView {
     /// The source of `clone_url` in payloads.
     #[serde(default)]
     pub clone_url_from: CloneUrlFrom,
+    /// The source of the body of a push in the forge's own format.
+    #[serde(default = "PushBodyFrom::of_older_server")]
+    pub push_body_from: PushBodyFrom,
     /// The number of followed repositories.
     pub repositories: usize,
     /// How many of them await their first fetch.
@@ -189,6 +192,7 @@ impl ForgeView {
             paused: settings.paused,
             allow_private: settings.allow_private,
             clone_url_from: settings.clone_url_from,
+            push_body_from: settings.push_body_from,
             repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
             pending: members.iter().filter(|member| member.is_pending).count(),
             pending_names: pending_names.take(PENDING_NAMES_MAX).collect(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeSettings};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeSettings, PushBodyFrom};
 use surehook_core::model::message::{Setting, Warning, WarningCode};
 use surehook_forge::Credential;
 use surehook_store::forges::{self as rows, budgets, credentials};
@@ -24,6 +24,7 @@ pub(super) fn defaults() -> Values {
         "kind": null, "url": null, "org": null, "token": null, "app_id": null, "app_key": null,
         "interval_s": AUTOMATIC_INTERVAL, "excludes": [], "allow_private": false, "ca_certificates": "",
         "clone_url_from": CloneUrlFrom::default(),
+        "push_body_from": PushBodyFrom::default(),
     }))
 }
 
@@ -37,6 +38,7 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
         allow_private,
         ca_certificates,
         clone_url_from,
+        push_body_from,
         paused: _,
     } = settings;
     let interval_s = if is_interval_chosen { *interval_s } else { AUTOMATIC_INTERVAL };
@@ -47,6 +49,7 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
         "kind": kind, "url": url.as_str(), "org": org, "token": token, "app_id": app_id, "app_key": app_key,
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
         "clone_url_from": clone_url_from,
+        "push_body_from": push_body_from,
     }))
 }
 

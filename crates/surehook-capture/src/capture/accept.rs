@@ -183,7 +183,7 @@ impl<'a> RefUpdate<'a> {
         event_id(repository_id, self.push.name, self.seq, self.push.before, self.push.after)
     }
 
-    fn advance(&self) -> Advance<'a> {
+    pub(super) fn advance(&self) -> Advance<'a> {
         let Push { name, before, after, .. } = self.push;
         Advance { name, before, after, seq: self.seq, position: self.place }
     }

@@ -168,6 +168,10 @@ impl Capturer {
         self.lease.as_ref()
     }
 
+    pub(crate) fn wake_workers(&self) {
+        (self.wake)();
+    }
+
     /// Locks a repository's row for a capture. Fails in a server that is no longer the active one for it.
     pub(super) async fn lock(&self, transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, CaptureError> {
         let Some(lease) = &self.lease else {

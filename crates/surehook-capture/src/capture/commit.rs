@@ -7,7 +7,7 @@ use surehook_core::model::cursor::HighWater;
 use surehook_outbox::crash::point;
 use surehook_outbox::store::{DatabaseError, Transaction};
 use surehook_store::evidence;
-use surehook_store::forges::pushers::{self, PushedRef};
+use surehook_store::forges::reports::captured;
 use surehook_store::sequence::LockedRepository;
 
 use super::accept::{Accepted, Batch, Planned, RefUpdate};
@@ -21,7 +21,7 @@ use super::provenance::Provenance;
 use super::read::PushRecords;
 use super::reservation::Reservation;
 use super::run::Run;
-use crate::payload::native::{Detail, Push};
+use crate::payload::native::{Detail, Push, event_id};
 
 /// A transaction ends with the event at which its payloads reach this size, over all formats and endpoints.
 const TRANSACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -69,7 +69,10 @@ impl Run<'_> {
             Accepted::Written { high_water, event_ids } => {
                 let zero = self.repository.hash_kind().null();
                 evidence::advance_records(&transaction, id, zero, &record_times_ns(backlog, batch.updates())).await?;
-                remove_used_accounts(&transaction, repository, batch.updates()).await?;
+                if repository.is_mirror {
+                    let advances = Vec::from_iter(batch.updates().iter().map(RefUpdate::advance));
+                    captured::record(&transaction, id, &advances, &event_ids).await?;
+                }
                 let reservation = Reservation::new(high_water, &event_ids);
                 self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
                 point("accept_push.written");
@@ -160,21 +163,12 @@ async fn provenances<'n>(
     if !repository.is_mirror {
         return Ok(updates.iter().map(|update| Provenance::of(update, push_records)).collect());
     }
-    let accounts = pushers::of(transaction, repository.id).await?;
-    let account =
-        |update: &PreparedUpdate| accounts.get(&PushedRef::new(&update.step.name, update.step.transition.after));
-    Ok(updates.iter().map(|update| Provenance::fetched(account(update))).collect())
-}
-
-/// A ref can return to a value, and that update may be another account's.
-async fn remove_used_accounts(
-    transaction: &Transaction<'_>,
-    repository: &LockedRepository,
-    updates: &[RefUpdate<'_>],
-) -> Result<(), DatabaseError> {
-    let attributed = updates.iter().filter(|update| repository.is_mirror && update.push.pusher.is_some());
-    let captured = Vec::from_iter(attributed.map(|update| PushedRef::new(update.push.name, update.push.after)));
-    if captured.is_empty() { Ok(()) } else { pushers::remove_captured(transaction, repository.id, &captured).await }
+    let id_of = |PreparedUpdate { step, seq, .. }: &PreparedUpdate| {
+        event_id(repository.id, &step.name, *seq, step.transition.before, step.transition.after)
+    };
+    let event_ids = Vec::from_iter(updates.iter().map(id_of));
+    let reported = captured::details(transaction, &event_ids).await?;
+    Ok(event_ids.iter().map(|event_id| Provenance::fetched(reported.get(event_id))).collect())
 }
 
 /// The time of the last hook record that `updates` capture for each ref.

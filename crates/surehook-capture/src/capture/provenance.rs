@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use surehook_core::model::push::NotedPush;
 use surehook_core::text::Encoding;
-use surehook_store::forges::pushers::ForgePusher;
+use surehook_store::forges::reports::captured::ReportedDetails;
 use uuid::Uuid;
 
 use super::prepare::PreparedUpdate;
@@ -26,14 +26,15 @@ pub(super) struct Provenance<'n> {
 }
 
 impl<'n> Provenance<'n> {
-    /// A fetch shows only the latest value of a ref, not who pushed it or in how many steps.
-    pub(super) fn fetched(account: Option<&ForgePusher>) -> Self {
+    /// Without a report, a fetch shows only the latest value of a ref, not who pushed it or in how many steps.
+    pub(super) fn fetched(reported: Option<&ReportedDetails>) -> Self {
+        let account = reported.and_then(|reported| reported.pusher.as_ref());
         Self {
             push_id: None,
             pusher: account.map(|account| Person { name: account.name.clone(), email: account.email.clone() }),
             pusher_id: account.and_then(|account| account.account_id),
             options: &[],
-            reconstructed: true,
+            reconstructed: !reported.is_some_and(|reported| reported.is_exact),
         }
     }
 

@@ -10,7 +10,7 @@ use surehook_forge::Profile;
 use surehook_forge::hooks::{FORM_PREFIX, pull_subtype};
 use surehook_outbox::model::routing::Webhook;
 
-use super::formats::ForgeFormat as _;
+use super::formats::{ForgeEvent, ForgeFormat as _};
 
 /// The SQL function `outbox_subscribes_to` knows it too.
 const TYPE_PREFIX: &str = "surehook.relay.";
@@ -45,6 +45,11 @@ impl<'a> Relayed<'a> {
         names(forge).any(|known| known == name).then_some(Self { forge, name, subtype, is_reconstructed: false })
     }
 
+    /// The forge's own webhook for a ref update.
+    pub(crate) fn ref_update(forge: ForgeKind, kind: ForgeEvent) -> Self {
+        Self { forge, name: kind.as_str(), subtype: None, is_reconstructed: false }
+    }
+
     /// The forge's event for pull requests.
     pub fn pull_request(forge: ForgeKind) -> Self {
         let name = Profile::of(forge).hooks.pull_request_event;
@@ -59,6 +64,10 @@ impl<'a> Relayed<'a> {
 
     pub fn name(self) -> &'a str {
         self.name
+    }
+
+    pub fn is_reconstructed(self) -> bool {
+        self.is_reconstructed
     }
 
     /// `None` unless this is the type of an event that was relayed from such a forge.

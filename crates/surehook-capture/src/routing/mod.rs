@@ -1,6 +1,6 @@
 //! Decides which webhooks each endpoint gets for an event, by applying its filter, event types and format.
 //!
-//! Everything is derived from the stored native payload, so live pushes, backfills and test requests agree.
+//! Everything is derived from the stored native payload and its reports, so live pushes, backfills and test requests agree.
 
 pub mod configure;
 mod event_types;
@@ -64,7 +64,7 @@ impl Router for EventRouter {
             let mut routed = Vec::<Vec<Decision>>::new();
             let mut bytes = 0;
             for event in events {
-                let mut source = Source::load(transaction, *event, &mut identities).await?;
+                let mut source = Source::load(transaction, *event, subscriptions, &mut identities).await?;
                 let mut decisions = Vec::new();
                 let mut size = DecisionsSize::beside(&source.payload);
                 for (rule, subscription) in rules.iter().zip(subscriptions) {

@@ -70,7 +70,7 @@ pub async fn decide(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> R
     let session = database.session().await?;
     let subscription = subscription(&session, endpoint_id).await?;
     let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
-    let mut source = Source::load(&session, event, &mut Identities::new()).await?;
+    let mut source = Source::load(&session, event, std::slice::from_ref(&subscription), &mut Identities::new()).await?;
     let mut decision = Rule::new(&subscription).decide(&mut source);
     drop(source);
     SiteHeaderCache::default().add_to(&session, &event, &subscription, &mut decision).await?;

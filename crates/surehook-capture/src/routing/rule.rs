@@ -8,7 +8,7 @@ use super::Routing;
 use super::configure::ALL_TYPES;
 use super::source::Source;
 use crate::payload::formats::template::{Context, SafeText};
-use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, slack};
+use crate::payload::formats::{ForgeEvent, Format, slack};
 use crate::payload::native::EVENT_TYPE;
 use crate::payload::relayed::Relayed;
 
@@ -84,7 +84,7 @@ impl<'a> Rule<'a> {
 
     fn decide_forge(&self, forge: ForgeKind, source: &mut Source<'_>) -> Decision {
         let kinds = match &source.push {
-            Ok(push) => forge.events_for(&push.event),
+            Ok(push) => source.forge_events(forge, &push.event),
             Err(reason) if source.event.event_type != EVENT_TYPE => return Decision::Skip(reason.clone()),
             Err(_) => return Decision::Send(vec![source.forge_webhook(forge, ForgeEvent::Push)]),
         };

@@ -6,18 +6,21 @@ use std::collections::hash_map::Entry;
 use bytes::Bytes;
 use serde_json::Value;
 use surehook_core::model::event::PushEvent;
+use surehook_core::model::filter::disable_misleading_skip_markers;
 use surehook_core::model::forge::ForgeKind;
-use surehook_outbox::model::routing::{Event, Webhook};
+use surehook_outbox::model::routing::{Event, Subscription, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
+use surehook_store::forges::reports::bodies::{self, BodySource, ReportedWebhook};
 use surehook_store::identity::{self, RepositoryIdentity};
 use uuid::Uuid;
 
 use crate::payload::formats::template::Context;
-use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Push};
+use crate::payload::formats::{ForgeEvent, ForgeFormat as _, Format, Push};
 use crate::payload::native::EVENT_TYPE;
+use crate::payload::relayed::Relayed;
 
 /// The repositories that have been looked up so far.
-pub(super) type Identities = HashMap<Uuid, Option<RepositoryIdentity>>;
+pub(super) type Identities = HashMap<Uuid, Option<(RepositoryIdentity, Option<BodySource>)>>;
 
 pub(super) struct Source<'a> {
     pub(super) event: Event<'a>,
@@ -25,6 +28,10 @@ pub(super) struct Source<'a> {
     pub(super) payload: Bytes,
     /// The push, or why the event is not one. Other producers can record any payload under any type.
     pub(super) push: Result<Push, String>,
+    /// The forge of the repository, if its connection passes bodies on.
+    origin: Option<ForgeKind>,
+    /// The webhooks that it sent for this push, if an endpoint has its format.
+    reported: Vec<ReportedWebhook>,
     rendered: HashMap<(ForgeKind, ForgeEvent), Webhook>,
 }
 
@@ -32,23 +39,45 @@ impl<'a> Source<'a> {
     pub(super) async fn load(
         client: &impl Sql,
         event: Event<'a>,
+        subscriptions: &[Subscription],
         identities: &mut Identities,
     ) -> Result<Self, DatabaseError> {
+        let has_format = |kind| subscriptions.iter().any(|to| Format::parse(&to.format) == Some(Format::Forge(kind)));
+        let mut origin = None;
         let push = match (event.event_type == EVENT_TYPE).then(|| serde_json::from_slice::<PushEvent>(event.payload)) {
             None => Err(format!("an event of type {} is not a push", event.event_type)),
             Some(Err(error)) => Err(format!("the payload is not a valid push: {error}")),
             Some(Ok(push)) => {
                 let id = push.repository.id;
                 if let Entry::Vacant(entry) = identities.entry(id) {
-                    entry.insert(identity::resolve(client, id).await?);
+                    let has_forge_format = ForgeKind::ALL.into_iter().any(has_format);
+                    let source = if has_forge_format { bodies::source(client, id).await? } else { None };
+                    entry.insert(identity::resolve(client, id).await?.map(|repository| (repository, source)));
                 }
                 match identities[&id].clone() {
-                    Some(repository) => Ok(Push { event: push, repository, recorded_at: event.created_at }),
+                    Some((repository, source)) => {
+                        origin = source.as_ref().map(|source| source.kind);
+                        let facts = source.map(|source| source.facts).unwrap_or_default();
+                        Ok(Push { event: push, repository, facts, recorded_at: event.created_at })
+                    }
                     None => Err(format!("repository {id} is unknown")),
                 }
             }
         };
-        Ok(Self { event, payload: Bytes::copy_from_slice(event.payload), push, rendered: HashMap::new() })
+        let reported = match &push {
+            Ok(push) if origin.is_some_and(has_format) => {
+                bodies::of_event(client, push.event.event_id, &push.repository).await?
+            }
+            _ => Vec::new(),
+        };
+        Ok(Self {
+            event,
+            payload: Bytes::copy_from_slice(event.payload),
+            push,
+            origin,
+            reported,
+            rendered: HashMap::new(),
+        })
     }
 
     pub(super) fn json(&self) -> Result<Value, String> {
@@ -71,10 +100,39 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub(super) fn forge_webhook(&mut self, forge: ForgeKind, kind: ForgeEvent) -> Webhook {
-        match &self.push {
-            Ok(push) => self.rendered.entry((forge, kind)).or_insert_with(|| forge.render(kind, push)).clone(),
-            Err(error) => Webhook::failed(kind.as_str(), error),
+    /// The webhooks for a push in this format. Those that the forge itself sent keep their order.
+    pub(super) fn forge_events(&self, forge: ForgeKind, push: &PushEvent) -> Vec<ForgeEvent> {
+        let usual = forge.events_for(push);
+        let mut events = Vec::new();
+        for reported in self.reported.iter().filter(|_| self.origin == Some(forge)) {
+            events
+                .extend(usual.iter().chain(forge.events()).copied().find(|event| event.report_kind() == reported.kind));
         }
+        for (position, event) in usual.iter().enumerate() {
+            if !events.contains(event) {
+                events.insert(position, *event);
+            }
+        }
+        events
+    }
+
+    pub(super) fn forge_webhook(&mut self, forge: ForgeKind, kind: ForgeEvent) -> Webhook {
+        let push = match &self.push {
+            Ok(push) => push,
+            Err(error) => return Webhook::failed(kind.as_str(), error),
+        };
+        let render = || {
+            let Some(origin) = self.origin else { return forge.render(kind, push) };
+            let reported = self.reported.iter_mut().find(|reported| reported.kind == kind.report_kind());
+            let is_lost = origin == forge && reported.is_none();
+            if let Some(body) = reported.filter(|_| origin == forge).and_then(|reported| reported.body.take()) {
+                return Relayed::ref_update(forge, kind).render(body.into());
+            }
+            let mut push = push.clone();
+            disable_misleading_skip_markers(&mut push.event);
+            push.event.reconstructed |= is_lost;
+            forge.render(kind, &push)
+        };
+        self.rendered.entry((forge, kind)).or_insert_with(render).clone()
     }
 }

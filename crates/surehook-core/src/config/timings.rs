@@ -38,6 +38,8 @@ timings! {
     doctor_deadline = Duration::from_secs(8),
     /// The wait before a server first sends a request to its `public_url`.
     public_url_delay = Duration::from_secs(2),
+    /// How long a fetched ref update waits for the forge's webhook. Gitea under load has needed over 5 s.
+    report_wait = Duration::from_secs(8),
     /// A step of the self-check is examined after this long. It is also the time between two failures.
     self_check_stall = Duration::from_secs(10),
     /// The processor time that a template may use, in whole seconds.

@@ -44,7 +44,7 @@ pub struct FirstFetch {
     /// The forge does not mark imports.
     #[serde(default)]
     pub(crate) may_be_import: bool,
-    /// The refs for which the forge has sent a push webhook.
+    /// The refs whose push webhooks release 0.5.0 recorded. Later releases store reports instead.
     #[serde(default)]
     pub(crate) pushed: Vec<String>,
     /// The repository has no code, so there is nothing to fetch yet.
@@ -122,6 +122,17 @@ impl FirstFetch {
         self.pushed.extend_from_slice(names);
         self.pushed.sort_unstable();
         self.pushed.dedup();
+    }
+
+    /// Corrects the verdict on a ref whose push the forge has reported. `before` is the ref's value before that push,
+    /// if it had one and the clone contains it.
+    pub fn judge_reported(&self, verdict: Verdict, before: Option<ObjectId>) -> Verdict {
+        let has_history = matches!(self.provenance, Provenance::Existing | Provenance::Copy);
+        match (verdict, before) {
+            (Verdict::UpdateFrom(_), _) => verdict,
+            (_, Some(before)) if has_history || verdict != Verdict::Creation => Verdict::UpdateFrom(before),
+            _ => Verdict::Creation,
+        }
     }
 
     /// One verdict for each ref.

@@ -18,6 +18,7 @@ pub struct ForgeIdentity {
     /// When the mirror was registered.
     pub mirrored_at: Timestamp,
     pub public_clone_url: Option<String>,
+    pub is_private: Option<bool>,
 }
 
 impl ForgeIdentity {
@@ -43,7 +44,9 @@ impl ForgeIdentity {
 
     /// Whether a listing of the same repository has something to record.
     pub fn lacks(&self, listed: &ForgeRepository) -> bool {
-        (self.created_at.is_none() && listed.created_at.is_some()) || self.public_clone_url != listed.public_clone_url
+        (self.created_at.is_none() && listed.created_at.is_some())
+            || self.public_clone_url != listed.public_clone_url
+            || self.is_private != Some(listed.is_private)
     }
 }
 
@@ -70,6 +73,7 @@ mod tests {
                 created_at: known_ms.map(at),
                 mirrored_at: at(60_000),
                 public_clone_url: None,
+                is_private: None,
             };
             assert_eq!(identity.is_other(Some(name), found_ms.map(at)), is_other, "{known_ms:?} {name} {found_ms:?}");
         }

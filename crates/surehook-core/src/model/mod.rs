@@ -17,6 +17,7 @@ pub mod outline;
 pub mod problem;
 pub mod push;
 pub mod remote;
+pub mod reports;
 pub mod runbook;
 pub mod schedule;
 pub mod self_check;

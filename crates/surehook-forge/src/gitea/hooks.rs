@@ -21,6 +21,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     replays_with_new_id: true,
     is_often_per_repository: false,
     has_site_headers: false,
+    shares_commits_with_forks: false,
     place: |org| format!("{org}, with the type Gitea"),
     form_fields: &["Content type: application/json", "Events: All Events"],
     private_host_step: Some(private_host_step),

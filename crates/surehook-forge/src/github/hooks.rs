@@ -31,6 +31,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     replays_with_new_id: false,
     is_often_per_repository: false,
     has_site_headers: true,
+    shares_commits_with_forks: true,
     place: |org| format!("the organization {org}. A user's account needs one in each repository"),
     form_fields: &[
         "Content type: application/json",
@@ -50,7 +51,6 @@ impl HookDialect for Github {
             ("repository", Some("transferred")) => {
                 fields.repository.as_ref()?.full_name.clone().map(Change::Transferred)
             }
-            ("push", _) => raw_text(fields.r#ref).map(Change::Pushed),
             _ => None,
         }
     }

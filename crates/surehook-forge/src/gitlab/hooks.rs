@@ -23,6 +23,7 @@ pub(super) const PROFILE: HookProfile = HookProfile {
     // The webhook of a group needs a paid plan.
     is_often_per_repository: true,
     has_site_headers: false,
+    shares_commits_with_forks: false,
     place: |org| format!("the group {org}. On GitLab Free, and for a user, add it to each project"),
     form_fields: &["Events: Push (all branches), Tag push, Merge request and Pipeline; in a group, also Project"],
     private_host_step: None,
@@ -42,7 +43,6 @@ impl HookDialect for Gitlab {
             ("project" | "system", Some("project_transfer")) => {
                 raw_text(fields.path_with_namespace).map(Change::Transferred)
             }
-            ("push" | "tag_push" | "system", _) => raw_text(fields.r#ref).map(Change::Pushed),
             _ => None,
         }
     }

@@ -1,6 +1,7 @@
 //! Reads a forge's webhooks into types that are the same for every kind of forge. Pure.
 
 pub(crate) mod builds;
+mod claims;
 mod push;
 mod subject;
 
@@ -11,9 +12,11 @@ use http::HeaderMap;
 use percent_encoding::percent_decode;
 use serde_json::Value;
 use surehook_core::model::comparison::{PullAction, PullState};
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
+use surehook_core::model::reports::ReportKind;
 
 pub use self::builds::{build_change, built_commit};
+pub use self::claims::{BodyClaims, RepositoryAddresses};
 pub(crate) use self::push::PusherFields;
 pub use self::push::{PushHook, PushedBranch, Pusher};
 pub use self::subject::{Change, Subject};
@@ -24,7 +27,7 @@ use crate::pull_requests::state_of;
 
 /// The start of a form-encoded body. The rest is its JSON.
 pub const FORM_PREFIX: &[u8] = b"payload=";
-/// Capture sends these, from the mirror. GitLab's system hooks include pushes.
+/// These are sent after a fetch. GitLab's system hooks include pushes.
 pub const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
 
 /// The headers by which a forge names its installation in each webhook, such as `X-GitHub-Enterprise-Host`.
@@ -109,6 +112,21 @@ impl<'a> ReceivedHook<'a> {
     /// Whether a fetch finds what it reports.
     pub fn is_ref_update(&self) -> bool {
         self.push.is_some()
+    }
+
+    /// The kind of a ref update's webhook.
+    pub fn report_kind(&self) -> ReportKind {
+        self.name.parse().unwrap_or(ReportKind::Push)
+    }
+
+    /// What the body of a ref update names. `None` if it cannot be passed on, like that of a system hook.
+    pub fn claims(&self, body: &[u8]) -> Option<BodyClaims> {
+        if self.name == "system" { None } else { BodyClaims::read(body) }
+    }
+
+    /// What the webhook of a ref update says about its repository.
+    pub fn repository_facts(&self) -> RepositoryFacts {
+        push::repository_facts(&self.outline)
     }
 }
 

@@ -1,11 +1,14 @@
 //! Reads the ref, its values and the account from the webhook of a push, a creation or a deletion.
 
 use serde_json::Value;
+use surehook_core::model::forge::RepositoryFacts;
 
 use crate::dialect::Dialect;
 
 /// For the name of a ref or an account, and an email address.
 const TEXT_BYTES_MAX: usize = 1024;
+/// GitLab's `visibility_level` of a public project.
+const PUBLIC_LEVEL: i64 = 20;
 /// The value of a ref that does not exist.
 const NULL_ID: &str = "0000000000000000000000000000000000000000";
 
@@ -66,6 +69,20 @@ impl PushHook {
             pusher: pusher(dialect, body),
             branch: branch(body),
         }
+    }
+}
+
+pub(super) fn repository_facts(body: &Value) -> RepositoryFacts {
+    let repository = body.get("project").unwrap_or(&body["repository"]);
+    // On Gitea, an organization that is not public hides its public repositories.
+    let is_owner_hidden = repository["owner"]["visibility"].as_str().is_some_and(|visibility| visibility != "public");
+    let is_private = repository["private"].as_bool().map(|is_private| is_private || is_owner_hidden);
+    RepositoryFacts {
+        is_private: is_private.or(repository["visibility_level"].as_i64().map(|level| level != PUBLIC_LEVEL)),
+        is_fork: repository["fork"].as_bool(),
+        has_pull_requests: repository["has_pull_requests"].as_bool(),
+        description: repository.get("description").map(|value| text(value).unwrap_or_default().to_owned()),
+        owner_id: repository["owner"]["id"].as_i64(),
     }
 }
 

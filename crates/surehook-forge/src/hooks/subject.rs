@@ -27,8 +27,6 @@ pub struct Subject {
 /// A change to a repository that a listing or a fetch cannot always recognize.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Change {
-    /// With the name of the ref.
-    Pushed(String),
     /// The repository itself was deleted.
     Deleted,
     /// With its new full name.
@@ -47,7 +45,6 @@ pub(crate) struct SubjectFields<'a> {
     pub(crate) action: Option<&'a RawValue>,
     pub(crate) event_name: Option<&'a RawValue>,
     pub(crate) path_with_namespace: Option<&'a RawValue>,
-    pub(crate) r#ref: Option<&'a RawValue>,
 }
 
 impl Subject {

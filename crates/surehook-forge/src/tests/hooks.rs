@@ -75,7 +75,7 @@ async fn a_push_names_its_repository_its_ref_and_its_account() {
             assert_eq!(hook.push, Some(expected), "{dialect:?}");
             let subject = hook.subject.unwrap();
             assert_eq!((subject.id, subject.full_name.as_deref()), (Some(site.id), Some(APP)), "{dialect:?}");
-            assert_eq!(subject.change, Some(Change::Pushed(ref_name.into())), "{dialect:?}");
+            assert_eq!(subject.change, None, "{dialect:?}");
         }
     }
 }

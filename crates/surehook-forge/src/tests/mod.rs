@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::SignedDuration;
 use serde_json::json;
 use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
 use surehook_core::model::status::StatusState;
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -30,6 +30,7 @@ fn settings(forge: &MockForge, dialect: Dialect, org: &str) -> ForgeSettings {
         allow_private: true,
         ca_certificates: None,
         clone_url_from: CloneUrlFrom::Forge,
+        push_body_from: PushBodyFrom::Forge,
         paused: false,
     }
 }
@@ -49,6 +50,7 @@ fn gitea_at(server: &Receiver) -> Client {
         allow_private: true,
         ca_certificates: None,
         clone_url_from: CloneUrlFrom::Forge,
+        push_body_from: PushBodyFrom::Forge,
         paused: false,
     };
     Client::new(&settings, &TOKEN.into())

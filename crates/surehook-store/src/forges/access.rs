@@ -11,8 +11,6 @@ use uuid::Uuid;
 
 /// For each connection, and for removed repositories and the others separately.
 const UNLISTED_MAX: i64 = 1000;
-/// For each of them.
-const PUSHED_REFS_MAX: i32 = 100;
 
 /// A repository that a signed webhook has named, and that the token cannot see.
 pub struct InvisibleRepository {
@@ -87,20 +85,7 @@ pub async fn record_reported(
     Ok(client.execute(sql, &[&connection_id, &upstream_id, &name, &UNLISTED_MAX]).await? == 1)
 }
 
-/// Adds a ref to those that were pushed to a repository that [`record_reported`] has stored.
-pub async fn record_push(
-    client: &impl Sql,
-    connection_id: Uuid,
-    upstream_id: i64,
-    ref_name: &str,
-) -> Result<(), DatabaseError> {
-    let sql = "
-        UPDATE forge_unlisted_repositories SET pushed_refs = array_append(pushed_refs, $3::text)
-         WHERE connection_id = $1 AND upstream_id = $2 AND $3::text <> ALL (pushed_refs) AND cardinality(pushed_refs) < $4";
-    client.execute(sql, &[&connection_id, &upstream_id, &ref_name, &PUSHED_REFS_MAX]).await.map(drop)
-}
-
-/// Those refs, by the id of their repository.
+/// The refs whose push webhooks release 0.5.0 recorded for unlisted repositories, by the id of their repository.
 pub async fn pushed_refs(client: &impl Sql, connection_id: Uuid) -> Result<BTreeMap<i64, Vec<String>>, DatabaseError> {
     let sql = "SELECT upstream_id, pushed_refs FROM forge_unlisted_repositories
                 WHERE connection_id = $1 AND state <> 'removed' AND pushed_refs <> '{}'";

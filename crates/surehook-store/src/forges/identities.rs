@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use surehook_core::model::forge::ForgeRepository;
+use surehook_core::model::forge::{ForgeRepository, RepositoryFacts};
 use surehook_core::model::forge_identity::ForgeIdentity;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
@@ -25,13 +25,14 @@ pub async fn of(
 ) -> Result<HashMap<Uuid, ForgeIdentity>, DatabaseError> {
     let sql = "
         SELECT r.repository_id, r.name, i.created_at, i.clone_url AS public_clone_url,
+               (i.facts ->> 'is_private')::boolean AS is_private,
                r.created_at + (f.listed_at - f.last_success_at) AS mirrored_at
           FROM forges AS f, repositories AS r
           JOIN remotes AS m ON m.repository_id = r.repository_id
           LEFT JOIN forge_identities AS i ON i.repository_id = m.repository_id AND i.upstream_id = m.upstream_id
          WHERE f.connection_id = $1 AND r.repository_id = ANY ($2)";
     let read = |row: &Row| -> Result<(Uuid, ForgeIdentity), DatabaseError> {
-        let identity = read_row!(row => ForgeIdentity { name, created_at, mirrored_at, public_clone_url });
+        let identity = read_row!(row => ForgeIdentity { name, created_at, mirrored_at, public_clone_url, is_private });
         Ok((row.try_get("repository_id")?, identity))
     };
     client.query(sql, &[&connection_id, &repository_ids]).await?.iter().map(read).collect()
@@ -48,10 +49,19 @@ pub async fn find(
 
 pub async fn save(client: &impl Sql, repository_id: Uuid, upstream: &ForgeRepository) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO forge_identities (repository_id, upstream_id, created_at, clone_url) VALUES ($1, $2, $3, $4)
-            ON CONFLICT (repository_id) DO UPDATE SET upstream_id = $2, created_at = $3, clone_url = $4";
-    let ForgeRepository { id, created_at, public_clone_url, .. } = upstream;
-    client.execute(sql, &[&repository_id, id, created_at, public_clone_url]).await.map(drop)
+        INSERT INTO forge_identities AS i (repository_id, upstream_id, created_at, clone_url, facts)
+        VALUES ($1, $2, $3, $4, jsonb_build_object('is_private', $5::boolean))
+            ON CONFLICT (repository_id) DO UPDATE
+           SET upstream_id = $2, created_at = $3, clone_url = $4, facts = i.facts || excluded.facts";
+    let ForgeRepository { id, created_at, public_clone_url, is_private, .. } = upstream;
+    client.execute(sql, &[&repository_id, id, created_at, public_clone_url, is_private]).await.map(drop)
+}
+
+/// Saves the facts that a webhook has given. The others keep their values.
+pub async fn save_facts(client: &impl Sql, repository_id: Uuid, facts: &RepositoryFacts) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_identities SET facts = facts || jsonb_strip_nulls($2::text::jsonb)
+                WHERE repository_id = $1 AND NOT facts @> jsonb_strip_nulls($2::text::jsonb)";
+    client.execute(sql, &[&repository_id, &serde_json::json!(facts).to_string()]).await.map(drop)
 }
 
 /// Forgets the listed clone URLs that a connection does not use, so that its mirrors keep theirs after its removal.

@@ -13,8 +13,6 @@ use crate::remotes::resolve_alerts;
 use crate::remotes::secrets::{self, SecretKind};
 use crate::repositories::{self, Inserted, NewRepository};
 
-const PUSHED_REFS_MAX: i32 = 1000;
-
 /// Why a connection no longer polls a repository.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -190,13 +188,6 @@ pub async fn set_first_fetch(client: &impl Sql, id: Uuid, next: Option<&FirstFet
         .execute("UPDATE remotes SET first_fetch = $2::text::jsonb WHERE repository_id = $1", &[&id, &next])
         .await
         .map(drop)
-}
-
-/// Adds a ref to the evidence for a first fetch, if there is still to be one.
-pub async fn record_push(client: &impl Sql, id: Uuid, name: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET first_fetch = jsonb_insert(first_fetch, '{pushed,0}', to_jsonb($2::text))
-                WHERE repository_id = $1 AND NOT first_fetch -> 'pushed' ? $2::text AND jsonb_array_length(first_fetch -> 'pushed') < $3";
-    client.execute(sql, &[&id, &name, &PUSHED_REFS_MAX]).await.map(drop)
 }
 
 /// Sets the object format of a mirror that has never had a ref.

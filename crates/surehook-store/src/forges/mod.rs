@@ -10,10 +10,11 @@ pub mod listings;
 pub mod members;
 pub mod pull_reads;
 pub mod pull_requests;
-pub mod pushers;
+pub mod reports;
 pub mod silence;
 pub mod site_headers;
 pub mod unselected_hooks;
+pub mod waiting_events;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,7 +117,8 @@ impl Forge {
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.ca_certificates, f.clone_url_from, f.push_body_from,
+               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
@@ -131,7 +133,8 @@ pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, Database
 pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.ca_certificates, f.clone_url_from, f.push_body_from,
+               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
@@ -154,7 +157,8 @@ pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
                NULL::text AS ca_certificates,
-               f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.clone_url_from, f.push_body_from,
+               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
@@ -190,11 +194,22 @@ pub async fn insert(
 ) -> Result<bool, DatabaseError> {
     let sql =
         "INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
-                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from)
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13) ON CONFLICT DO NOTHING";
-    let ForgeSettings { kind, url, org, interval_s, excludes, allow_private, ca_certificates, clone_url_from, paused } =
-        settings;
+                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from)
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14) ON CONFLICT DO NOTHING";
+    let ForgeSettings {
+        kind,
+        url,
+        org,
+        interval_s,
+        excludes,
+        allow_private,
+        ca_certificates,
+        clone_url_from,
+        push_body_from,
+        paused,
+    } = settings;
     let clone_url_from = clone_url_from.as_str();
+    let push_body_from = push_body_from.as_str();
     let kind = kind.as_str();
     let url = url.as_str();
     let existing = serde_json::json!(existing).to_string();
@@ -215,6 +230,7 @@ pub async fn insert(
                 &listed_at,
                 &existing,
                 &clone_url_from,
+                &push_body_from,
             ],
         )
         .await?;
@@ -224,14 +240,18 @@ pub async fn insert(
 /// Saves the settings that can change, also in the connection's remotes. Makes a listing due, and forgets failures.
 pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSettings) -> Result<(), DatabaseError> {
     let sql = "UPDATE forges SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
-                      clone_url_from = $8,
+                      clone_url_from = $8, push_body_from = $9,
                       next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
                       failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
                 WHERE connection_id = $1";
     let ForgeSettings { org, interval_s, excludes, allow_private, ca_certificates, paused, .. } = settings;
     let clone_url_from = settings.clone_url_from.as_str();
+    let push_body_from = settings.push_body_from.as_str();
     transaction
-        .execute(sql, &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused, &clone_url_from])
+        .execute(
+            sql,
+            &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused, &clone_url_from, &push_body_from],
+        )
         .await?;
     comparisons::restart(transaction, id).await?;
     crate::relay::forget_delay(transaction, id).await?;
@@ -297,7 +317,8 @@ pub async fn repository_of(
 pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
     let sql = "
         SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem,
+               f.ca_certificates, f.clone_url_from, f.push_body_from,
+               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
@@ -348,6 +369,7 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
             kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
             url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
             clone_url_from: row.try_get::<_, &str>("clone_url_from")?.parse().map_err(|_| invalid("clone_url_from"))?,
+            push_body_from: row.try_get::<_, &str>("push_body_from")?.parse().map_err(|_| invalid("push_body_from"))?,
         }),
         public_url: row.try_get::<_, Option<&str>>("public_url")?.unwrap_or(DEFAULT_PUBLIC_URL).to_owned(),
         unfollowed: serde_json::from_str(row.try_get("unfollowed_json")?).map_err(|_| invalid("unfollowed"))?,

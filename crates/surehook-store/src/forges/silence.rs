@@ -10,7 +10,7 @@ use uuid::Uuid;
 use super::hints;
 
 /// This many unreported changes since the last webhook of a connection, or of one repository, are a silence.
-const UNREPORTED_MIN: i64 = 3;
+pub(super) const UNREPORTED_MIN: i64 = 3;
 const STORED_PER_REPOSITORY_MAX: i64 = 10;
 
 /// A kind of change to which a webhook can subscribe.

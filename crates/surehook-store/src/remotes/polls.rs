@@ -39,7 +39,7 @@ const RECORD: &str = "
            is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
            deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
            failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
-           last_success_at = CASE WHEN $3 IS NULL THEN now() ELSE last_success_at END,
+           last_success_at = CASE WHEN $3 IS NULL AND NOT $9 THEN now() ELSE last_success_at END,
            next_poll_at = coalesce(
                now() + make_interval(secs => $5::float8),
                (SELECT date_bin(p.length, now() + p.length, p.origin + make_interval(secs => hashtext(m.repository_id::text) / 1000.0))
@@ -78,6 +78,8 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
                                       IS NOT NULL THEN 'changed'
                                  WHEN NOT is_cloned THEN 'first_fetch'
                                  WHEN signals > 0 OR failures > 0 THEN 'changed'
+                                 WHEN EXISTS (SELECT FROM forge_awaited_refs AS a
+                                               WHERE a.repository_id = m.repository_id) THEN 'changed'
                                  ELSE 'sweep' END AS priority
                        FROM remotes AS m
                        JOIN repositories AS r USING (repository_id)
@@ -169,35 +171,42 @@ pub async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), Databas
 ///
 /// An alert opens once a failure has lasted. A forge connection has one alert for all its repositories instead, and a
 /// first failure makes its listing due.
+///
+/// The `outcome` of a success is how long some updates still wait for the forge's webhook. The mirror does not match
+/// its upstream until then.
 pub async fn record(
     database: &Database,
     storage_id: Uuid,
     polled: &Remote,
-    error: Option<&PollError>,
+    outcome: Result<Option<Duration>, &PollError>,
     alert_after: Duration,
 ) -> Result<(), DatabaseError> {
+    let error = outcome.err();
+    let report_wait = outcome.unwrap_or_default();
     let id = polled.repository.repository_id;
     let name = &polled.repository.name;
     let schedule = Schedule::new(Work::Poll, polled.settings.interval_s, polled.failures).with_alert_after(alert_after);
     // The first byte of a version 4 UUID is random.
     let backoff =
         error.and_then(|error| schedule.after_failure(error, Jitter::from_random(Uuid::new_v4().as_bytes()[0])));
-    let mut wait_s = backoff.map(|wait| wait.as_secs_f64());
+    let mut wait_s = backoff.or(report_wait).map(|wait| wait.as_secs_f64());
     let (problem, message) = error.map(|error| (error.problem.as_str(), error.to_string())).unzip();
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
     if error.is_none() {
         poll_periods::record(&transaction, id).await?;
-        if hints::clear(&transaction, id, polled.as_of).await? {
+        if report_wait.is_none() && hints::clear(&transaction, id, polled.as_of).await? {
             wait_s = Some(0.0);
         }
     }
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
     let cause = error.map(PollError::cause).unwrap_or_default();
+    let code = cause.to_string();
+    let waits = report_wait.is_some();
     let row = transaction
         .query_opt(
             RECORD,
-            &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &cause.to_string()],
+            &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &code, &waits],
         )
         .await?;
     let Some(row) = row else { return Ok(()) };

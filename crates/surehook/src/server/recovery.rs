@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use surehook_app::forges::recovery;
+use surehook_app::forges::{recovery, relay};
 use surehook_app::{App, AppError};
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
@@ -24,7 +24,7 @@ pub(super) struct WebhookRecovery {
     is_forced: bool,
 }
 
-/// Records that this server accepts webhooks.
+/// Records that this server accepts webhooks, and sends the accepted ones that can wait no longer.
 pub(super) struct RecoveryBeat {
     app: App,
     has_forges: Condition,
@@ -90,6 +90,7 @@ impl PeriodicTask for RecoveryBeat {
         recovery::beat(&self.app).await?;
         recovery::listen(&self.app, was_interrupted).await?;
         self.was_interrupted = false;
+        Box::pin(relay::release_waiting(&self.app)).await?;
         Ok(NextRun::AfterInterval)
     }
 

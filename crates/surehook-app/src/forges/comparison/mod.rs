@@ -22,7 +22,7 @@ use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons::{self, ComparedRepository, ComparisonRun};
-use surehook_store::forges::{self, Forge, pull_reads, pull_requests, pushers};
+use surehook_store::forges::{self, Forge, pull_reads, pull_requests};
 use uuid::Uuid;
 
 use self::reads::Progress;
@@ -64,11 +64,9 @@ pub async fn claim_due(app: &App, running: &[Uuid]) -> Result<Vec<ComparisonRun>
     comparisons::start_due(&app.database.session().await?, running).await
 }
 
-/// Deletes the expired pull requests and pushers of all connections.
+/// Deletes the expired pull requests of all connections.
 pub async fn remove_expired(app: &App) -> Result<(), DatabaseError> {
-    let session = app.database.session().await?;
-    pull_requests::remove_expired(&session).await?;
-    pushers::remove_expired(&session).await
+    pull_requests::remove_expired(&app.database.session().await?).await
 }
 
 /// Runs a claimed comparison, and schedules the next one. A failure is recorded in the connection, also one of the

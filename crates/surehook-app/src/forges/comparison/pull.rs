@@ -119,7 +119,7 @@ impl Comparer<'_> {
             MissingEvent::None => return pull_requests::save(transaction, key, state, PullSource::Unsent, None).await,
             MissingEvent::Unbuildable(reason) => (PullSource::Unsent, Some(*reason)),
             MissingEvent::Built { action, endpoint_ids, body } => {
-                let PullKey { connection_id, upstream_id, number } = key;
+                let PullKey { upstream_id, number, .. } = key;
                 let target = Target {
                     upstream_id,
                     repository_id: Some(repository.repository_id),
@@ -130,7 +130,7 @@ impl Comparer<'_> {
                 let router = OnlyEndpoints(endpoint_ids);
                 let body = body.as_bytes();
                 let event = RelayedEvent { name: &id, relayed, body, outline: &parse_outline(body) };
-                target.enqueue(transaction, &router, connection_id, event).await?;
+                target.enqueue(transaction, &router, self.forge, event).await?;
                 (PullSource::Reconstructed, None)
             }
         };

@@ -3,7 +3,8 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_core::model::event::{Commit, PushEvent};
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
+use surehook_core::model::reports::ReportKind;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
 use surehook_store::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
@@ -39,6 +40,14 @@ impl ForgeEvent {
     /// The name for `--event-type`. The SQL function `outbox_subscribes_to` lists these names too.
     pub(crate) fn as_str(self) -> &'static str {
         self.into()
+    }
+
+    pub(crate) fn report_kind(self) -> ReportKind {
+        match self {
+            Self::Push | Self::TagPush => ReportKind::Push,
+            Self::Create => ReportKind::Create,
+            Self::Delete => ReportKind::Delete,
+        }
     }
 
     /// Whether an endpoint subscribes to it by default.
@@ -124,6 +133,7 @@ fn render_within_limit(forge: ForgeKind, kind: ForgeEvent, push: &Push) -> Webho
 pub struct Push {
     pub(crate) event: PushEvent,
     pub(crate) repository: RepositoryIdentity,
+    pub(crate) facts: RepositoryFacts,
     pub(crate) recorded_at: Timestamp,
 }
 
@@ -157,6 +167,11 @@ impl Push {
     /// Receivers require a string, so the clone URL is the fallback.
     pub(super) fn ssh_url(&self) -> &str {
         self.repository.ssh_url.as_ref().unwrap_or(&self.repository.clone_url)
+    }
+
+    /// Receivers hide a private repository, so that is the safe assumption.
+    pub(super) fn is_private(&self) -> bool {
+        self.facts.is_private.unwrap_or(true)
     }
 
     pub(super) fn default_branch(&self) -> &str {

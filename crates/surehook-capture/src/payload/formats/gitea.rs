@@ -85,15 +85,20 @@ fn repository(push: &Push) -> Value {
         "default_merge_style": "merge",
         "topics": [],
         "licenses": [],
+        "has_code": true,
+        "private": push.is_private(),
+        "fork": push.facts.is_fork.unwrap_or(false),
+        "description": push.facts.description.as_deref().unwrap_or_default(),
     });
     // Woodpecker copies `has_pull_requests` to its own record, and hides pull requests if it is false.
-    fill(&mut body, true, "private has_code has_pull_requests");
-    fill(&mut body, "", "description language link original_url website avatar_url mirror_interval");
+    body["has_pull_requests"] = push.facts.has_pull_requests.unwrap_or(true).into();
+    body["owner"]["id"] = push.facts.owner_id.unwrap_or_default().into();
+    fill(&mut body, "", "language link original_url website avatar_url mirror_interval");
     fill(&mut body, 0, "size stars_count forks_count watchers_count open_issues_count open_pr_counter release_counter");
     fill(
         &mut body,
         false,
-        "empty fork template mirror archived internal has_issues has_wiki has_projects has_releases
+        "empty template mirror archived internal has_issues has_wiki has_projects has_releases
          has_packages has_actions ignore_whitespace_conflicts allow_merge_commits allow_rebase allow_rebase_explicit
          allow_squash_merge allow_fast_forward_only_merge allow_rebase_update allow_manual_merge
          autodetect_manual_merge default_delete_branch_after_merge default_allow_maintainer_edit",

@@ -112,8 +112,10 @@ fn repository(push: &Push) -> Value {
         "name": name,
         "full_name": push.full_name(),
         "owner": user(push, owner),
-        "private": true,
-        "visibility": "private",
+        "private": push.is_private(),
+        "visibility": if push.is_private() { "private" } else { "public" },
+        "fork": push.facts.is_fork.unwrap_or(false),
+        "description": push.facts.description,
         "url": url,
         "html_url": identity.web_url,
         "svn_url": identity.web_url,
@@ -127,9 +129,10 @@ fn repository(push: &Push) -> Value {
         "topics": [],
         "custom_properties": {},
     });
-    fill(&mut body, Value::Null, "description homepage language license mirror_url");
+    body["owner"]["id"] = push.facts.owner_id.unwrap_or_default().into();
+    fill(&mut body, Value::Null, "homepage language license mirror_url");
     fill(&mut body, 0, "size forks forks_count open_issues open_issues_count stargazers_count watchers watchers_count");
-    fill(&mut body, false, "fork archived disabled is_template web_commit_signoff_required");
+    fill(&mut body, false, "archived disabled is_template web_commit_signoff_required");
     fill(&mut body, false, "has_issues has_projects has_downloads has_wiki has_pages has_discussions");
     with_links(body, &url, &REPOSITORY_LINKS)
 }

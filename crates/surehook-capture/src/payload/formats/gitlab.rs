@@ -11,6 +11,7 @@ use super::forge::{ForgeEvent, Push};
 /// GitLab lists only the newest commits of a push.
 pub(super) const COMMITS_MAX: usize = 20;
 const VISIBILITY_PRIVATE: u8 = 0;
+const VISIBILITY_PUBLIC: u8 = 20;
 
 pub(super) fn render(kind: ForgeEvent, push: &Push) -> Webhook {
     let event = &push.event;
@@ -74,12 +75,12 @@ fn commit(push: &Push, commit: &Commit) -> Value {
 fn repository(push: &Push) -> Value {
     json!({
         "name": push.owner_and_name().1,
-        "description": "",
+        "description": push.facts.description.as_deref().unwrap_or_default(),
         "homepage": push.repository.web_url,
         "url": push.ssh_url(),
         "git_http_url": push.repository.clone_url,
         "git_ssh_url": push.ssh_url(),
-        "visibility_level": VISIBILITY_PRIVATE,
+        "visibility_level": if push.is_private() { VISIBILITY_PRIVATE } else { VISIBILITY_PUBLIC },
     })
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn push(repository: Option<RepositoryIdentity>, now: Timestamp) -> Pu
         pusher: Some(person),
         ..PushEvent::default()
     };
-    Push { event, repository, recorded_at: now }
+    Push { event, repository, facts: Default::default(), recorded_at: now }
 }
 
 /// One push of each shape that a template should handle, with its description.

@@ -7,6 +7,7 @@ use surehook_core::model::cursor::HighWater;
 use surehook_git::remote::{FETCHER_EMAIL, RefValues};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::cursors;
+use surehook_store::forges::reports::audit;
 use surehook_store::repositories::Repository;
 
 use crate::capture::copies::{self, Cursors};
@@ -27,14 +28,18 @@ pub(super) enum Condition {
 pub(super) struct Recorded {
     repository: Repository,
     cursors: Cursors,
+    /// A poll has deleted these refs because of a report, or was about to.
+    reported_deletions: BTreeSet<Vec<u8>>,
 }
 
 impl Recorded {
     /// Reads the cursors, which may be newer than `repository`.
     pub(super) async fn read(database: &Database, repository: &Repository) -> Result<Self, DatabaseError> {
-        let rows = cursors::read_refs(&database.session().await?, repository.repository_id).await?;
+        let session = database.session().await?;
+        let rows = cursors::read_refs(&session, repository.repository_id).await?;
+        let reported_deletions = audit::assigned_deletions(&session, repository.repository_id).await?;
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
-        Ok(Self { repository: repository.clone(), cursors })
+        Ok(Self { repository: repository.clone(), cursors, reported_deletions })
     }
 
     pub(super) fn committed(&self) -> HighWater {
@@ -65,7 +70,11 @@ impl Recorded {
         let updates = || found.chains.values().flatten();
         let is_repeated =
             found.disappearance.is_none() && usize::try_from(lost_events).is_ok_and(|lost| updates().count() <= lost);
-        let is_fetched = is_repeated || updates().all(is_fetched);
+        let is_by_poll = |(name, chain): (&Vec<u8>, &Vec<Transition>)| {
+            let is_reported = self.reported_deletions.contains(name);
+            chain.iter().all(|update| is_fetched(update) || (is_reported && update.after.is_null()))
+        };
+        let is_fetched = is_repeated || found.chains.iter().all(is_by_poll);
         if !(is_intact && is_fetched && copies::is_current(path, self.committed())) {
             Condition::Unusable
         } else if found.chains.is_empty() && found.moved.is_empty() {

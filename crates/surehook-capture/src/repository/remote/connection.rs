@@ -14,12 +14,13 @@ use surehook_core::model::first_fetch::{FetchedRef, FirstFetch, InParent, Verdic
 use surehook_core::model::forge::ForgeError;
 use surehook_core::model::forge_identity::ForgeIdentity;
 use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
+use surehook_core::model::reports::MirrorObjects as _;
 use surehook_forge::Client;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Transaction;
-use surehook_store::forges::pushers::{self, PushedRef};
+use surehook_store::forges::reports::audit::{self, EvidenceByRef};
 use surehook_store::forges::{self, identities, members, silence};
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::Repository;
@@ -28,6 +29,7 @@ use uuid::Uuid;
 
 use super::create::baseline;
 use super::mirror::in_directory;
+use super::objects::OpenObjects;
 use super::plan::Plan;
 use super::poll::Poller;
 use crate::capture::directory;
@@ -48,6 +50,11 @@ pub(super) struct FirstCursors {
 }
 
 impl FirstCursors {
+    pub(super) fn values(&self) -> RefValues {
+        let held = self.held.iter().map(|(name, cursor)| (name.clone(), cursor.value));
+        self.cursors.iter().map(|(name, (value, _))| (name.clone(), *value)).chain(held).collect()
+    }
+
     pub(super) async fn save(
         &self,
         transaction: &Transaction<'_>,
@@ -87,7 +94,7 @@ impl Poller {
             return Ok(());
         }
         let session = self.storage.database.session().await.map_err(PollError::local)?;
-        let is_identified = pushers::has_identified_hook(&session, remote.repository.repository_id).await;
+        let is_identified = audit::has_identified_report(&session, remote.repository.repository_id).await;
         drop(session);
         if is_identified.map_err(PollError::local)? { Ok(()) } else { self.require_same_repository(remote).await }
     }
@@ -98,8 +105,8 @@ impl Poller {
         if remote.connection_id.is_none() || !plan.deletions.is_empty() {
             return Ok(false);
         }
-        let updates = Vec::from_iter(plan.updates.iter().map(|(name, value)| PushedRef::new(name, *value)));
-        pushers::are_reported(&self.storage.database.session().await?, remote.repository.repository_id, &updates).await
+        let session = self.storage.database.session().await?;
+        audit::are_identified(&session, remote.repository.repository_id, &plan.updates).await
     }
 
     /// Records the updates of `plan` as evidence of a silent webhook, unless one has triggered the poll.
@@ -162,9 +169,12 @@ impl Poller {
         let parent = parent_refs(remote, first, git, token.as_ref()).await?;
         let id = remote.repository.repository_id;
         let first = first.clone();
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        let evidence = audit::evidence(&session, &remote.repository).await.map_err(PollError::local)?;
+        drop(session);
         let now = remote.as_of;
         in_directory(path, move |path| {
-            let verdicts = judge(path, id, &first, &all, parent.as_ref(), now)?;
+            let verdicts = judge(path, id, &first, &all, parent.as_ref(), &evidence, now)?;
             let mut result = FirstCursors { cursors: Cursors::new(), held: BTreeMap::new(), next: None };
             for ((name, (value, position)), verdict) in all.into_iter().zip(verdicts) {
                 match verdict {
@@ -210,6 +220,7 @@ fn judge(
     first: &FirstFetch,
     refs: &Cursors,
     parent: Option<&RefValues>,
+    evidence: &EvidenceByRef,
     now: Timestamp,
 ) -> io::Result<Vec<Verdict>> {
     let objects = directory::open(path, id).map_err(io::Error::other)?;
@@ -226,7 +237,15 @@ fn judge(
         let date = date_of(&objects, *value).filter(|date| date.as_second() <= now.as_second() + FUTURE_MAX_S);
         fetched.push(FetchedRef { name, date, is_default_branch: default_branch == Some(name.as_slice()), in_parent });
     }
-    Ok(first.judge(&fetched))
+    let mut verdicts = first.judge(&fetched);
+    let cloned = OpenObjects::new(&objects);
+    for (verdict, name) in verdicts.iter_mut().zip(refs.keys()) {
+        let mut reports = evidence.get(name).into_iter().flat_map(|evidence| &evidence.reports);
+        if let Some(push) = reports.find(|report| report.after.is_some_and(|after| !after.is_null())) {
+            *verdict = first.judge_reported(*verdict, push.before.filter(|before| cloned.contains(*before)));
+        }
+    }
+    Ok(verdicts)
 }
 
 /// The tagger's or committer's date.

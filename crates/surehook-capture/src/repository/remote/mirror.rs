@@ -10,7 +10,7 @@ use surehook_core::model::problem::Cause;
 use surehook_core::model::remote::PollError;
 use surehook_git::command::{Git, GitError};
 use surehook_git::lock::{self, Locked};
-use surehook_git::remote::{self, RefValues, Upstream};
+use surehook_git::remote::{self, Listing, RefValues, Upstream};
 use surehook_git::{head, stale};
 use uuid::Uuid;
 
@@ -34,11 +34,13 @@ pub struct Synced {
     pub(crate) withheld: usize,
     /// Describes the refs that cannot be stored.
     pub set_aside: Option<String>,
+    /// How long some updates still wait for the forge's webhook.
+    pub(crate) report_wait: Option<Duration>,
 }
 
 /// A locked mirror. The lock excludes other fetches, maintenance, backups, renames and deletion.
 pub(super) struct Mirror {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     pub(super) hash: Kind,
     lock: OwnedFd,
 }
@@ -66,6 +68,17 @@ impl Mirror {
         listing: &RefValues,
         prune: Prune,
     ) -> Result<Synced, PollError> {
+        let Listing { refs, head } = self.download(upstream, listing.clone(), prune).await?;
+        self.apply(git, &Plan::new(&self.refs().await?, &refs, prune), head).await
+    }
+
+    /// Downloads the objects of `listing`, or of a newer one, and returns that.
+    pub(super) async fn download(
+        &self,
+        upstream: &Upstream<'_>,
+        mut listing: RefValues,
+        prune: Prune,
+    ) -> Result<Listing, PollError> {
         if let Some(other) = listing.values().find(|id| id.kind() != self.hash) {
             let theirs = other.kind();
             let ours = self.hash;
@@ -73,22 +86,32 @@ impl Mirror {
                 "the remote uses {theirs} and the mirror {ours}; delete the mirror and follow the remote again"
             )));
         }
-        let current = read_refs(&self.path, self.hash).await?;
-        let mut plan = Plan::new(&current, listing, prune);
+        let current = self.refs().await?;
+        let mut plan = Plan::new(&current, &listing, prune);
         let mut retries = 0;
         while let Err(error) = upstream.download(&self.path, &plan.updates).await {
             if error.is_rate_limited {
                 return Err(error);
             }
             // A server may refuse a commit whose ref has moved since the listing.
-            let newer = Plan::new(&current, &upstream.list_refs().await?, prune);
+            listing = upstream.list_refs().await?;
+            let newer = Plan::new(&current, &listing, prune);
             if newer == plan || retries == DOWNLOAD_RETRIES {
                 return Err(error);
             }
             plan = newer;
             retries += 1;
         }
-        self.apply(git, &plan, upstream.head(&self.path).await?).await
+        Ok(Listing { refs: listing, head: upstream.head(&self.path).await? })
+    }
+
+    pub(super) async fn refs(&self) -> Result<RefValues, PollError> {
+        read_refs(&self.path, self.hash).await
+    }
+
+    pub(super) async fn set_head(&self, default_branch: Option<Vec<u8>>) -> Result<(), PollError> {
+        let Some(target) = default_branch else { return Ok(()) };
+        in_directory(&self.path, move |path| head::follow(path, &target)).await.map(drop)
     }
 
     /// Applies a plan whose objects have been downloaded.
@@ -99,9 +122,7 @@ impl Mirror {
         default_branch: Option<Vec<u8>>,
     ) -> Result<Synced, PollError> {
         // HEAD comes first, because a scan may capture the refs at any moment and events name the default branch.
-        if let Some(target) = default_branch {
-            in_directory(&self.path, move |path| head::follow(path, &target)).await?;
-        }
+        self.set_head(default_branch).await?;
         // Git cannot replace `a` with `a/b` in one transaction.
         remote::update_refs(git, &self.path, &plan.deletions, &self.lock).await.map_err(git_failed)?;
         let rejected = self.update(git, plan.updates.clone()).await.map_err(git_failed)?;
@@ -109,7 +130,13 @@ impl Mirror {
         let deleted = plan.deletions.len();
         let mut set_aside = plan.set_aside.clone();
         set_aside.extend(rejected);
-        Ok(Synced { updated, deleted, withheld: plan.withheld, set_aside: plan::describe(&set_aside) })
+        Ok(Synced {
+            updated,
+            deleted,
+            withheld: plan.withheld,
+            set_aside: plan::describe(&set_aside),
+            report_wait: None,
+        })
     }
 
     /// Sets refs in one transaction. If Git rejects it, halves it until the refs at fault are found, and returns those.

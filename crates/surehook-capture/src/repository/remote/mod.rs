@@ -6,9 +6,11 @@ mod condition;
 mod connection;
 mod create;
 mod mirror;
+mod objects;
 mod plan;
 mod poll;
 mod rebuild;
+mod replay;
 
 pub use self::create::{FollowError, NewMirror};
 pub use self::mirror::Synced;

@@ -1,7 +1,8 @@
 //! Decides which ref changes make a mirror match its upstream. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use surehook_core::model::reports::ReplayStep;
 use surehook_git::remote::{RefValues, is_mirrored};
 use surehook_store::cursors::REF_NAME_BYTES_MAX;
 use surehook_store::forges::silence::HookTopic;
@@ -60,6 +61,12 @@ impl Plan {
         Self { updates, deletions, withheld: withheld.len(), set_aside }
     }
 
+    /// Sets exactly these values. A null id deletes.
+    pub(super) fn setting(values: RefValues) -> Self {
+        let (deletions, updates) = values.into_iter().partition(|(_, value)| value.is_null());
+        Self { updates, deletions, withheld: 0, set_aside: SetAside::new() }
+    }
+
     /// The refs of `mirror` after these changes.
     pub(super) fn apply(&self, mirror: &RefValues) -> RefValues {
         let kept = mirror.iter().filter(|(name, _)| !self.deletions.contains_key(*name));
@@ -81,6 +88,27 @@ impl Plan {
     pub(super) fn is_empty(&self) -> bool {
         self.updates.is_empty() && self.deletions.is_empty()
     }
+}
+
+/// Groups steps into captures. A capture has its own order, and holds many deletions, so most steps are alone.
+/// Unless `keeps_order` is set, adjacent updates of different refs are captured like one push.
+pub(super) fn rounds(steps: &[ReplayStep], keeps_order: bool) -> Vec<Vec<&ReplayStep>> {
+    let mut rounds: Vec<Vec<&ReplayStep>> = Vec::new();
+    let mut names = BTreeSet::new();
+    for step in steps {
+        let can_share = |step: &ReplayStep| !keeps_order && !step.after.is_null();
+        match rounds.last_mut() {
+            Some(round) if can_share(round[0]) && can_share(step) && !names.contains(&step.ref_name) => {
+                round.push(step)
+            }
+            _ => {
+                names.clear();
+                rounds.push(vec![step]);
+            }
+        }
+        names.insert(&step.ref_name);
+    }
+    rounds
 }
 
 /// Summarizes the refs that are set aside, if there are any.

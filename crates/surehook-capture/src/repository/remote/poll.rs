@@ -1,6 +1,5 @@
 //! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +22,7 @@ use uuid::Uuid;
 use super::condition::{Condition, Recorded};
 use super::mirror::{Mirror, Synced, in_directory, read_refs};
 use super::plan::{self, Plan, Prune};
+use super::replay::Replay;
 use crate::capture::capturer::Capturer;
 use crate::capture::directory;
 use crate::repository::hosted::Storage;
@@ -35,6 +35,8 @@ pub enum PollMode {
     Check,
     /// Expects a change, and always updates the default branch.
     Fetch,
+    /// Also waits for no webhook of the forge, as a command must.
+    Immediate,
     /// Also applies deletions that need confirmation.
     Prune,
 }
@@ -43,8 +45,8 @@ impl PollMode {
     pub(super) fn prune(self, remote: &Remote) -> Prune {
         match self {
             Self::Prune => Prune::Always,
-            Self::Check | Self::Fetch if remote.deletions_held => Prune::Never,
-            Self::Check | Self::Fetch => Prune::IfFew,
+            Self::Check | Self::Fetch | Self::Immediate if remote.deletions_held => Prune::Never,
+            Self::Check | Self::Fetch | Self::Immediate => Prune::IfFew,
         }
     }
 }
@@ -108,7 +110,8 @@ impl Poller {
                 code: None,
             }),
         });
-        polls::record(database, storage_id, remote, outcome.as_ref().err(), self.alert_after).await?;
+        let report_wait = outcome.as_ref().map(|synced| synced.report_wait);
+        polls::record(database, storage_id, remote, report_wait, self.alert_after).await?;
         Ok(outcome)
     }
 
@@ -165,12 +168,10 @@ impl Poller {
         if !is_here {
             return self.rebuild(remote, git, upstream, mode).await;
         }
-        if mode == PollMode::Check && self.is_captured(remote).await? {
-            let plan = self.compare(remote, &upstream.list_refs().await?, mode.prune(remote)).await?;
-            if plan.is_empty() {
-                let set_aside = plan::describe(&plan.set_aside);
-                return Ok(Synced { withheld: plan.withheld, set_aside, ..Synced::default() });
-            }
+        if mode == PollMode::Check
+            && let Some(synced) = self.check(remote, upstream).await?
+        {
+            return Ok(synced);
         }
         self.preemption.ask(id);
         let mirror = Mirror::lock(&path, id).await?;
@@ -178,6 +179,19 @@ impl Poller {
             Some(synced) => Ok(synced),
             None => self.rebuild(remote, git, upstream, mode).await,
         }
+    }
+
+    /// Compares the refs without a lock or a download. Returns `None` if a fetch is needed.
+    async fn check(&self, remote: &Remote, upstream: &Upstream<'_>) -> Result<Option<Synced>, PollError> {
+        let reporter = self.reporter(remote).await?;
+        if reporter.is_some_and(|reporter| reporter.has_evidence) || !self.is_captured(remote).await? {
+            return Ok(None);
+        }
+        // Reports may yet explain any number of deletions.
+        let prune = if reporter.is_some() { Prune::Always } else { PollMode::Check.prune(remote) };
+        let plan = self.compare(remote, &upstream.list_refs().await?, prune).await?;
+        let set_aside = plan::describe(&plan.set_aside);
+        Ok(plan.is_empty().then(|| Synced { withheld: plan.withheld, set_aside, ..Synced::default() }))
     }
 
     /// A connection registers a repository before its object format is known.
@@ -221,21 +235,35 @@ impl Poller {
             None
         };
         let listed = match &downloaded {
-            Some(listing) => Cow::Borrowed(&listing.refs),
-            None => Cow::Owned(upstream.list_refs().await?),
+            Some(listing) => listing.refs.clone(),
+            None => upstream.list_refs().await?,
         };
-        let prune = mode.prune(&current);
-        let plan = self.compare(remote, &listed, prune).await?;
+        let reporter = self.reporter(remote).await?;
+        // A replay judges only the deletions that remain without a report.
+        let prune = if reporter.is_some() { Prune::Always } else { mode.prune(&current) };
+        let mut plan = self.compare(remote, &listed, prune).await?;
         if !plan.is_empty() && !self.is_reported(remote, &plan).await.map_err(PollError::local)? {
             self.require_same_repository(remote).await?;
         }
-        let synced = match &downloaded {
-            Some(listing) => mirror.apply(git, &plan, listing.head.clone()).await,
-            None => mirror.sync(git, upstream, &listed, prune).await,
+        let apply = async {
+            let listing = match downloaded {
+                Some(listing) => listing,
+                None => mirror.download(upstream, listed, prune).await?,
+            };
+            let Some(reporter) = reporter else {
+                let synced =
+                    mirror.apply(git, &Plan::new(&mirror.refs().await?, &listing.refs, prune), listing.head).await?;
+                return self.capture(id, mode).await.map(|()| synced);
+            };
+            let replay = Replay { poller: self, remote: &current, reporter, mirror, git, mode };
+            let (synced, known) = replay.run(upstream, listing).await?;
+            // These were reported, or an earlier poll has counted them.
+            plan.updates.retain(|name, _| !known.contains(name));
+            Ok(synced)
         };
-        match synced {
+        let applied: Result<Synced, PollError> = Box::pin(apply).await;
+        match applied {
             Ok(synced) => {
-                self.capture(id, mode).await?;
                 self.note_unreported(remote, &plan).await?;
                 Ok(Some(synced))
             }
@@ -247,7 +275,7 @@ impl Poller {
     pub(super) async fn capture(&self, id: Uuid, mode: PollMode) -> Result<(), PollError> {
         let captured = match mode {
             PollMode::Prune => self.capturer.confirm_held(id).await,
-            PollMode::Check | PollMode::Fetch => self.capturer.capture_push(id).await,
+            PollMode::Check | PollMode::Fetch | PollMode::Immediate => self.capturer.capture_push(id).await,
         };
         captured.map(drop).map_err(PollError::local)
     }
@@ -263,7 +291,7 @@ impl Poller {
     }
 
     /// Compares the mirror with a listing. A hold is saved at once, because the rest of the poll may fail.
-    async fn compare(&self, remote: &Remote, listed: &RefValues, prune: Prune) -> Result<Plan, PollError> {
+    pub(super) async fn compare(&self, remote: &Remote, listed: &RefValues, prune: Prune) -> Result<Plan, PollError> {
         let repository = &remote.repository;
         let storage = &self.storage;
         let mirrored = read_refs(&repository.git_dir(&storage.root), repository.hash_kind()).await?;

@@ -1,11 +1,11 @@
 //! Replaces a mirror with a new clone, which also moves it to this storage, and erases mirrors that have moved away.
 //!
 //! The clone has no reflogs, so capture finds one update for each ref that differs from its cursor.
+//! If a forge reports updates, the clone is first set back to the cursors, and then follows those reports.
 
-use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use surehook_core::files::if_exists;
 use surehook_core::model::remote::PollError;
@@ -13,7 +13,7 @@ use surehook_git::command::Git;
 use surehook_git::hosted::{GoneRepository, NewRepository};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::hand_over;
-use surehook_git::remote::{RefValues, Upstream};
+use surehook_git::remote::{Listing, RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_store::remotes::{self, Remote, polls};
 use surehook_store::repositories::{Repository, RepositoryState};
@@ -22,16 +22,16 @@ use uuid::Uuid;
 
 use super::condition::{Condition, Recorded};
 use super::connection::FirstCursors;
-use super::mirror::{Mirror, Synced, in_directory, read_refs};
+use super::mirror::{Mirror, Synced, in_directory};
+use super::objects;
 use super::plan::{self, Plan, Prune};
 use super::poll::{PollMode, Poller};
+use super::replay::Replay;
 use crate::capture::directory;
 use crate::repository::hosted::{HostingError, Storage};
 
 /// How often a clone catches up with events that another process records meanwhile.
 const ROUNDS_MAX: usize = 3;
-/// The most former values of refs that are requested one by one.
-const FORMER_VALUES_MAX: usize = 20;
 
 impl Poller {
     /// Clones the remote, and captures how it differs from the cursors. Nothing changes until the clone is complete.
@@ -67,7 +67,7 @@ impl Poller {
         let id = remote.repository.repository_id;
         let path = staged.path();
         let database = &self.storage.database;
-        let mirror = Mirror::lock(path, id).await?;
+        let mut mirror = Mirror::lock(path, id).await?;
         for _ in 0..ROUNDS_MAX {
             // Read before the listing, so that an unchanged sequence proves that no event is newer than the listing.
             let current = self.require_unchanged(remote).await?;
@@ -85,7 +85,7 @@ impl Poller {
             if listed.withheld == 0 {
                 set_aside = mirror.sync(git, upstream, &wanted, Prune::Always).await?.set_aside;
                 // The download may have used a newer listing.
-                plan = Plan::new(&known, &read_refs(path, mirror.hash).await?, prune);
+                plan = Plan::new(&known, &mirror.refs().await?, prune);
             }
             let withheld = listed.withheld.max(plan.withheld);
             if withheld > 0 {
@@ -93,34 +93,67 @@ impl Poller {
                 return Ok(Synced { withheld, set_aside: current.set_aside, ..Synced::default() });
             }
             download_former_values(upstream, path, id, &known, &plan).await?;
-            let old = current.repository.git_dir(&self.storage.root);
-            let mut mark = recorded.committed();
-            in_directory(path, move |path| {
-                if recorded.is_current(&old) {
-                    // A higher mark reveals a restored database.
-                    mark = directory::read_high_water(&old).unwrap_or(mark);
-                }
-                if_exists(std::fs::remove_dir_all(path.join("logs")))?;
-                directory::write_high_water(path, mark)?;
-                hand_over(&path.join(directory::HIGH_WATER_FILE))?;
-                Ok(rustix::fs::syncfs(std::fs::File::open(path)?)?)
-            })
-            .await?;
+            let destination = current.repository.git_dir(&self.storage.root);
+            write_mark(path, recorded, destination.clone()).await?;
             let first = match &current.first_fetch {
                 Some(first) => Some(self.first_cursors(&current, first, git, path).await?),
                 None => None,
             };
-            if self.storage.install_mirror(&current, staged, first.as_ref()).await.map_err(PollError::local)? {
-                if first.is_none() {
-                    tracing::info!(repository = remote.repository.name, "cloned the mirror again");
-                }
-                self.capture(id, mode).await?;
-                let set_aside = plan::describe(&listed.set_aside).or(set_aside);
-                return Ok(Synced { updated: plan.updates.len(), deleted: plan.deletions.len(), withheld, set_aside });
+            let cloned = mirror.refs().await?;
+            let reporter = self.reporter(remote).await?.filter(|_| !cloned.is_empty());
+            if reporter.is_some() {
+                rewind(&mirror, git, id, first.as_ref().map_or(known, FirstCursors::values)).await?;
             }
+            if !self.storage.install_mirror(&current, staged, first.as_ref()).await.map_err(PollError::local)? {
+                continue;
+            }
+            if first.is_none() {
+                tracing::info!(repository = remote.repository.name, "cloned the mirror again");
+            }
+            self.capture(id, mode).await?;
+            let mut synced = Synced::default();
+            if let Some(reporter) = reporter {
+                mirror.path = destination;
+                let replay = Replay { poller: self, remote: &current, reporter, mirror: &mirror, git, mode };
+                (synced, _) = Box::pin(replay.run(upstream, Listing { refs: cloned, head: None })).await?;
+            }
+            let set_aside = plan::describe(&listed.set_aside).or(set_aside);
+            return Ok(Synced { updated: plan.updates.len(), deleted: plan.deletions.len(), set_aside, ..synced });
         }
         Err(PollError::unreachable("another process kept changing the repository while it was cloned"))
     }
+}
+
+/// Gives the clone in `path` the high-water mark of the database, or that of the mirror in `old`.
+async fn write_mark(path: &Path, recorded: Recorded, old: PathBuf) -> Result<(), PollError> {
+    in_directory(path, move |path| {
+        let mut mark = recorded.committed();
+        if recorded.is_current(&old) {
+            // A higher mark reveals a restored database.
+            mark = directory::read_high_water(&old).unwrap_or(mark);
+        }
+        directory::write_high_water(path, mark)?;
+        hand_over(&path.join(directory::HIGH_WATER_FILE))?;
+        remove_reflogs_and_sync(path)
+    })
+    .await
+}
+
+/// Sets the refs of a clone to the values of their cursors, as far as it has those objects.
+async fn rewind(mirror: &Mirror, git: &Git, id: Uuid, cursors: RefValues) -> Result<(), PollError> {
+    let mut plan = Plan::new(&mirror.refs().await?, &cursors, Prune::Always);
+    let missing = objects::missing(&mirror.path, id, plan.updates.values().copied().collect()).await?;
+    plan.updates.retain(|_, value| !missing.contains(value));
+    if plan.is_empty() {
+        return Ok(());
+    }
+    mirror.apply(git, &plan, None).await?;
+    in_directory(&mirror.path, remove_reflogs_and_sync).await
+}
+
+fn remove_reflogs_and_sync(path: &Path) -> std::io::Result<()> {
+    if_exists(std::fs::remove_dir_all(path.join("logs")))?;
+    Ok(rustix::fs::syncfs(std::fs::File::open(path)?)?)
 }
 
 fn is_in_use(mirror: &Path) -> bool {
@@ -136,18 +169,8 @@ async fn download_former_values(
     plan: &Plan,
 ) -> Result<(), PollError> {
     let changed = plan.updates.keys().chain(plan.deletions.keys());
-    let mut former: RefValues = changed.filter_map(|name| Some((name.clone(), *known.get(name)?))).collect();
-    let missing = in_directory(path, move |path| {
-        let objects = directory::open(path, id).map_err(std::io::Error::other)?;
-        let mut seen = BTreeSet::new();
-        former.retain(|_, value| seen.insert(*value) && !objects.has_object(*value));
-        Ok(former)
-    });
-    for value in missing.await?.into_iter().take(FORMER_VALUES_MAX) {
-        if upstream.download(path, &RefValues::from([value])).await.is_err_and(|error| error.is_rate_limited) {
-            break;
-        }
-    }
+    let former = changed.filter_map(|name| known.get(name).copied()).collect();
+    objects::request(upstream, path, &objects::missing(path, id, former).await?).await;
     Ok(())
 }
 

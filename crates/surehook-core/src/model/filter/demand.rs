@@ -28,6 +28,8 @@ pub struct BuildRules {
 #[derive(Clone, Copy, Debug)]
 pub enum DeliveredChange<'a> {
     Push(&'a PushEvent),
+    /// A push in the forge's own body, which lists only these commits.
+    ListedPush(&'a PushEvent, &'a [String]),
     PullRequest(&'a PullRequestFacts),
     /// Its event was not read, or has expired. Only the scopes apply.
     Unknown,
@@ -68,7 +70,8 @@ impl BuildRules {
     pub fn demand(&self, change: DeliveredChange<'_>) -> Demand {
         let checked = match change {
             _ if !self.is_in_scope => Err(Ending::OutOfScope),
-            DeliveredChange::Push(push) => self.check_push(push),
+            DeliveredChange::Push(push) => self.check_push(push, None),
+            DeliveredChange::ListedPush(push, listed) => self.check_push(push, Some(listed)),
             DeliveredChange::PullRequest(pull) => self.check_pull_request(pull).map(|()| None),
             DeliveredChange::Unknown => Ok(None),
         };
@@ -79,7 +82,7 @@ impl BuildRules {
     }
 
     /// Returns the last commit that passes the filter, unless that is the head.
-    fn check_push(&self, push: &PushEvent) -> Result<Option<String>, Ending> {
+    fn check_push(&self, push: &PushEvent, listed: Option<&[String]>) -> Result<Option<String>, Ending> {
         let filter = &self.filter;
         if filter.skip_ci && is_skip_requested(push) {
             return Err(Ending::SkipRequested);
@@ -89,11 +92,17 @@ impl BuildRules {
             return Err(Ending::Filtered);
         }
         let is_head = |commit: &Commit| push.head_commit.as_ref().is_some_and(|head| head.id == commit.id);
-        match push.commits.iter().rev().find(|commit| self.passes_alone(commit)) {
+        if listed.is_some_and(<[String]>::is_empty) && !push.commits.is_empty() {
+            return Err(Ending::NoNewCommits);
+        }
+        let is_sent = |commit: &&Commit| listed.is_none_or(|listed| listed.contains(&commit.id));
+        let sent = Vec::from_iter(push.commits.iter().filter(is_sent));
+        let are_all_known = push.lists_all_files() || listed.is_some_and(|listed| listed.len() == sent.len());
+        match sent.into_iter().rev().find(|commit| self.passes_alone(commit)) {
             Some(commit) if is_head(commit) => Ok(None),
             Some(commit) => Ok(Some(commit.id.clone())),
             // A tag lists no commits.
-            None if push.commits.is_empty() || !push.lists_all_files() => Ok(None),
+            None if push.commits.is_empty() || !are_all_known => Ok(None),
             // Such as an amended documentation commit, which is sent because the push was forced.
             None => Err(Ending::Filtered),
         }

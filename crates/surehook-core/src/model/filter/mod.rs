@@ -2,11 +2,13 @@
 
 mod advice;
 mod demand;
+mod markers;
 mod pattern;
 mod push;
 mod refs;
 
 pub use demand::{BuildRules, DeliveredChange, Demand, PullRequestFacts, has_skip_marker};
+pub use markers::disable_misleading_skip_markers;
 pub use pattern::Pattern;
 pub use push::PushFilter;
 pub use refs::{REVIEW_PREFIXES, RefFilter, is_review_ref};

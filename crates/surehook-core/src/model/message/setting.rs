@@ -94,6 +94,7 @@ settings! {
     AppKey: "--app-key-file", None;
     Excludes: "--exclude", None;
     CloneUrlFrom: "--clone-url-from", None;
+    PushBodyFrom: "--push-body-from", None;
 
     // Repositories.
     ObjectFormat: "--object-format", None;

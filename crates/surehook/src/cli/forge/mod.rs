@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
 use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, RemoveForge, SyncForge, UpdateForge};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind};
+use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, PushBodyFrom};
 
 use self::fetches::WaitArgs;
 pub(super) use self::fetches::wait_for_fetches;
@@ -140,6 +140,9 @@ struct SettingsArgs {
     /// The clone URL in payloads: forge for the one that it lists, connection for the one at --url [default: forge]
     #[arg(long, value_name = "SOURCE", value_parser = parse_clone_url_from)]
     clone_url_from: Option<CloneUrlFrom>,
+    /// The body of a push in the forge's format: forge for that of its webhook, mirror to render it [default: forge]
+    #[arg(long, value_name = "SOURCE", value_parser = parse_push_body_from)]
+    push_body_from: Option<PushBodyFrom>,
 }
 
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
@@ -154,6 +157,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 allow_private,
                 ca_certificates,
                 clone_url_from,
+                push_body_from,
                 ..
             } = settings.read(token_file).await?;
             let excludes = excludes.unwrap_or_default();
@@ -170,6 +174,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 allow_private,
                 ca_certificates,
                 clone_url_from,
+                push_body_from,
                 paused: false,
             };
             wait.wait_and_print(client, client.add_forge(request).await?, out, text::added).await
@@ -209,6 +214,7 @@ impl SettingsArgs {
             allow_private: self.allow_private,
             ca_certificates: read_file(self.ca_file).await?,
             clone_url_from: self.clone_url_from,
+            push_body_from: self.push_body_from,
             ..UpdateForge::default()
         })
     }
@@ -235,6 +241,10 @@ fn parse_interval(text: &str) -> Result<i32, String> {
 
 fn parse_kind(text: &str) -> Result<ForgeKind, &'static str> {
     text.parse().map_err(|_| "expected github, gitea or gitlab")
+}
+
+fn parse_push_body_from(text: &str) -> Result<PushBodyFrom, &'static str> {
+    text.parse().map_err(|_| "expected forge or mirror")
 }
 
 fn parse_clone_url_from(text: &str) -> Result<CloneUrlFrom, &'static str> {

@@ -138,3 +138,18 @@ fn scopes_apply_to_every_change_and_the_choice_of_pull_requests_to_no_push() {
         assert_eq!(changes.map(|change| rules.demand(change)), expected, "{rules:?}");
     }
 }
+
+#[test]
+fn only_the_commits_that_the_forge_lists_need_a_build() {
+    let push = push(&["src/a", "docs/a", "docs/b"], &json!({ "commits_truncated": true }));
+    for (filter, listed, expected) in [
+        (json!({}), &["3"][..], HEAD),
+        (json!({}), &[], Demand::NoBuild(Ending::NoNewCommits)),
+        (json!({ "paths": ["src/**"] }), &["3", "2", "1"], head_or("1")),
+        (json!({ "paths": ["src/**"] }), &["3", "2"], Demand::NoBuild(Filtered)),
+        (json!({ "paths": ["src/**"] }), &["3", "unknown"], HEAD),
+    ] {
+        let listed = Vec::from_iter(listed.iter().map(ToString::to_string));
+        assert_eq!(rules(&filter).demand(DeliveredChange::ListedPush(&push, &listed)), expected, "{listed:?}");
+    }
+}
