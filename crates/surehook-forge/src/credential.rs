@@ -50,6 +50,14 @@ impl Credential {
         }
     }
 
+    /// Its name in messages: `token` or `app`.
+    pub fn noun(&self) -> &'static str {
+        match self {
+            Self::Token(_) => "token",
+            Self::App(_) => "app",
+        }
+    }
+
     /// The token or the private key.
     pub fn secret(&self) -> &SecretString {
         match self {
@@ -80,7 +88,9 @@ impl AppKey {
     pub(super) fn jwt(&self, now: Timestamp) -> Result<SecretString, &'static str> {
         // It fails only if the provider is installed already.
         let _ = RING.install_default();
-        let der = PrivateKeyDer::from_pem_slice(self.pem.expose_secret().as_bytes())
+        // A key from an environment variable or from JSON often has escaped line breaks.
+        let pem = SecretString::from(self.pem.expose_secret().replace("\\r", "").replace("\\n", "\n"));
+        let der = PrivateKeyDer::from_pem_slice(pem.expose_secret().as_bytes())
             .map_err(|_| "expected the whole .pem file that GitHub generated, with its line breaks")?;
         let claims = json!({
             "iss": self.app_id, "iat": (now - JWT_AGE).as_second(), "exp": (now + JWT_VALIDITY).as_second(),

@@ -8,7 +8,7 @@ use surehook_core::model::build::pull_request::PullRequestEvent;
 use surehook_core::model::comparison::PullAction;
 use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
 
-use crate::api::Paging;
+use crate::api::{Paging, VersionHeader};
 use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use crate::pull_requests::MissedChange;
 use crate::{Client, Profile, gitea, github, gitlab};
@@ -40,6 +40,11 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
     /// `None` if it is not a report of a build.
     fn status(&self, fields: &Value) -> Option<ForgeStatus>;
+
+    /// `None` if the routes contain the version of the API.
+    fn version_header(&self) -> Option<VersionHeader> {
+        None
+    }
 
     /// Whether the forge only lists it until it is erased.
     fn is_deleted(&self, _fields: &Value) -> bool {

@@ -39,6 +39,7 @@ use uuid::Uuid;
 use self::api::Api;
 pub use self::credential::{AppKey, Credential};
 use self::dialect::Dialect;
+pub use self::github::app_setup::{AppNeeds, AppSetup, ReceivedHooks};
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
 pub use self::profile::{HookProfile, Profile};
@@ -100,6 +101,11 @@ impl Client {
         SHARED.lock().retain(|id, _| connection_ids.contains(id));
     }
 
+    /// See [`Credential::noun`].
+    pub fn credential_noun(&self) -> &'static str {
+        self.api.credential.noun()
+    }
+
     /// The present by the forge's clock, from its last response. It is up to a second behind.
     pub fn clock(&self) -> Option<Timestamp> {
         self.api.clock()
@@ -123,7 +129,8 @@ impl Client {
         let mut listed = listed.map_err(|error| match error {
             ForgeError::NotFound(cause) => {
                 let url = api_url(&self.settings);
-                let text = format!("the token can see no organization, group or user named {org} at {url}");
+                let credential = self.credential_noun();
+                let text = format!("the {credential} can see no organization, group or user named {org} at {url}");
                 ForgeError::NotFound(Message::from(text).then(Part::Evidence(cause.to_string())))
             }
             error => error,

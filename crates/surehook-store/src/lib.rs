@@ -129,6 +129,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "20270103_site_headers",
     "m0116_alert_upgrades",
     "m0117_forge_reports",
+    "m0118_app_setup",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

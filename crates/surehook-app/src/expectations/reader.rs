@@ -77,7 +77,11 @@ impl<'a> Reader<'a> {
                 match self.client.repository(source.upstream_id).await? {
                     Some(now) if now.full_name != source.name => self.fetch(source, &now.full_name, sha).await,
                     Some(_) => Err(error),
-                    None => Err(ForgeError::Rejected(format!("the token cannot see {} ({error})", source.name).into())),
+                    None => {
+                        let text =
+                            format!("the {} cannot see {} ({error})", self.client.credential_noun(), source.name);
+                        Err(ForgeError::Rejected(text.into()))
+                    }
                 }
             }
             found => found,

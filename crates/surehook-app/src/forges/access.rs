@@ -29,14 +29,12 @@ pub(super) fn visibility_warning(
     credential: &Credential,
     listed: &[ForgeRepository],
 ) -> Option<Warning> {
-    if listed.iter().any(|found| found.is_private) {
+    // An app's installation states which repositories it has.
+    if credential.app_id().is_some() || listed.iter().any(|found| found.is_private) {
         return None;
     }
-    let (subject, advice) = match credential {
-        Credential::Token(_) => ("token", Profile::of(settings.kind).visibility_advice),
-        Credential::App(_) => ("app", "install it on all repositories"),
-    };
-    Some(format!("the {subject} sees no private repository of {}; if there are any, {advice}", settings.org).into())
+    let advice = Profile::of(settings.kind).visibility_advice;
+    Some(format!("the token sees no private repository of {}; if there are any, {advice}", settings.org).into())
 }
 
 /// Records when the token expires. A failed request leaves the earlier value, and the next listing repeats it.

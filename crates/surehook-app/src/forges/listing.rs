@@ -15,11 +15,13 @@ use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::reconcile::{ReconcileError, Reconciler};
-use super::{Coverage, listing_error};
+use super::{Coverage, app_setup, listing_error};
 use crate::{App, AppError};
 
 const CLAIM_WAIT_MAX: Duration = Duration::from_secs(120);
 const CLAIM_RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Reading an app's settings uses the rate limit that the renewal of its token needs, so frequent listings skip it.
+const APP_SETUP_AGE_MAX: Duration = Duration::from_secs(30);
 /// A forge reports its time in whole seconds, so a smaller difference between the clocks is not measurable.
 pub(super) const CLOCK_ERROR: SignedDuration = SignedDuration::from_secs(3);
 
@@ -60,7 +62,7 @@ pub(super) async fn run_now(app: &App, id: Uuid, prune: bool) -> Result<(), AppE
         let claimed = listings::claim(&app.database.session().await?, Some(id)).await?;
         if let Some(claim) = claimed {
             // Only the server knows the configured threshold, and applies it at its next listing.
-            return run(app, &claim, prune, Duration::MAX).await;
+            return run_claimed(app, &claim, prune, Duration::MAX, Duration::ZERO).await;
         }
         sleep(CLAIM_RETRY_AFTER).await;
     }
@@ -69,6 +71,16 @@ pub(super) async fn run_now(app: &App, id: Uuid, prune: bool) -> Result<(), AppE
 
 /// Lists a claimed connection and ends the claim. A failure gets an alert once it has lasted for `alert_after`.
 pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -> Result<(), AppError> {
+    run_claimed(app, claim, prune, alert_after, APP_SETUP_AGE_MAX).await
+}
+
+async fn run_claimed(
+    app: &App,
+    claim: &Claim,
+    prune: bool,
+    alert_after: Duration,
+    setup_age_max: Duration,
+) -> Result<(), AppError> {
     let forge = &claim.forge;
     let database = &app.database;
     let renew = async {
@@ -81,7 +93,7 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
     };
     let outcome = tokio::select! {
         // A listing has its own limits, and the claim allows only one for each connection.
-        outcome = admission::exempt(list(app, forge, prune)) => outcome,
+        outcome = admission::exempt(list(app, forge, prune, setup_age_max)) => outcome,
         lost = renew => {
             lost?;
             return Err(AppError::conflict("The connection was removed, or another process has taken over its listing."));
@@ -107,7 +119,7 @@ pub async fn run(app: &App, claim: &Claim, prune: bool, alert_after: Duration) -
     Err(reported)
 }
 
-async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, ReconcileError> {
+async fn list(app: &App, forge: &Forge, prune: bool, setup_age_max: Duration) -> Result<Listed, ReconcileError> {
     Coverage::check(&forge.settings)?;
     let client = forge.client(&app.database).await??;
     let listing = Listing::read(&client, forge.as_of).await;
@@ -115,5 +127,6 @@ async fn list(app: &App, forge: &Forge, prune: bool) -> Result<Listed, Reconcile
     let is_rejected = listing.as_ref().is_err_and(|error| error.cause() == Cause::CredentialsRejected);
     budgets::set_token_rejected(&app.database.session().await?, forge.connection_id, is_rejected).await?;
     let listing = listing?;
+    Box::pin(app_setup::record(app, forge, &client, setup_age_max)).await?;
     Reconciler::new(app, forge, client).await?.run(listing, prune).await
 }

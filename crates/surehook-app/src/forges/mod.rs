@@ -3,6 +3,7 @@
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
 mod access;
+mod app_setup;
 mod budget;
 pub mod comparison;
 mod coverage;
@@ -317,6 +318,7 @@ async fn saved(
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
         warnings.extend(expiry_notice(forge.token_expires_at, forge.as_of).map(Warning::from));
     }
+    warnings.extend(forge.app_problems.iter().cloned().map(Warning::from));
     warnings.extend(forge.budget.warning(forge.kind));
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
     Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
@@ -370,7 +372,7 @@ fn listing_error(error: &ForgeError, kind: ForgeKind) -> AppError {
         }
         ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
             let guide = format!(" See {}.", surehook_core::manual::page("docs/guides/forges.md"));
-            let checks = "Check the kind, the URL, the organization and the token's permissions.";
+            let checks = "Check the kind, the URL, the organization and the permissions.";
             AppError::invalid(message).hint(message![checks, Message::command_line_only(guide)])
         }
         ForgeError::RateLimited(_) => AppError::unavailable(message).hint("Try again then."),

@@ -25,7 +25,7 @@ const FAILED_REQUESTS_PER_RUN_MAX: usize = 5;
 
 #[derive(Debug, thiserror::Error)]
 enum Failure {
-    #[error("the token or app cannot manage the connection's webhook ({0})")]
+    #[error("the connection cannot manage its webhook ({0})")]
     Forbidden(ForgeError),
     #[error("the organization has no webhook with the connection's hook URL")]
     NoHook,

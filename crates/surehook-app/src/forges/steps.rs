@@ -59,7 +59,9 @@ impl HookSetup<'_> {
     /// The values to enter besides the URL and the secret, each as `LABEL: VALUE`.
     pub fn other_fields(&self) -> &'static [&'static str] {
         if self.is_for_app {
-            &["Events: Push, Pull request, Repository, Status and Check run"]
+            &[
+                "Events: Push, Create, Delete, Pull request and Repository; for build deadlines, also Status and Check run",
+            ]
         } else {
             Profile::of(self.kind).hooks.form_fields
         }

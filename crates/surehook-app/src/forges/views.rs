@@ -13,8 +13,8 @@ use surehook_store::forges::{Forge, Unfollowed, credentials, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::Coverage;
 use super::budget::ForgeBudget;
+use super::{Coverage, app_setup};
 use crate::OpenEnum;
 use crate::remotes::hook::HOOK_PATH;
 
@@ -33,6 +33,7 @@ pub enum ForgeHealth {
     Incomplete,
     HooksRejected,
     HooksSilent,
+    Misconfigured,
 }
 
 /// A forge connection and the state of its repositories.
@@ -48,7 +49,11 @@ pub struct ForgeView {
     /// The GitHub App that it authenticates as. Null if it has a token.
     #[serde(default)]
     pub app_id: Option<i64>,
-    /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected` or `hooks_silent`.
+    /// What the app's installation or webhook lacked at the last listing, each with its remedy.
+    #[serde(default)]
+    pub app_problems: Vec<String>,
+    /// `healthy`, `paused`, `rejected`, `unreachable`, `overdue`, `incomplete`, `hooks_rejected`, `hooks_silent` or
+    /// `misconfigured`.
     #[schema(value_type = String)]
     pub status: OpenEnum<ForgeHealth>,
     /// The shortest time between regular polls of each repository. `budget.sweep_s` is the actual one.
@@ -150,16 +155,26 @@ impl ForgeView {
         let mut invisible = access::invisible(client, forge.connection_id).await?;
         let coverage = Coverage::of(&forge.settings);
         invisible.retain(|repository| coverage.includes(&repository.name));
-        let mut view = Self::new(forge, &members, silent, invisible);
+        let app_id = credentials::app_id(client, forge.connection_id).await?;
+        let mut view = Self::new(forge, app_id, &members, silent, invisible);
         view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
         view.token_expires_at = access::token_expiry(client, view.connection_id).await?;
-        view.app_id = credentials::app_id(client, view.connection_id).await?;
+        view.app_problems = app_setup::problems(client, &view).await?;
+        if view.status == ForgeHealth::Healthy && !view.app_problems.is_empty() {
+            view.status = ForgeHealth::Misconfigured.into();
+        }
         Ok(view)
     }
 
-    fn new(forge: Forge, members: &[Member], silent: Vec<String>, invisible: Vec<InvisibleRepository>) -> Self {
+    fn new(
+        forge: Forge,
+        app_id: Option<i64>,
+        members: &[Member],
+        silent: Vec<String>,
+        invisible: Vec<InvisibleRepository>,
+    ) -> Self {
         let Forge { connection_id, settings, unfollowed, next_listing_at, as_of, .. } = forge;
-        let skipped = skipped(unfollowed.values(), members, invisible);
+        let skipped = skipped(unfollowed.values(), members, invisible, app_id);
         let status = match &forge.last_error {
             _ if settings.paused => ForgeHealth::Paused,
             _ if Work::Listing.is_overdue(as_of.duration_since(next_listing_at).as_secs()) => ForgeHealth::Overdue,
@@ -184,7 +199,8 @@ impl ForgeView {
             kind: settings.kind,
             url: settings.url.as_str().to_owned(),
             org: settings.org,
-            app_id: None,
+            app_id,
+            app_problems: Vec::new(),
             status: status.into(),
             interval_s: settings.interval_s,
             budget: ForgeBudget::default(),
@@ -223,7 +239,12 @@ fn skipped<'a>(
     unfollowed: impl Iterator<Item = &'a Unfollowed>,
     members: &[Member],
     invisible: Vec<InvisibleRepository>,
+    app_id: Option<i64>,
 ) -> Vec<SkippedRepository> {
+    let (credential, remedy) = match app_id {
+        Some(_) => ("app", "install the app on all repositories"),
+        None => ("token", "approve the token, or give it access"),
+    };
     let unregistered = unfollowed.filter_map(|state| match state {
         Unfollowed::Failed { name, reason, cause, .. } => Some(SkippedRepository {
             name: name.clone(),
@@ -248,14 +269,14 @@ fn skipped<'a>(
         reason: if member.upstream_id < 0 {
             "the forge has given its id to another repository; create it again, or confirm that it was deleted".into()
         } else {
-            "the token no longer sees it; restore its access, or confirm that it was deleted".into()
+            format!("the {credential} no longer sees it; restore its access, or confirm that it was deleted")
         },
         is_persistent: !member.awaits_hook,
         cause: if member.upstream_id < 0 { Cause::Replaced } else { Cause::NotVisible },
     });
     let invisible = invisible.into_iter().map(|repository| SkippedRepository {
         name: repository.name,
-        reason: "webhooks name it, but the token does not see it; approve the token, or give it access".into(),
+        reason: format!("webhooks name it, but the {credential} does not see it; {remedy}"),
         is_persistent: !repository.awaits_hook,
         cause: Cause::NotVisible,
     });

@@ -18,7 +18,10 @@ use crate::rate_limit::Allowance;
 use crate::shorten::TEXT_BYTES_MAX;
 use crate::{AppKey, Client, Credential, line, time};
 
-/// A token lasts an hour. It is renewed this long before its end, so that it outlasts the start of a fetch.
+const TOKEN_LIFETIME: SignedDuration = SignedDuration::from_hours(1);
+/// GitHub can refuse a new token for five seconds, until all its servers know it. Its times are whole seconds.
+const REPLICATION_TIME: SignedDuration = SignedDuration::from_secs(6);
+/// A token is renewed this long before its end, so that it outlasts the start of a fetch.
 const RENEWAL_MARGIN: SignedDuration = SignedDuration::from_mins(10);
 /// Git's refusal may concern only one repository, so a new token is not tried for each of them.
 const GIT_RENEWAL_EVERY: Duration = Duration::from_secs(60);
@@ -31,6 +34,8 @@ pub(super) struct Installation {
     failure: Option<(ForgeError, Instant)>,
     /// When Git's refusal last caused a renewal.
     git_refusal_at: Option<Instant>,
+    /// When [`Api::review_installation`] last read it.
+    reviewed_at: Option<Instant>,
 }
 
 #[derive(Clone)]
@@ -38,7 +43,12 @@ struct InstallationToken {
     secret: SecretString,
     /// By the forge's clock.
     expires_at: Timestamp,
+    /// Until then, a refusal says nothing about the token. By the forge's clock.
+    replicated_at: Timestamp,
     can_read_pull_requests: bool,
+    /// Those of the installation when the token was requested.
+    permissions: Value,
+    is_for_user: bool,
 }
 
 impl Client {
@@ -50,8 +60,16 @@ impl Client {
         }
     }
 
-    /// Another password for Git, after the forge has refused this one. `None` if there is no other to try.
+    /// The password for another attempt, after the forge has refused this one to Git. `None` if none can succeed.
+    /// For a token that is too new, it waits a few seconds and returns the same one.
     pub async fn replace_git_token(&self, refused: &SecretString) -> Result<Option<SecretString>, ForgeError> {
+        let current = self.api.installation.lock().await.token.clone();
+        if let Some(token) = current.filter(|token| token.secret.expose_secret() == refused.expose_secret())
+            && let Some(wait) = token.replication_wait(self.api.now())
+        {
+            tokio::time::sleep(wait).await;
+            return Ok(Some(token.secret));
+        }
         let mut installation = self.api.installation.lock().await;
         let may_renew = installation.git_refusal_at.is_none_or(|at| at.elapsed() >= GIT_RENEWAL_EVERY);
         if may_renew && installation.discard(refused) {
@@ -69,7 +87,40 @@ impl Installation {
     }
 }
 
+impl InstallationToken {
+    /// `None` if all of the forge's servers know the token by now.
+    fn replication_wait(&self, now: Timestamp) -> Option<Duration> {
+        let wait = self.replicated_at.duration_since(now).min(REPLICATION_TIME);
+        wait.is_positive().then(|| wait.unsigned_abs())
+    }
+
+    /// Whether a server that does not know the token yet can have sent this response.
+    fn may_be_unknown(&self, route: &str, response: &Response<Content>) -> bool {
+        match response.status() {
+            StatusCode::UNAUTHORIZED => true,
+            StatusCode::FORBIDDEN => is_inaccessible(response),
+            // Each listing of a user's repositories first tries the route for organizations.
+            StatusCode::NOT_FOUND => !(self.is_for_user && route.starts_with("/orgs/")),
+            _ => false,
+        }
+    }
+}
+
 impl Api {
+    /// Reads the app's installation, and discards a token that has outdated permissions.
+    /// `None` without an app, and if it was read within `age_max`.
+    pub(crate) async fn review_installation(&self, age_max: Duration) -> Result<Option<Value>, ForgeError> {
+        let Credential::App(key) = &self.credential else { return Ok(None) };
+        if self.installation.lock().await.reviewed_at.is_some_and(|at| at.elapsed() < age_max) {
+            return Ok(None);
+        }
+        let found = Box::pin(self.find_installation(key)).await?;
+        let mut installation = self.installation.lock().await;
+        installation.reviewed_at = Some(Instant::now());
+        installation.token.take_if(|token| token.permissions != found["permissions"]);
+        Ok(Some(found))
+    }
+
     /// Sends a request with the JWT or the installation's token, whichever its route takes.
     pub(super) async fn exchange_as_app(&self, key: &AppKey, call: Call<'_>) -> Result<Response<Content>, ForgeError> {
         let allowance = Allowance::of(call.route);
@@ -79,15 +130,32 @@ impl Api {
         let token = self.installation_token(key).await?;
         // A search would succeed, and omit the pull requests of private repositories.
         if allowance == Allowance::Search && !token.can_read_pull_requests {
-            return Err(missing_permission("pull_requests=read", "its token does not include it", Cause::Http(403)));
+            return Err(missing_permission("pull_requests=read", "a search needs it", Cause::Http(403)));
         }
-        let response = self.transmit(call, &token.secret).await?;
+        let response = self.exchange_with_token(call, &token).await?;
         if response.status() != StatusCode::UNAUTHORIZED && !is_suspended(&response) {
             return Ok(response);
         }
         self.installation.lock().await.discard(&token.secret);
         let token = self.installation_token(key).await?;
-        self.transmit(call, &token.secret).await
+        self.exchange_with_token(call, &token).await
+    }
+
+    /// Repeats a request that may have come too early for its token. A newer token would be refused as well.
+    async fn exchange_with_token(
+        &self,
+        call: Call<'_>,
+        token: &InstallationToken,
+    ) -> Result<Response<Content>, ForgeError> {
+        let response = self.transmit(call, &token.secret).await?;
+        match token.replication_wait(self.now()) {
+            Some(wait) if token.may_be_unknown(call.route, &response) => {
+                drop(response);
+                tokio::time::sleep(wait).await;
+                self.transmit(call, &token.secret).await
+            }
+            _ => Ok(response),
+        }
     }
 
     async fn installation_token(&self, key: &AppKey) -> Result<InstallationToken, ForgeError> {
@@ -109,26 +177,38 @@ impl Api {
         installation.token.clone().filter(|token| lasts(token, SignedDuration::ZERO)).ok_or(error)
     }
 
-    /// The installation is looked up each time, because an app that was installed again has a new one.
-    async fn request_token(&self, key: &AppKey) -> Result<InstallationToken, ForgeError> {
+    /// Explains a 404 from a route of the installation.
+    fn not_installed(&self, error: ForgeError) -> ForgeError {
         let org = &self.org;
-        let not_installed = |error: ForgeError| match error {
+        match error {
             ForgeError::NotFound(failure) => rejected(
                 format!("the app is not installed in {org} at {}; install it, or check the name", self.base),
                 &failure.to_string(),
             ),
             error => error,
-        };
+        }
+    }
+
+    async fn find_installation(&self, key: &AppKey) -> Result<Value, ForgeError> {
+        let org = &self.org;
         let found = match self.call_with_jwt(key, &Method::GET, &format!("/orgs/{org}/installation")).await {
             Err(ForgeError::NotFound(_)) => {
                 self.call_with_jwt(key, &Method::GET, &format!("/users/{org}/installation")).await
             }
             found => found,
         };
-        let id = found.map_err(not_installed)?["id"].as_i64();
-        let id = id.ok_or_else(|| ForgeError::invalid("the response about the app's installation has no id"))?;
-        let route = format!("/app/installations/{id}/access_tokens");
-        let issued = self.call_with_jwt(key, &Method::POST, &route).await.map_err(not_installed)?;
+        let found = found.map_err(|error| self.not_installed(error))?;
+        if !found["id"].is_i64() {
+            return Err(ForgeError::invalid("the response about the app's installation has no id"));
+        }
+        Ok(found)
+    }
+
+    /// The installation is looked up each time, because an app that was installed again has a new one.
+    async fn request_token(&self, key: &AppKey) -> Result<InstallationToken, ForgeError> {
+        let installation = self.find_installation(key).await?;
+        let route = format!("/app/installations/{}/access_tokens", installation["id"]);
+        let issued = self.call_with_jwt(key, &Method::POST, &route).await.map_err(|error| self.not_installed(error))?;
         let Some((secret, expires_at)) = line(&issued["token"]).zip(time(&issued["expires_at"])) else {
             return Err(ForgeError::invalid(format!("{route} did not return a token with its expiry")));
         };
@@ -137,8 +217,15 @@ impl Api {
         if permissions["contents"].is_null() {
             return Err(missing_permission("contents=read", "Git needs it", Cause::CredentialsRejected));
         }
-        let can_read_pull_requests = !permissions["pull_requests"].is_null();
-        Ok(InstallationToken { secret: secret.into(), expires_at, can_read_pull_requests })
+        let issued_at = expires_at.checked_sub(TOKEN_LIFETIME).unwrap_or(expires_at).min(self.now());
+        Ok(InstallationToken {
+            secret: secret.into(),
+            expires_at,
+            replicated_at: issued_at.checked_add(REPLICATION_TIME).unwrap_or(issued_at),
+            can_read_pull_requests: !permissions["pull_requests"].is_null(),
+            permissions: installation["permissions"].clone(),
+            is_for_user: installation["target_type"] == "User",
+        })
     }
 
     /// Returns null for a body that is not JSON.
@@ -190,9 +277,9 @@ impl Api {
 
 /// The error for a response that refuses a route to an app. `failure` describes the response.
 pub(super) fn permission_error(response: &Response<Content>, failure: &str) -> Option<ForgeError> {
-    let is_forbidden = response.status() == StatusCode::FORBIDDEN && says(response, "not accessible by integration");
     let accepted = text(response.headers(), "x-accepted-github-permissions").filter(|names| !names.is_empty());
-    is_forbidden.then(|| missing_permission(accepted.unwrap_or("for this request"), failure, Cause::Http(403)))
+    is_inaccessible(response)
+        .then(|| missing_permission(accepted.unwrap_or("for this request"), failure, Cause::Http(403)))
 }
 
 fn missing_permission(name: &str, details: &str, cause: Cause) -> ForgeError {
@@ -208,6 +295,10 @@ fn rejected(problem: impl AsRef<str>, details: &str) -> ForgeError {
 /// Its cause holds the connection's polls, as a revoked token does.
 fn refusal(problem: impl AsRef<str>, details: &str) -> Message {
     Message::from(problem.as_ref()).then(Part::Evidence(details.to_owned())).because(Cause::CredentialsRejected)
+}
+
+fn is_inaccessible(response: &Response<Content>) -> bool {
+    response.status() == StatusCode::FORBIDDEN && says(response, "not accessible by integration")
 }
 
 fn is_suspended(response: &Response<Content>) -> bool {

@@ -44,6 +44,13 @@ pub(super) struct Paging {
     pub(super) size: usize,
 }
 
+/// The header that selects a version of the API.
+#[derive(Clone, Copy)]
+pub(super) struct VersionHeader {
+    pub(super) name: &'static str,
+    pub(super) value: &'static str,
+}
+
 /// A parsed response.
 #[derive(Clone)]
 pub(super) struct Page<T> {
@@ -95,6 +102,8 @@ struct State {
     limits: HashMap<Allowance, Limit>,
     /// The last `Date` header, and when it arrived.
     date: Option<(Timestamp, Instant)>,
+    /// `None` if the forge has no such header, or has retired our version.
+    version: Option<VersionHeader>,
 }
 
 #[derive(Default)]
@@ -107,6 +116,7 @@ struct Limit {
 impl Api {
     pub(super) fn new(settings: &ForgeSettings, credential: &Credential) -> Self {
         let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
+        let version = super::dialect::of(settings.kind).version_header();
         Self {
             credential: credential.clone(),
             token_expiry: Arc::default(),
@@ -115,7 +125,7 @@ impl Api {
             limits_git: Profile::of(settings.kind).limits_git_with_api,
             installation: Arc::default(),
             http: Arc::new(http),
-            state: Arc::default(),
+            state: Arc::new(Mutex::new(State { version, ..State::default() })),
             meter: None,
         }
     }
@@ -314,8 +324,31 @@ impl Api {
         }
     }
 
-    /// Makes exactly one request, unless a rate limit holds it.
+    /// Makes a request in our version of the API, or in the forge's default one if ours is retired.
+    ///
+    /// GitHub responds to a retired version with 410, which would otherwise make every repository look deleted.
     async fn transmit(&self, call: Call<'_>, bearer: &SecretString) -> Result<Response<Content>, ForgeError> {
+        let may_refuse_version = |status| matches!(status, StatusCode::BAD_REQUEST | StatusCode::GONE);
+        let version = self.state.lock().version;
+        let response = self.transmit_once(call, bearer, version).await?;
+        if version.is_none() || !may_refuse_version(response.status()) {
+            return Ok(response);
+        }
+        drop(response);
+        let response = self.transmit_once(call, bearer, None).await?;
+        if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
+            self.state.lock().version = None;
+        }
+        Ok(response)
+    }
+
+    /// Makes exactly one request, unless a rate limit holds it.
+    async fn transmit_once(
+        &self,
+        call: Call<'_>,
+        bearer: &SecretString,
+        version: Option<VersionHeader>,
+    ) -> Result<Response<Content>, ForgeError> {
         let Call { method, route, etag, text_bytes_max } = call;
         if let Some(wait) = self.remaining_wait(Allowance::of(route)) {
             return Err(ForgeError::RateLimited(wait));
@@ -328,6 +361,9 @@ impl Api {
             .uri(format!("{}{route}", self.base))
             .header(header::ACCEPT, "application/json")
             .header(header::AUTHORIZATION, format!("Bearer {}", bearer.expose_secret()));
+        if let Some(version) = version {
+            request = request.header(version.name, version.value);
+        }
         if let Some(etag) = etag {
             request = request.header(header::IF_NONE_MATCH, etag);
         }
@@ -367,7 +403,9 @@ impl Api {
             422 if route.contains("/commits/") || allowance == Allowance::Search => {
                 ForgeError::NotFound(failure.into())
             }
-            status => permission_error(&response, &failure).unwrap_or_else(|| status_error(status, failure)),
+            status => {
+                permission_error(&response, &failure).unwrap_or_else(|| status_error(status, failure, &self.credential))
+            }
         })
     }
 

@@ -11,6 +11,7 @@ use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiError};
 
 use super::{path_of, text};
+use crate::Credential;
 use crate::shorten::{KEPT_BYTES_MAX, STEP_BYTES, Shortened};
 
 /// Once more than this is kept of a response, it takes its memory from the budget.
@@ -53,9 +54,15 @@ impl Content {
 }
 
 /// Classifies a response that is neither a success nor a rate limit. `failure` describes it.
-pub(super) fn status_error(status: u16, failure: String) -> ForgeError {
+pub(super) fn status_error(status: u16, failure: String, credential: &Credential) -> ForgeError {
     let explained = |text: &str, cause| Message::from(text).then(Part::Evidence(failure.clone())).because(cause);
+    let is_app = credential.app_id().is_some();
     ForgeError::Rejected(match status {
+        401 if is_app => explained("the forge rejected the app; check its installation", Cause::CredentialsRejected),
+        403 if is_app => explained(
+            "the forge refused the app; check its permissions and the organization's IP allow list",
+            Cause::Http(status),
+        ),
         401 => explained("the forge rejected the token", Cause::CredentialsRejected).about(Setting::Token),
         403 => explained("the token lacks a permission", Cause::Http(status)).about(Setting::Token),
         451 => explained("the forge has blocked access", Cause::Http(status)),

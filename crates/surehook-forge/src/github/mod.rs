@@ -1,5 +1,6 @@
 //! GitHub's REST API, with the parts that only GitHub has: check runs, and the deliveries of a hook.
 
+pub(crate) mod app_setup;
 pub(crate) mod hooks;
 pub(crate) mod pull_requests;
 
@@ -10,7 +11,7 @@ use surehook_core::model::forge::{
 };
 use surehook_core::model::status::{StatusOrigin, StatusState};
 
-use super::api::{Paging, escaped};
+use super::api::{Paging, VersionHeader, escaped};
 use super::{Client, Dialect, Profile, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
@@ -60,6 +61,10 @@ impl Dialect for Github {
 
     fn paging(&self) -> Paging {
         PAGING
+    }
+
+    fn version_header(&self) -> Option<VersionHeader> {
+        Some(VersionHeader { name: "x-github-api-version", value: "2022-11-28" })
     }
 
     /// Oldest first, so that a new repository changes only the last page.
@@ -148,19 +153,25 @@ impl Client {
     /// cannot manage hooks.
     pub async fn find_hook(&self, marker: &str) -> Result<Option<Hook>, ForgeError> {
         let Some(app_id) = self.api.credential.app_id() else { return self.organization_hook(marker).await };
-        let url = match self.api.get("/app/hook/config", |fields| Some(text(&fields["url"]))).await {
-            Err(ForgeError::NotFound(_)) => None,
-            config => config?.body,
-        };
-        if let Some(url) = url.filter(|url| url.contains(marker)) {
+        if let Some(url) = self.app_hook_url().await?.filter(|url| url.contains(marker)) {
             // GitHub gives it no id and no state. It is as old as the app, so it may have had another URL before.
             return Ok(Some(Hook { id: -app_id, url, is_active: true, created_at: Some(jiff::Timestamp::UNIX_EPOCH) }));
         }
         match self.organization_hook(marker).await {
-            Err(error @ (ForgeError::NotFound(_) | ForgeError::Rejected(_))) => Err(ForgeError::Rejected(
-                format!("the app's own webhook does not have the connection's hook URL, and {error}").into(),
+            Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Err(ForgeError::Rejected(
+                "the app's own webhook does not have the connection's hook URL; activate it with that URL, in place \
+                 of any webhook of the organization"
+                    .into(),
             )),
             found => found,
+        }
+    }
+
+    /// `None` while the app's webhook is inactive.
+    async fn app_hook_url(&self) -> Result<Option<String>, ForgeError> {
+        match self.api.get("/app/hook/config", |fields| Some(text(&fields["url"]))).await {
+            Err(ForgeError::NotFound(_)) => Ok(None),
+            config => Ok(config?.body),
         }
     }
 

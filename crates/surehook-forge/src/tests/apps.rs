@@ -36,10 +36,10 @@ async fn refusal(client: &Client) -> String {
 #[test]
 fn only_an_rsa_private_key_is_accepted() {
     let check = |pem: &str| AppKey { app_id: APP_ID, pem: pem.into() }.check();
-    for pem in [APP_KEY, OTHER_APP_KEY, APP_KEY.replace('\n', "\r\n").as_str()] {
+    for pem in [APP_KEY, OTHER_APP_KEY, &APP_KEY.replace('\n', "\r\n"), &APP_KEY.replace('\n', "\\n")] {
         assert_eq!(check(pem), Ok(()));
     }
-    for pem in ["", "ghp_token", &APP_KEY[..800], APP_KEY.replace('\n', "\\n").as_str()] {
+    for pem in ["", "ghp_token", &APP_KEY[..800]] {
         assert!(check(pem).unwrap_err().contains("the whole .pem file"));
     }
     let other_kind = "-----BEGIN EC PRIVATE KEY-----\nMAA=\n-----END EC PRIVATE KEY-----\n";
@@ -174,4 +174,53 @@ async fn each_rate_limit_holds_only_its_own_routes() {
     assert!(matches!(client.repositories().await, Err(ForgeError::RateLimited(_))));
     let token = client.git_token().await.unwrap();
     assert!(client.replace_git_token(&token).await.unwrap().is_some(), "Git still gets its tokens");
+}
+
+#[tokio::test]
+async fn a_new_token_is_kept_until_the_forge_accepts_it() {
+    let with_new_token = async |status| {
+        let (forge, client) = installed().await;
+        forge.refuse_new_app_tokens(status);
+        let token = client.git_token().await.unwrap();
+        let (listed, for_git) = tokio::join!(names(&client), client.replace_git_token(&token));
+        assert_eq!(for_git.unwrap().unwrap().expose_secret(), token.expose_secret());
+        assert_eq!((listed.as_str(), forge.app_tokens_issued()), ("acme/a", 1), "{status}");
+    };
+    tokio::join!(with_new_token(401), with_new_token(403), with_new_token(404));
+}
+
+#[tokio::test]
+async fn a_new_permission_applies_once_the_installation_is_read() {
+    let (forge, client) = installed().await;
+    forge.set_app_permissions(&["contents"]);
+    assert!(client.statuses(1, "acme/a", SHA).await.is_err());
+    forge.set_app_permissions(&["contents", "statuses"]);
+    assert!(client.app_setup("id", HOUR).await.unwrap().is_some());
+    assert!(client.app_setup("id", HOUR).await.unwrap().is_none(), "it is not read at every listing");
+    client.statuses(1, "acme/a", SHA).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_refusal_of_an_app_advises_a_token() {
+    let (forge, client) = installed().await;
+    for (route, status) in [("/installation", 403), ("/repos", 401), ("/repos", 403), ("/repos", 404)] {
+        forge.fail(Fault::Route(route, MockResponse::status(status)));
+        let message = client.repositories().await.unwrap_err().to_string();
+        assert!(message.contains("the app") && !message.contains("token"), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn requests_name_the_api_version_until_it_is_retired() {
+    let (forge, client) = installed().await;
+    let versions = || {
+        let requests = forge.requests();
+        Vec::from_iter(requests.iter().map(|request| request.header("x-github-api-version").map(str::to_owned)))
+    };
+    names(&client).await;
+    let earlier = versions();
+    assert!(earlier.iter().all(|version| version.as_deref() == Some("2022-11-28")), "{earlier:?}");
+    forge.retire_api_version();
+    assert_eq!([names(&client).await, names(&client).await], ["acme/a"; 2]);
+    assert_eq!(versions()[earlier.len() + 1..], [None, None]);
 }

@@ -1,6 +1,7 @@
 //! The table `forges`: connections that follow all repositories of an organization.
 
 pub mod access;
+pub mod app_setup;
 pub mod budgets;
 pub mod comparisons;
 pub mod credentials;

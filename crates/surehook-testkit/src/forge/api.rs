@@ -84,6 +84,9 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
         Some(Fault::Route(text, response)) if request.path.contains(*text) => return response.clone(),
         _ => {}
     }
+    if state.is_api_version_retired && request.header("x-github-api-version").is_some() {
+        return MockResponse::status(410);
+    }
     if let Some(route) = route {
         let reply = match call.has_token(&state.token) {
             true => metered(&mut state, &call, |state| dispatch(shared, state, &call, route)),

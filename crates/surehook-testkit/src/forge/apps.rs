@@ -23,11 +23,16 @@ pub const APP_KEY: &str = include_str!("fixtures/app-key-pkcs1.pem");
 pub const OTHER_APP_KEY: &str = include_str!("fixtures/app-key-pkcs8.pem");
 
 const TOKEN_LIFETIME: SignedDuration = SignedDuration::from_hours(1);
+/// GitHub can refuse a new token for this long (octokit/auth-app.js#589).
+const REPLICATION_TIME: SignedDuration = SignedDuration::from_secs(5);
+/// Tokens are issued with this age, so that a test does not wait for their replication unless it asks to.
+const TOKEN_AGE: SignedDuration = SignedDuration::from_secs(10);
 const JWT_LIFETIME_MAX_S: i64 = 600;
 /// A real token can have more than 500 characters.
 const TOKEN_CHARS: usize = 520;
 /// Quoted in octokit/octokit.rb#1307.
 const SUSPENDED: &str = "This installation has been suspended";
+const INACCESSIBLE: &str = "Resource not accessible by integration";
 const UNDECODABLE: &str = "A JSON web token could not be decoded";
 
 /// The state of the app's installation.
@@ -48,12 +53,17 @@ pub(super) struct App {
     installation: Installation,
     installation_id: i64,
     permissions: Vec<&'static str>,
+    events: Vec<&'static str>,
+    repository_selection: &'static str,
+    /// The API's status for a token that has not replicated.
+    new_token_status: Option<u16>,
     tokens: Vec<IssuedToken>,
     jwt_clock_offset: SignedDuration,
 }
 
 struct IssuedToken {
     secret: String,
+    replicated_at: Timestamp,
     expires_at: Timestamp,
     permissions: Vec<&'static str>,
 }
@@ -70,6 +80,9 @@ impl MockForge {
             installation: Installation::Active,
             installation_id: 1,
             permissions: vec!["contents", "pull_requests", "statuses", "checks", "actions"],
+            events: vec!["push", "create", "delete", "repository", "pull_request", "release", "status", "check_run"],
+            repository_selection: "all",
+            new_token_status: None,
             tokens: Vec::new(),
             jwt_clock_offset: SignedDuration::ZERO,
         });
@@ -92,6 +105,21 @@ impl MockForge {
     /// Sets what the tokens that are issued from now on can read.
     pub fn set_app_permissions(&self, permissions: &[&'static str]) {
         self.change_app(|app| app.permissions = permissions.to_vec());
+    }
+
+    /// Sets the events that the installation lists. A test can still send any webhook.
+    pub fn set_app_events(&self, events: &[&'static str]) {
+        self.change_app(|app| app.events = events.to_vec());
+    }
+
+    /// Sets what the installation says of its repositories: `all` or `selected`. It hides none.
+    pub fn set_repository_selection(&self, selection: &'static str) {
+        self.change_app(|app| app.repository_selection = selection);
+    }
+
+    /// Lets the API refuse each further token with this status for its first five seconds.
+    pub fn refuse_new_app_tokens(&self, status: u16) {
+        self.change_app(|app| app.new_token_status = Some(status));
     }
 
     /// Ends every token that the app has obtained so far.
@@ -128,6 +156,9 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, state: &mut State, call: &Call
     if app.installation == Installation::Suspended {
         return Reply::error(403, SUSPENDED);
     }
+    if let Some(status) = app.new_token_status.filter(|_| state.now() < token.replicated_at) {
+        return Reply::error(status, INACCESSIBLE);
+    }
     if let Some(refusal) = token.refusal(&segments) {
         return refusal;
     }
@@ -159,7 +190,12 @@ fn respond_to_app(shared: &Arc<Mutex<State>>, state: &mut State, call: &Call<'_>
         ("GET", &[kind @ ("orgs" | "users"), owner, "installation"]) => {
             let app = state.app.as_ref().filter(|app| app.installation != Installation::Removed)?;
             let is_found = app.owner == owner && api::is_organization(state, owner) == (kind == "orgs");
-            is_found.then(|| Reply::ok(json!({ "id": app.installation_id })))
+            let installation = json!({
+                "id": app.installation_id, "target_type": if kind == "orgs" { "Organization" } else { "User" },
+                "repository_selection": app.repository_selection, "permissions": app.permission_levels(),
+                "events": app.events,
+            });
+            is_found.then(|| Reply::ok(installation))
         }
         ("POST", &["app", "installations", id, "access_tokens"]) => {
             let now = state.now();
@@ -212,11 +248,17 @@ impl App {
             Installation::Removed => return None,
         }
         let secret = format!("{:x<TOKEN_CHARS$}", format!("ghs_mock{}_", self.tokens.len()));
-        let expires_at = now + TOKEN_LIFETIME;
-        let permissions = Map::from_iter(self.permissions.iter().map(|name| ((*name).to_owned(), json!("read"))));
+        let issued_at = if self.new_token_status.is_some() { now } else { now - TOKEN_AGE };
+        let replicated_at = issued_at + REPLICATION_TIME;
+        let expires_at = issued_at + TOKEN_LIFETIME;
+        let permissions = self.permission_levels();
         let body = json!({ "token": secret, "expires_at": expires_at.to_string(), "permissions": permissions });
-        self.tokens.push(IssuedToken { secret, expires_at, permissions: self.permissions.clone() });
+        self.tokens.push(IssuedToken { secret, replicated_at, expires_at, permissions: self.permissions.clone() });
         Some(Reply { code: 201, ..Reply::ok(body) })
+    }
+
+    fn permission_levels(&self) -> Map<String, Value> {
+        self.permissions.iter().map(|name| ((*name).to_owned(), json!("read"))).collect()
     }
 
     fn token_of(&self, call: &Call<'_>, now: Timestamp) -> Option<&IssuedToken> {
@@ -227,7 +269,7 @@ impl App {
 impl IssuedToken {
     /// Refuses the routes of users, and those whose permission the token lacks.
     fn refusal(&self, segments: &[&str]) -> Option<Reply> {
-        let forbidden = Reply::error(403, "Resource not accessible by integration");
+        let forbidden = Reply::error(403, INACCESSIBLE);
         let permission = match segments {
             ["user", ..] => return Some(forbidden),
             ["orgs", _, "hooks", ..] => "organization_hooks",

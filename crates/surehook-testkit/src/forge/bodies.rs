@@ -7,9 +7,9 @@ use super::repositories::Report;
 use super::{Delivery, Repository, State};
 
 const REPOSITORY_LINKS: &str = "archive assignees blobs branches collaborators comments commits compare contents \
-    contributors deployments downloads events forks git git_commits git_refs git_tags hooks issue_comment issue_events \
+    contributors deployments downloads events forks git_commits git_refs git_tags hooks issue_comment issue_events \
     issues keys labels languages merges milestones notifications pulls releases stargazers statuses subscribers \
-    subscription svn tags teams trees";
+    subscription tags teams trees";
 const REPOSITORY_COUNTS: &str = "forks forks_count network_count open_issues open_issues_count size stargazers_count \
     subscribers_count watchers watchers_count";
 const REPOSITORY_FLAGS: &str =
@@ -68,6 +68,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     let fields = json!({
         "node_id": format!("R_{id}"), "description": null, "homepage": null, "language": null, "license": null,
         "mirror_url": is_import.then_some(ELSEWHERE), "pushed_at": activity_at, "updated_at": created_at,
+        "git_url": format!("{}.git", web_url.replacen("http", "git", 1)), "svn_url": web_url,
     });
     merged(body, fields)
 }

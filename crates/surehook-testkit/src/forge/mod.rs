@@ -9,6 +9,7 @@ mod bodies;
 mod hooks;
 mod limits;
 mod pulls;
+mod pushes;
 mod repositories;
 mod repository_hooks;
 mod tokens;
@@ -29,6 +30,7 @@ pub use self::apps::{APP_ID, APP_KEY, Installation, OTHER_APP_KEY};
 pub use self::hooks::Delivery;
 use self::limits::{GIT_OPERATIONS_MAX, HOURLY_ALLOWANCE};
 pub use self::pulls::PullRequest;
+pub use self::pushes::NULL_ID;
 pub use self::repositories::Repository;
 use self::tokens::TokenGrant;
 pub use self::tokens::TokenKind;
@@ -108,6 +110,7 @@ struct State {
     repositories: Vec<Repository>,
     last_id: i64,
     page_size_max: usize,
+    is_api_version_retired: bool,
     /// The pull requests of each repository when the search stalled.
     stalled_search: Option<BTreeMap<i64, Vec<PullRequest>>>,
     fault: Option<Fault>,
@@ -165,6 +168,7 @@ impl MockForge {
             repositories: Vec::new(),
             last_id: 100,
             page_size_max: if dialect == Dialect::Gitea { 50 } else { 100 },
+            is_api_version_retired: false,
             stalled_search: None,
             fault: None,
             recovered: CancellationToken::new(),
@@ -264,6 +268,11 @@ impl MockForge {
     /// Accepts only this token from now on, which revokes the previous one.
     pub fn set_token(&self, token: &str) {
         self.state.lock().token = token.into();
+    }
+
+    /// Responds with 410 to each request that names a version of GitHub's API ("API Versions" in github/docs).
+    pub fn retire_api_version(&self) {
+        self.state.lock().is_api_version_retired = true;
     }
 
     /// Returns at most this many items in a page, whatever is requested.

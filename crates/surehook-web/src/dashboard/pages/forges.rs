@@ -114,6 +114,7 @@ async fn replace_app(visit: Visit) -> PageResult {
 fn problems(forge: &ForgeView) -> Vec<String> {
     let mut problems = Vec::from_iter(forge.last_error.iter().map(|error| format!("The listing failed: {error}.")));
     problems.extend(forge.hook_error.iter().map(|error| format!("Inbound webhooks are rejected: {error}.")));
+    problems.extend(forge.app_problems.iter().map(|problem| format!("{}: {problem}.", forge.name)));
     let silent = forge.silent.iter().take(PROBLEMS_SHOWN_MAX);
     problems.extend(silent.map(|name| format!("{name}: the forge's webhook has not reported its latest changes.")));
     if forge.missing > 0 {

@@ -105,6 +105,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("hook URL", forge.hook_url.clone()),
         ("last inbound webhook", when_or(forge.last_hook_at, now, "never")),
     ];
+    rows.extend(forge.app_problems.iter().map(|problem| ("warning", problem.clone())));
     rows.extend(forge.budget.excess(forge.kind).map(|excess| ("warning", excess)));
     rows.extend(forge.budget.held_until.map(|until| ("rate limit ends", when(until, now))));
     rows.extend(
