@@ -31,6 +31,9 @@ ENABLED = false
 ENABLED = false
 [migrations]
 ALLOW_LOCALNETWORKS = true
+[queue]
+; With more workers, which is the default from four cores, Gitea reorders its own webhooks.
+MAX_WORKERS = 1
 [webhook]
 ALLOWED_HOST_LIST = loopback
 """

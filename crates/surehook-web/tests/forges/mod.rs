@@ -2,12 +2,14 @@
 
 mod access;
 mod alerts;
+mod app_setup;
 mod apps;
 mod budget;
 mod build_results;
 mod builds;
 mod filtered_builds;
 mod hooks;
+mod lossy_hooks;
 mod poll_requests;
 mod pull_request_builds;
 mod pull_requests;
