@@ -5,6 +5,9 @@ One client pushes single commits to a private repository of an organization, whi
 intervals, so that they fall into every phase of a periodic loop. Gitea sends each one to surehook and to the receiver
 of surehook's webhooks. All run on loopback: surehook with its defaults, and Gitea as in git_servers.py.
 
+With --baseline, a second binary follows a second organization, and gets a row of its own. The pushes alternate, so both
+binaries meet the same conditions, and neither competes with the other's fetch.
+
 Needs Linux, git, curl and Gitea. Prints a row of the summary table, or nothing if Gitea is not installed.
 """
 
@@ -15,9 +18,10 @@ import shutil
 import statistics
 import sys
 import time
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import dataclass
 from http.client import HTTPConnection
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -30,6 +34,8 @@ WARM_UP_PUSHES = 2
 # From the arrival of both webhooks to the next push.
 PAUSE_S = (0.3, 1.0)
 TARGET_RATIO = 0.5
+# The row of each organization.
+TITLES = {"acme": "Through a forge connection: our webhook after Gitea's own", "baseline": "The same with the baseline"}
 
 
 @dataclass
@@ -51,60 +57,62 @@ class GiteaApi:
             if (response := connection.getresponse()).status != 201:
                 sys.exit(f"Gitea rejected {path}: {response.read()!r}")
 
-    def add_hook(self, url: str, secret: str) -> None:
+    def add_hook(self, org: str, url: str, secret: str) -> None:
         config = {"url": url, "content_type": "json", "secret": secret}
         events = ["push", "create", "delete", "repository"]
-        self.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
+        self.post(f"orgs/{org}/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
 
 
-def connect(server: Servers, forge: Contender, receiver: str, pushes: int) -> Client:
+def connect(server: Servers, forge: Contender, org: str, receiver: str, pushes: int) -> Client:
     """Creates the organization and its repository, follows them, and returns a client of that repository."""
-    url, authorization = forge.create("personal")
+    url, authorization = forge.create(f"personal-{org}")
     token = base64.b64decode(authorization.removeprefix("Basic ")).decode().partition(":")[2]
     api = GiteaApi(urlsplit(url).netloc, token)
-    api.post("orgs", {"username": "acme"})
-    api.post("orgs/acme/repos", {"name": "app", "private": True, "default_branch": "main"})
+    api.post("orgs", {"username": org})
+    api.post(f"orgs/{org}/repos", {"name": "app", "private": True, "default_branch": "main"})
     directory = server.root / "client.git"
     commits = create_history(directory, pushes)
-    client = Client(directory, f"http://{api.address}/acme/app.git", authorization, iter(commits))
+    client = Client(directory, f"http://{api.address}/{org}/app.git", authorization, iter(commits))
     client.push()
 
     (server.root / "token").write_text(token)
-    address = ["--kind=gitea", f"--url=http://{api.address}", "--allow-private", "--org=acme"]
-    added = server.surehook("forge", "add", "acme", *address, f"--token-file={server.root}/token")
-    endpoint = ["--repo=acme/*", "--format=gitea", f"--url={receiver}/surehook", "--allow-private"]
+    address = ["--kind=gitea", f"--url=http://{api.address}", "--allow-private", f"--org={org}"]
+    added = server.surehook("forge", "add", org, *address, f"--token-file={server.root}/token")
+    endpoint = [f"--repo={org}/*", "--format=gitea", f"--url={receiver}/{org}/surehook", "--allow-private"]
     server.surehook("endpoint", "add", "ci", *endpoint)
-    api.add_hook(server.url + urlsplit(added["hook_url"]).path, added["hook_secret"])
-    api.add_hook(f"{receiver}/gitea", "")
+    api.add_hook(org, server.url + urlsplit(added["hook_url"]).path, added["hook_secret"])
+    api.add_hook(org, f"{receiver}/{org}/gitea", "")
     return client
 
 
-def push(client: Client) -> Sample:
+def push(org: str, client: Client) -> Sample:
     start = time.perf_counter()
     commit = client.push()
     push_s = time.perf_counter() - start
-    theirs, ours = ("gitea", commit), ("surehook", commit)
+    theirs, ours = (f"{org}/gitea", commit), (f"{org}/surehook", commit)
     wait_for("both webhooks", lambda: theirs in ARRIVALS and ours in ARRIVALS, interval_s=0.02)
     return Sample(1000 * push_s, 1000 * (ARRIVALS[ours] - ARRIVALS[theirs]))
 
 
-def measure(client: Client, pushes: int) -> list[Sample]:
+def measure(clients: dict[str, Client], pushes: int) -> dict[str, list[Sample]]:
+    """Both dictionaries have the organization as their key."""
     pauses = random.Random(0)
-    samples = []
+    samples: dict[str, list[Sample]] = {org: [] for org in clients}
     for _ in range(pushes):
-        time.sleep(pauses.uniform(*PAUSE_S))
-        samples.append(push(client))
+        for org, client in clients.items():
+            time.sleep(pauses.uniform(*PAUSE_S))
+            samples[org].append(push(org, client))
     return samples
 
 
-def report(samples: list[Sample]) -> None:
+def report(title: str, samples: list[Sample]) -> None:
     delays = [sample.delay_ms for sample in samples]
     print("delays", *(f"{delay:.0f}" for delay in delays), file=sys.stderr)
     delay_ms = statistics.median(delays)
     push_ms = statistics.median(sample.push_ms for sample in samples)
     ratio = round(delay_ms / push_ms, 2)
     row(
-        "Through a forge connection: our webhook after Gitea's own",
+        title,
         f"{delay_ms:.0f} ms, at most {max(delays):.0f}",
         f"the push to Gitea {push_ms:.0f}",
         ratio,
@@ -115,22 +123,26 @@ def report(samples: list[Sample]) -> None:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--pushes", type=int, default=PUSHES)
+    parser.add_argument("--baseline", type=Path, help="another surehook binary to measure in the same run")
     arguments = parser.parse_args()
     if arguments.pushes < 1:
         parser.error("--pushes must be at least 1")
-    if not shutil.which(arguments.binary.absolute()):
-        parser.error(f"cannot find {arguments.binary}")
+    binaries = {"acme": arguments.binary.absolute()}
+    if arguments.baseline:
+        binaries["baseline"] = arguments.baseline.absolute()
+    for binary in binaries.values():
+        if not shutil.which(binary):
+            parser.error(f"cannot find {binary}")
     if not shutil.which(arguments.gitea.absolute()):
         print("The forge path is left out; `tests/interop/run gitea` installs Gitea", file=sys.stderr)
         return
     pushes = WARM_UP_PUSHES + (1 if arguments.smoke else arguments.pushes)
-    with (
-        start_receiver() as receiver,
-        serve(arguments.binary.absolute()) as server,
-        gitea(arguments.gitea.absolute(), server.root / "gitea", receiver) as forge,
-    ):
-        client = connect(server, forge, receiver, pushes)
-        report(measure(client, pushes)[WARM_UP_PUSHES:])
+    with start_receiver() as receiver, ExitStack() as running:
+        servers = {org: running.enter_context(serve(binary)) for org, binary in binaries.items()}
+        forge = running.enter_context(gitea(arguments.gitea.absolute(), servers["acme"].root / "gitea", receiver))
+        clients = {org: connect(server, forge, org, receiver, pushes) for org, server in servers.items()}
+        for org, samples in measure(clients, pushes).items():
+            report(TITLES[org], samples[WARM_UP_PUSHES:])
 
 
 if __name__ == "__main__":
