@@ -130,6 +130,9 @@ def api() -> Rows:
         ("Form", size("web/dashboard/dispatch.rs:FORM_LIMIT.bytes_max"), "413"),
         ("Form fields", count("web/dashboard/dispatch.rs:FIELDS_MAX"), "413"),
         ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),
+        ("Push body that is passed on", size("forge/hooks/claims.rs:BODY_BYTES_MAX"), "The body is rendered"),
+        ("Unsent push bodies of a repository", size("store/forges/reports/mod.rs:PENDING_BYTES_MAX"), SAME),
+        ("Unsent push hooks of a repository", count("store/forges/reports/mod.rs:PENDING_MAX"), "Pushes are combined"),
         ("Fields that are read from a hook", fields, "The hook is relayed, but later fields are not read"),
         (
             "Stored hooks that no endpoint selects",

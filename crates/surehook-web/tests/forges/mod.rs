@@ -16,6 +16,7 @@ mod pull_requests;
 mod pull_schedule;
 mod push_hooks;
 mod relay;
+mod reports;
 
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::Dialect;

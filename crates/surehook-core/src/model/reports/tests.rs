@@ -249,3 +249,73 @@ fn any_reports_leave_a_ref_at_its_fetched_value() {
         assert!(events.trim_end_matches(['~', '*']).ends_with('c'), "{script}: {events}");
     }
 }
+
+/// Writes the script of a seeded history, and returns it with the values that the ref had.
+/// `fates` says what can happen to a report: it is `s`ent, `q`ueued in order, `d`elayed or `l`ost.
+fn history(seed: u64, prefix: &str, fates: &[u8]) -> (String, String) {
+    let mut state = seed;
+    let mut below = |sides: usize| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        usize::try_from(state >> 33).unwrap() % sides
+    };
+    let mut values = vec!['a'];
+    let mut words = Vec::new();
+    let mut late: Vec<String> = Vec::new();
+    for fresh in 'b'..='g' {
+        let before = values[values.len() - 1];
+        let chosen = ['0', values[below(values.len())], fresh, fresh][below(4)];
+        let after = if chosen == before { fresh } else { chosen };
+        values.push(after);
+        let report = match (prefix, after) {
+            ("", '0') => "-".to_owned(),
+            ("", _) | (_, '0') => format!("{prefix}{before}{after}"),
+            _ => format!("{prefix}0{after}"),
+        };
+        match fates[below(fates.len())] {
+            b's' => words.push(report),
+            b'q' => late.insert(0, report),
+            b'd' => late.insert(below(late.len() + 1), report),
+            _ => {}
+        }
+        while below(2) == 0 {
+            words.extend(late.pop());
+        }
+        if below(2) == 0 {
+            words.push(format!("{prefix}={after}"));
+            if fates.contains(&b'l') && below(2) == 0 {
+                words.push("...".into());
+            }
+        }
+    }
+    let poll = format!("{prefix}={}", values[values.len() - 1]);
+    words.extend(late.into_iter().rev().flat_map(|report| [report, poll.clone()]));
+    (format!("{} {poll} ... ... ...", words.join(" ")), values[1..].iter().collect())
+}
+
+/// Checks the values that are sent against those of many histories.
+fn assert_histories(fates: &[u8], is_right: impl Fn(&str, &str) -> bool) {
+    let mut failures = Vec::new();
+    for (seed, prefix) in (0..1000).flat_map(|seed| [(seed, ""), (seed, "t:")]) {
+        let (script, values) = history(seed, prefix, fates);
+        let events = Script::run(&script, false);
+        let sent = String::from_iter(events.split(' ').filter_map(|event| event.chars().nth(prefix.len() + 1)));
+        if !is_right(&sent, &values) {
+            failures.push(format!("{values}: {script} sent {events}"));
+        }
+    }
+    failures.sort_by_key(String::len);
+    assert!(failures.is_empty(), "{} failures: {:#?}", failures.len(), &failures[..failures.len().min(12)]);
+}
+
+#[test]
+fn reports_that_lag_behind_the_fetches_give_the_exact_history() {
+    assert_histories(b"q", |sent, values| sent == values);
+}
+
+#[test]
+fn lost_and_delayed_reports_never_repeat_an_update() {
+    assert_histories(b"sssdll", |sent, values| {
+        let is_repeated = |value: char| sent.matches(value).count() > values.matches(value).count();
+        !sent.chars().any(is_repeated) && values.ends_with(sent.chars().last().unwrap_or('a'))
+    });
+}

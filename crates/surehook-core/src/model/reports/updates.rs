@@ -25,7 +25,7 @@ pub(super) struct ReportedUpdate {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Novelty {
     New,
-    /// The ref recently had an equal update. It is sent only if a later report leads to a fetched value.
+    /// The ref recently had an equal update, or has left its old value. It is sent only if a later report leads to a fetched value.
     Recurring,
     /// It looks late or repeated. It is sent only if reports cannot lead all the way without it.
     Doubtful,
@@ -135,9 +135,13 @@ fn novelty(
         update.after.is_some_and(|after| audit.denotes(after, event.after))
             && update.before.is_none_or(|before| audit.denotes(before, event.before))
     };
+    // The event of a deletion or a moved tag can have passed over this update, although it is no gap.
+    let is_left_behind = update.before.is_some_and(|before| {
+        captured.iter().any(|event| event.before == before) && captured.last().is_some_and(|last| last.after != before)
+    });
     if captured.iter().any(is_late_for) {
         Novelty::Doubtful
-    } else if captured.iter().any(equals) {
+    } else if is_left_behind || captured.iter().any(equals) {
         Novelty::Recurring
     } else {
         Novelty::New

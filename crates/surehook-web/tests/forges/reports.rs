@@ -1,0 +1,201 @@
+//! A forge's reports, from its webhook to the receiver. The oracle is what the forge sent.
+
+use serde_json::{Value, json};
+use surehook_app::forges::relay;
+use surehook_app::{forges, repositories};
+use surehook_test_app::{ForgeSite, TestListener, request};
+use surehook_testkit::forge::{Dialect, NULL_ID};
+use surehook_testkit::receiver::{Receiver, Request};
+
+use super::new_site;
+
+const APP: &str = "acme/app";
+const MAIN: &str = "refs/heads/main";
+const TAG: &str = "refs/tags/v1";
+
+type Hooks = Vec<(&'static str, Value)>;
+
+/// A public repository on Gitea, a working webhook, and an endpoint for its ref updates and releases.
+struct ReportSite {
+    site: ForgeSite,
+    receiver: Receiver,
+    _listener: TestListener,
+}
+
+impl ReportSite {
+    async fn new(settings: Value, tags: &[&str]) -> Self {
+        let site = new_site(Dialect::Gitea).await;
+        site.create(APP, tags);
+        site.mock.update(APP, |repository| repository.is_private = false);
+        let listener = site.test.listen().await;
+        site.set_hook(&listener, &site.connect(settings).await);
+        site.mock.send_hook("ping", "{}").await;
+        let receiver = Receiver::accepting().await;
+        let types = ["push", "create", "delete", "release"];
+        let options = json!({ "repository": "acme/*", "format": "gitea", "event_types": types });
+        site.test.add_endpoint("ci", &receiver.url("/"), options).await;
+        Self { site, receiver, _listener: listener }
+    }
+
+    fn commit(&self, parent: &str, message: &str) -> String {
+        self.site.mock.git(APP, ["commit-tree", "main^{tree}", "-p", parent, "-m", message])
+    }
+
+    /// Sets a ref in the forge, and returns the webhooks for that.
+    fn update(&self, name: &str, after: &str) -> Hooks {
+        let before = self.site.mock.git(APP, ["for-each-ref", "--format=%(objectname)", name]);
+        self.site.mock.git(APP, ["update-ref", name, after]);
+        self.site.mock.push_hooks(APP, name, if before.is_empty() { NULL_ID } else { &before }, after)
+    }
+
+    fn push(&self, message: &str) -> Hooks {
+        self.update(MAIN, &self.commit("main", message))
+    }
+
+    fn release(&self) -> Hooks {
+        vec![("release", json!({ "repository": self.site.mock.repository_json(APP) }))]
+    }
+
+    async fn send(&self, hooks: &Hooks) {
+        for (event, body) in hooks {
+            assert_eq!(self.site.mock.send_hook(event, body.to_string()).await.status, 202);
+        }
+    }
+
+    async fn received(&self) -> Vec<Request> {
+        let _worker = self.site.test.start_worker();
+        self.site.test.drained().await;
+        self.receiver.requests()
+    }
+
+    async fn assert_received_exactly(&self, hooks: &Hooks) {
+        let received = self.received().await;
+        assert!(!received.iter().any(is_marked));
+        let describe = |request: &Request| format!("{} {}", request.header("x-gitea-event").unwrap(), request.text());
+        let sent = Vec::from_iter(hooks.iter().map(|(event, body)| format!("{event} {body}")));
+        assert_eq!(Vec::from_iter(received.iter().map(describe)), sent);
+    }
+}
+
+fn is_marked(request: &Request) -> bool {
+    request.header("x-event-reconstructed").is_some()
+}
+
+fn body(request: &Request) -> Value {
+    serde_json::from_slice(&request.body).unwrap()
+}
+
+#[tokio::test]
+async fn the_forges_webhooks_arrive_unchanged_and_in_order_also_without_the_mirror() {
+    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let test = &reports.site.test;
+    let first = reports.site.mock.git(APP, ["rev-parse", "main"]);
+    let mut hooks = [
+        reports.push("overwritten"),
+        reports.update(MAIN, &reports.commit(&first, "amended")),
+        reports.update(TAG, NULL_ID),
+        reports.update(TAG, &first),
+        reports.release(),
+        reports.update("refs/heads/a", &first),
+    ]
+    .concat();
+    // A fetch overtakes all of them.
+    test.execute("UPDATE remotes SET next_poll_at = now()").await;
+    test.run_triggered_polls().await;
+    reports.site.assert_no_events().await;
+    reports.send(&hooks).await;
+    test.run_triggered_polls().await;
+
+    std::fs::remove_dir_all(test.repository_path(APP)).unwrap();
+    let later = [reports.push("one"), reports.update("refs/heads/a", NULL_ID), reports.push("two")].concat();
+    reports.send(&later).await;
+    test.run_triggered_polls().await;
+    hooks.extend(later);
+    reports.assert_received_exactly(&hooks).await;
+}
+
+#[tokio::test]
+async fn reported_creations_and_deletions_are_not_held() {
+    let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
+    let reports = ReportSite::new(json!({}), &Vec::from_iter(tags.iter().map(String::as_str))).await;
+    let ForgeSite { test, mock, .. } = &reports.site;
+    let first = mock.git(APP, ["rev-parse", "main"]);
+    mock.create("acme/new");
+    reports.site.copy_refs(APP, "acme/new");
+    // One report precedes the first fetch, and one follows it.
+    for name in ["refs/tags/t0", "refs/tags/t1"] {
+        reports.send(&mock.push_hooks("acme/new", name, NULL_ID, &first)).await;
+        test.run_scheduled_polls().await;
+    }
+    assert_eq!(reports.site.events().await, ["acme/new created main", "acme/new created t0", "acme/new created t1"]);
+
+    for tag in &tags[..11] {
+        reports.send(&reports.update(&format!("refs/tags/{tag}"), NULL_ID)).await;
+    }
+    reports.site.fetch(APP).await;
+    assert_eq!(reports.site.events().await.len(), 11);
+}
+
+#[tokio::test]
+async fn lost_pushes_are_reconstructed_once_with_the_forges_facts() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let late = [reports.push("Code"), reports.push("Notes [skip ci]")].concat();
+    reports.site.test.run_scheduled_polls().await;
+    reports.send(&late).await;
+    reports.site.test.run_scheduled_polls().await;
+    let [request] = &reports.received().await[..] else { panic!("one webhook is expected") };
+    assert!(is_marked(request));
+    assert_eq!(body(request)["repository"]["private"], false);
+    assert_eq!(body(request)["head_commit"]["message"], "Notes (skip ci)\n");
+    assert_eq!(reports.site.test.count("SELECT count(*) FROM forge_reports").await, 0);
+}
+
+#[tokio::test]
+async fn a_body_with_another_address_or_commit_is_rendered_instead() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let test = &reports.site.test;
+    let wrong = "f".repeat(40);
+    for pointer in ["/repository/clone_url", "/head_commit/id"] {
+        let mut hooks = reports.push(pointer);
+        *hooks[0].1.pointer_mut(pointer).unwrap() = json!(wrong);
+        reports.send(&hooks).await;
+    }
+    test.run_triggered_polls().await;
+    repositories::update(&test.app, APP, request(json!({ "forge_id": 4711 }))).await.unwrap();
+    reports.send(&reports.push("overridden")).await;
+    test.run_triggered_polls().await;
+
+    let received = reports.received().await;
+    assert_eq!(Vec::from_iter(received.iter().map(|request| body(request)["pusher"]["login"].take())), ["ada"; 3]);
+    assert!(received.iter().all(|request| !request.text().contains(&wrong)));
+    assert_eq!(body(&received[2])["repository"]["id"], 4711);
+}
+
+#[tokio::test]
+async fn the_retained_setting_keeps_rendered_bodies_and_names_each_pusher() {
+    let reports = ReportSite::new(json!({ "push_body_from": "mirror" }), &[]).await;
+    for hooks in [reports.push("one"), reports.push("two")] {
+        reports.send(&hooks).await;
+        reports.site.test.run_triggered_polls().await;
+    }
+    let describe = |request: &Request| {
+        json!([is_marked(request), body(request)["repository"]["private"], body(request)["pusher"]["login"]])
+    };
+    assert_eq!(Vec::from_iter(reports.received().await.iter().map(describe)), vec![json!([true, true, "ada"]); 2]);
+}
+
+#[tokio::test]
+async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let test = &reports.site.test;
+    let relayed = async || test.count("SELECT count(*) FROM outbox_events WHERE event_type LIKE '%.release'").await;
+    reports.send(&[reports.push("one"), reports.release()].concat()).await;
+    assert_eq!(relayed().await, 0);
+    test.execute("UPDATE forge_reports SET received_at = received_at - interval '1 minute'").await;
+    relay::release_waiting(&test.app).await.unwrap();
+    assert_eq!(relayed().await, 1);
+
+    reports.send(&[reports.push("two"), reports.release()].concat()).await;
+    forges::remove(&test.app, "acme", request(json!({}))).await.unwrap();
+    assert_eq!(relayed().await, 2);
+}
