@@ -3,7 +3,6 @@
 //! The oracle is the list of values that the test has given each ref. `tests/interop` does the same with a real Gitea.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_app::forges::recovery;
@@ -85,9 +84,10 @@ impl LossyForge {
             "triggered" => test.run_triggered_polls().await,
             "scheduled" => test.run_scheduled_polls().await,
             "interrupted" => {
-                // Like a kill, this ends the poll at any step. The result must not depend on which.
-                let lifetime = Duration::from_millis(self.rng.below(200));
-                let _ = tokio::time::timeout(lifetime, test.run_triggered_polls()).await;
+                // As in a kill at the worst moment, the mirror's refs move and their events are not committed.
+                test.execute("ALTER TABLE outbox_events ADD CONSTRAINT interrupted CHECK (false) NOT VALID").await;
+                test.run_scheduled_polls().await;
+                test.execute("ALTER TABLE outbox_events DROP CONSTRAINT interrupted").await;
             }
             _ => {}
         }
