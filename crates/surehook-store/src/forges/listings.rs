@@ -49,7 +49,8 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
                 LIMIT 1
                   FOR NO KEY UPDATE SKIP LOCKED)
         RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
+               f.ca_certificates, f.clone_url_from, f.push_body_from,
+               f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
                f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
                f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
                f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
