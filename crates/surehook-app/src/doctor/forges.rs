@@ -42,10 +42,19 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let (rejected, unreachable): (Vec<_>, Vec<_>) =
             reading.into_iter().chain(expiry(&forge)).partition(|problem| problem.kind == Kind::ForgeRejected);
         let problems = [combine(unreachable), combine(rejected), skipped(&forge), hooks(&forge)];
-        findings.extend(problems.iter().all(Option::is_none).then(|| Finding::ok("forges", summary)));
+        if problems.iter().all(Option::is_none) && forge.app_problems.is_empty() {
+            findings.push(Finding::ok("forges", summary));
+        }
+        findings.extend(forge.app_problems.iter().map(|problem| app_warning(&forge.name, problem)));
         findings.extend(problems.into_iter().flatten().map(Finding::problem));
     }
     Ok(findings)
+}
+
+/// It opens no alert, because the settings may be deliberate.
+fn app_warning(name: &str, problem: &str) -> Finding {
+    let advice = format!("Change the app's settings, then verify: surehook forge sync {name}");
+    Finding::warn("forges", format!("{name}: {problem}"), advice)
 }
 
 fn problem(kind: Kind, forge: &ForgeView, details: &str) -> Problem {
