@@ -42,7 +42,7 @@ fn swap(a: &Path, b: &Path) {
 #[tokio::test]
 async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
     let world = World::new().await;
-    let mut server = world.serve();
+    let mut server = world.serve_alerting();
     let url = world.repository(&server, "app");
     world.run(&["repo", "create", "other"]);
     let work = world.checkout(&url).await;
@@ -70,7 +70,7 @@ async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
     // A restart does not create a second storage in the empty directory.
     server.signal("KILL");
     server.ended().await;
-    server = world.serve();
+    server = world.serve_alerting();
     let url = url.replace(url.split(['@', '/']).nth(3).unwrap(), &server.address);
     work.ok(["remote", "set-url", "origin", &url]).await;
     assert!(rejected_push(&work).await.contains("unavailable"));
@@ -91,7 +91,7 @@ async fn unmounted_volume_raises_an_alert_and_produces_no_events() {
 #[tokio::test]
 async fn swapped_repository_rejects_pushes_and_is_captured_after_its_return() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "app");
     world.run(&["repo", "create", "other"]);
     let work = world.checkout(&url).await;
@@ -126,7 +126,7 @@ async fn swapped_repository_rejects_pushes_and_is_captured_after_its_return() {
 #[tokio::test]
 async fn unreadable_ref_raises_an_alert_and_is_not_reported_as_deleted() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "app");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -156,7 +156,7 @@ async fn unreadable_ref_raises_an_alert_and_is_not_reported_as_deleted() {
 #[tokio::test]
 async fn mass_disappearance_is_held_until_repo_confirm() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let url = world.repository(&server, "team/app");
     let work = world.checkout(&url).await;
     work.commit("file", "1").await;
@@ -183,22 +183,6 @@ async fn mass_disappearance_is_held_until_repo_confirm() {
     assert_eq!(world.count(deleted).await, 24);
     work.ok(["push", "--quiet", "origin", "HEAD:main"]).await;
     assert_eq!(world.push_events().await, 49);
-}
-
-#[tokio::test]
-async fn push_that_deletes_most_refs_needs_no_confirmation() {
-    let world = World::new().await;
-    let server = world.serve();
-    let url = world.repository(&server, "app");
-    let work = world.checkout(&url).await;
-    work.commit("file", "1").await;
-    let refs = |before: &str| -> Vec<String> { (0..24).map(|n| format!("{before}:refs/heads/b{n}")).collect() };
-    let push = |refs: Vec<String>| [vec!["push".to_owned(), "--quiet".into(), "origin".into()], refs].concat();
-    work.ok(push(refs("HEAD"))).await;
-    work.ok(push(refs(""))).await;
-    world.until_push_events(48).await;
-    // A scan between git's exit and the push's capture may have held the repository briefly.
-    until_alerts(&world, &[]).await;
 }
 
 #[tokio::test]

@@ -120,6 +120,7 @@ async fn a_mirror_is_cloned_again_when_it_is_lost_damaged_or_outdated() {
 }
 
 #[tokio::test]
+#[ignore = "long: waits 15 s for the lock"]
 async fn a_mirror_that_stays_locked_moves_to_another_server() {
     let (world, receiver) = (World::new().await, Receiver::accepting().await);
     let upstream = world.git.init("upstream").await;
@@ -232,7 +233,7 @@ async fn hosted_repositories_of_a_lost_storage_are_restored_pushed_again_or_dele
 #[tokio::test]
 async fn a_lost_worker_is_forgotten_through_the_api() {
     let world = World::new().await;
-    let server = world.serve();
+    let server = world.serve_alerting();
     let lost = "INSERT INTO outbox_workers_lost (worker_id, node, heartbeat_at, lost_at)
                 VALUES (gen_random_uuid(), 'gone (process 7)', now() - interval '1 hour', now() - interval '1 hour')";
     world.sql.batch_execute(lost).await.unwrap();

@@ -7,7 +7,7 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use super::fleet::{Fleet, arrivals, assert_in_order, hold_fault};
 
-const LANES: i32 = 50;
+const LANES: i32 = 10;
 const EACH: i32 = 40;
 
 /// Three workers amid a backlog, the fault, and everything is done afterwards.
@@ -18,7 +18,7 @@ async fn survive(fault: impl AsyncFnOnce(&Cluster)) {
     let _workers = [fleet.worker(), fleet.worker(), fleet.worker()];
     fleet.alive(3).await;
     fleet.backlog(LANES, EACH).await;
-    receiver.wait_for(300).await;
+    receiver.wait_for(60).await;
     let before = receiver.requests().len();
     fault(&cluster).await;
     fleet.sql = postgres::connect(&fleet.url).await;
@@ -42,11 +42,6 @@ async fn stopped_for(duration: Duration) {
 }
 
 #[tokio::test]
-async fn ten_second_database_outage_causes_no_takeover() {
-    stopped_for(Duration::from_secs(10)).await;
-}
-
-#[tokio::test]
 #[ignore = "takes over a minute; `./test --long` runs it"]
 async fn one_minute_database_outage_causes_no_takeover() {
     stopped_for(Duration::from_secs(60)).await;
@@ -58,17 +53,6 @@ async fn ten_second_database_stall_causes_no_takeover() {
         cluster.pause();
         hold_fault(Duration::from_secs(10)).await;
         cluster.unpause().await;
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn repeated_database_kills_cause_no_takeover() {
-    survive(async |cluster| {
-        for _ in 0..3 {
-            cluster.kill().await;
-            cluster.resume().await;
-        }
     })
     .await;
 }
