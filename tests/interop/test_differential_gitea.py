@@ -14,7 +14,7 @@ import pytest
 from harness import actions, gitea, lossy, watch
 from harness.actions import Project
 from harness.history import ZERO
-from harness.processes import wait_for
+from harness.processes import environment, wait_for
 from harness.team import Account
 from harness.web import Request, recorder
 
@@ -76,9 +76,9 @@ def by_ref(requests: list[Request], project: Project) -> dict[str, list[Webhook]
     return webhooks
 
 
-def add_hook(forge: gitea.Gitea, url: str, secret: str) -> None:
+def add_hook(forge: gitea.Gitea, url: str, secret: str, events: list[str]) -> None:
     config = {"url": url, "content_type": "json", "secret": secret}
-    forge.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": EVENTS, "config": config})
+    forge.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
 
 
 @dataclass
@@ -101,7 +101,8 @@ class Site:
         added = self.follower.surehook("forge", "add", "acme", *source, f"--token-file={token}", *options)
         target = ["--repo=acme/*", "--format=gitea", f"--url={self.endpoint_url}", "--allow-private"]
         self.follower.surehook("endpoint", "add", "ci", *target, *(f"--event-type={event}" for event in EVENTS))
-        add_hook(self.forge, f"http://127.0.0.1:{hook_port}{urlsplit(added['hook_url']).path}", added["hook_secret"])
+        hook_url = f"http://127.0.0.1:{hook_port}{urlsplit(added['hook_url']).path}"
+        add_hook(self.forge, hook_url, added["hook_secret"], [*EVENTS, "repository"])
 
     def perform(self, action: actions.Action) -> None:
         project = self.rng.choice(self.projects)
@@ -165,7 +166,7 @@ def start(directory: Path, repositories: list[str]) -> Iterator[Site]:
     ):
         rng = random.Random(SEED)
         forge.post("orgs", {"username": "acme"})
-        add_hook(forge, direct_url, "")
+        add_hook(forge, direct_url, "", EVENTS)
         [owners] = forge.request("GET", "orgs/acme/teams")
         accounts = [Account(forge, name) for name in ("ada", "bob")]
         for account in accounts:
@@ -178,6 +179,9 @@ def start(directory: Path, repositories: list[str]) -> Iterator[Site]:
 
 
 def same_webhooks(project: Project, ref: str, direct: list[Webhook], ours: list[Webhook]) -> str | None:
+    if ref in project.former_names and direct[-1].event != "delete":
+        # A rename overtakes the pushes in Gitea's queue. In that order, the old branch would seem to exist.
+        return no_repeats_and_the_right_end(project, ref, direct, ours)
     if [each for each in ours if not each.is_reconstructed] != direct:
         return "the bodies or their order differ"
     unreported = [("push", project.unreported[ref])] if ref in project.unreported else []
@@ -209,6 +213,9 @@ def no_repeats_and_the_right_end(project: Project, ref: str, direct: list[Webhoo
 
 def compare(site: Site, plan: list[actions.Action]) -> None:
     site.connect(site.follower.surehook.port)
+    # Until a first webhook arrives, surehook waits for none.
+    site.forge.post("orgs/acme/repos", {"name": "empty"})
+    wait_for("a webhook", lambda: site.follower.surehook("forge", "show", "acme")["last_hook_at"])
     for action in plan:
         site.perform(action)
     site.flush()
@@ -217,7 +224,9 @@ def compare(site: Site, plan: list[actions.Action]) -> None:
 
 
 @pytest.mark.differential
-def test_a_few_actions_send_giteas_own_webhooks(tmp_path: Path) -> None:
+def test_a_few_actions_send_giteas_own_webhooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # This test shares the machine with others, so Gitea's queue can be slower than surehook's wait.
+    monkeypatch.setenv("TEST_TIMINGS", f"{environment()['TEST_TIMINGS']} report_wait=60000")
     plan = [actions.push_stack, actions.repeat_tag, actions.publish_release, actions.use_temporary_branch]
     with start(tmp_path, ["public"]) as site:
         compare(site, [*plan, actions.push_many_commits])

@@ -34,6 +34,7 @@ class Project:
         self.tags: list[str] = []
         # The first value of each ref whose creation has no push webhook.
         self.unreported: dict[str, str] = {}
+        self.former_names: set[str] = set()
         self.main = self.commit(None)
         self.push(f"{self.main}:refs/heads/main")
 
@@ -176,6 +177,7 @@ def rename_branch(project: Project) -> None:
     new = project.new_name("renamed-")
     project.request("PATCH", f"branches/{old}", {"name": new})
     project.branches[new] = project.branches.pop(old)
+    project.former_names.add(f"refs/heads/{old}")
     project.unreported[f"refs/heads/{new}"] = project.branches[new]
 
 
