@@ -80,7 +80,8 @@ impl Installation {
               FROM endpoints
             UNION ALL
             SELECT name, retained_settings::text,
-                   jsonb_strip_nulls(jsonb_build_object('clone_url_from', nullif(clone_url_from, 'forge')))::text
+                   jsonb_strip_nulls(jsonb_build_object('clone_url_from', nullif(clone_url_from, 'forge'),
+                                                        'push_body_from', nullif(push_body_from, 'forge')))::text
               FROM forges";
         let mut found = json!({});
         for row in self.sql.query(sql, &[]).await.unwrap() {
@@ -106,7 +107,7 @@ fn templates_with(safe: &str) -> Value {
 fn settings_of_0_3_0() -> Value {
     let mut settings = templates_with("none");
     settings["builds"] = json!({ "expect_pull_requests": "none", "expect_build_per": "commit" });
-    settings["acme"] = json!({ "clone_url_from": "connection" });
+    settings["acme"] = json!({ "clone_url_from": "connection", "push_body_from": "mirror" });
     settings
 }
 
@@ -147,7 +148,8 @@ async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
     let installation = Installation::of(RELEASE_0_3_0).await;
     installation.migrate(RELEASE_0_4_0, ALL_SETS).await;
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
-    assert_eq!(installation.settings().await, json!({ "builds": { "expect_build_per": "commit" } }));
+    let expected = json!({ "builds": { "expect_build_per": "commit" }, "acme": { "push_body_from": "mirror" } });
+    assert_eq!(installation.settings().await, expected);
 }
 
 #[tokio::test]

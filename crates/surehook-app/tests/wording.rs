@@ -73,7 +73,7 @@ async fn a_locked_mirror_is_recognized_by_its_code_or_by_the_released_wording() 
         let session = test.database.session().await.unwrap();
         let remote = surehook_store::remotes::find(&session, repository_id).await.unwrap().unwrap();
         let alert_after = Duration::from_secs(300);
-        surehook_store::remotes::polls::record(&test.database, storage_id, &remote, Some(&error), alert_after)
+        surehook_store::remotes::polls::record(&test.database, storage_id, &remote, Err(&error), alert_after)
             .await
             .unwrap();
         assert_eq!(is_taken().await, expected, "{error}");

@@ -39,7 +39,8 @@ const HARMLESS: &[(&str, &str)] = &[
          outbox_partition_notes.answers_removed_at outbox_partition_notes.compacted_at dashboard_links.expires_at
          dashboard_sessions.expires_at pushes.noted_at repositories.purge_after storages.updated_at tokens.expires_at
          inbox_builds.finished_at inbox_reports.failing_since forge_pull_requests.recorded_at forge_pushers.received_at
-         alert_page_numbers.used_at outbox_unmatched_events.last_at tokens.last_push_at",
+         alert_page_numbers.used_at outbox_unmatched_events.last_at tokens.last_push_at
+         forge_captured_updates.captured_at",
     ),
     ("it is unused", "missing_builds.missed_at build_alerts.missed_at build_alerts.shared_at"),
     (

@@ -185,7 +185,8 @@ pub async fn render_undelivered(database: &Database, endpoint_id: Uuid) -> Resul
         };
         let session = database.session().await?;
         let event = Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
-        let webhook = rule.render_template(Source::load(&session, event, &mut identities).await?.template_context());
+        let webhook =
+            rule.render_template(Source::load(&session, event, &[], &mut identities).await?.template_context());
         if webhook.error().is_some() {
             result.failed += 1;
             continue;

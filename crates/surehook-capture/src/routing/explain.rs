@@ -66,8 +66,8 @@ async fn skipped(database: &Database, stored: &Event, ids: &[Uuid]) -> Result<Ha
     let Some(payload) = payload else { return Ok(reasons) };
     let session = database.session().await?;
     let event = routing::Event::new(&stored.event_type, &stored.aggregate_id, &payload, stored.created_at);
-    let mut source = Source::load(&session, event, &mut Identities::new()).await?;
     let subscriptions = subscriptions(&session, ids).await?;
+    let mut source = Source::load(&session, event, &subscriptions, &mut Identities::new()).await?;
     drop(session);
     for subscription in &subscriptions {
         if let Decision::Skip(reason) = Rule::new(subscription).decide(&mut source) {

@@ -36,6 +36,7 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Also reads what the forge formats among `subscriptions` need.
     pub(super) async fn load(
         client: &impl Sql,
         event: Event<'a>,

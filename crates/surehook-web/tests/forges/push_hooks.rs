@@ -135,7 +135,7 @@ async fn an_account_is_never_taken_for_another_update() {
         mock.git(APP, ["update-ref", "refs/heads/main", commit]);
         hooks.poll().await;
     }
-    assert_eq!(test.count("SELECT count(*) FROM forge_pushers").await, 0);
+    assert_eq!(test.count("SELECT count(*) FROM forge_reports WHERE is_pending").await, 0);
     hooks.report(APP, "main", &mock.commit(APP, "main")).await;
     hooks.push_without_hook(APP, "main", 1).await;
     assert_eq!(hooks.pushers().await[2..], ["-"; 4]);
