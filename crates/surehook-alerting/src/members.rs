@@ -15,6 +15,8 @@ use crate::delivery_text::{NAME_CHARS_MAX, describe};
 
 /// Shorter failures are left to the retries.
 pub const FAILING_MAX_S: f64 = 60.0;
+/// Begins the name of a member that is an application's event type.
+pub(crate) const EVENT_TYPE_PREFIX: &str = "events of type ";
 const GONE: Cause = Cause::Http(410);
 
 /// `pending_max` is the age at which a delivery becomes a member of `oldest_pending`.
@@ -184,7 +186,7 @@ fn member(group: &FailureGroup, state: &str) -> Member {
     let name = if *is_repository {
         format!("{aggregate_name:.NAME_CHARS_MAX$}")
     } else {
-        format!("events of type {event_type}")
+        format!("{EVENT_TYPE_PREFIX}{event_type}")
     };
     let later = match (is_repository, group.has_later) {
         (true, true) => "later pushes are waiting",

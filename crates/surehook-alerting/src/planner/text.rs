@@ -10,6 +10,7 @@ use surehook_core::model::problem::page::PageMessage;
 use uuid::Uuid;
 
 use super::failing::FailingMember;
+use crate::members::EVENT_TYPE_PREFIX;
 
 /// A list in the text takes at most this much, so that chat messages and PagerDuty's summary show the end of the text.
 const NAMES_BYTES_MAX: usize = 300;
@@ -37,7 +38,7 @@ pub(super) fn message(
     let text = details.clone();
     let words: HashSet<&str> =
         text.split_whitespace().map(|word| word.trim_matches([',', ';', ':', '.', '(', ')', '\'', '"'])).collect();
-    let is_missing = |name: &&str| *name != problem.name && !words.contains(name);
+    let is_missing = |name: &&str| *name != problem.name && !words.contains(name.trim_start_matches(EVENT_TYPE_PREFIX));
     details += &clause("this also affects", members.iter().copied().filter(is_missing).collect());
     details += &clause("also reported for", subjects.difference(&members).copied().filter(is_missing).collect());
     let alert = Alert {

@@ -3,6 +3,7 @@
 //! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
 
 mod access;
+mod app_setup;
 mod budget;
 pub mod comparison;
 mod coverage;
@@ -22,6 +23,7 @@ use futures_util::future::join_all;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_capture::repository::remote::PollMode;
+use surehook_capture::routing::EventRouter;
 use surehook_core::message;
 use surehook_core::model::budget::Priority;
 use surehook_core::model::first_fetch::FirstFetch;
@@ -182,6 +184,7 @@ pub async fn remove(app: &App, name: &str, request: RemoveForge) -> Result<WithW
     let remove = async {
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
+        Box::pin(forges::waiting_events::release_all(&transaction, &EventRouter, id, None)).await?;
         let released = forges::remove(&transaction, id).await?;
         transaction.commit().await.map(|()| released)
     };
@@ -223,7 +226,7 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
         let mut polls = Vec::new();
         for remote in round {
             let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
-            polls.push(poller.poll_reserved(remote, PollMode::Fetch, Some(reservation)));
+            polls.push(poller.poll_reserved(remote, PollMode::Immediate, Some(reservation)));
         }
         has_fetched |= !polls.is_empty();
         let polled = join_all(polls).await;
@@ -315,6 +318,7 @@ async fn saved(
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
         warnings.extend(expiry_notice(forge.token_expires_at, forge.as_of).map(Warning::from));
     }
+    warnings.extend(forge.app_problems.iter().cloned().map(Warning::from));
     warnings.extend(forge.budget.warning(forge.kind));
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
     Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
@@ -346,6 +350,7 @@ fn audit_details(settings: &ForgeSettings, app_id: Option<i64>) -> serde_json::V
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
         "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused, "app_id": app_id,
+        "push_body_from": settings.push_body_from,
     })
 }
 
@@ -367,7 +372,7 @@ fn listing_error(error: &ForgeError, kind: ForgeKind) -> AppError {
         }
         ForgeError::Rejected(_) | ForgeError::NotFound(_) => {
             let guide = format!(" See {}.", surehook_core::manual::page("docs/guides/forges.md"));
-            let checks = "Check the kind, the URL, the organization and the token's permissions.";
+            let checks = "Check the kind, the URL, the organization and the permissions.";
             AppError::invalid(message).hint(message![checks, Message::command_line_only(guide)])
         }
         ForgeError::RateLimited(_) => AppError::unavailable(message).hint("Try again then."),

@@ -2,18 +2,21 @@
 
 mod access;
 mod alerts;
+mod app_setup;
 mod apps;
 mod budget;
 mod build_results;
 mod builds;
 mod filtered_builds;
 mod hooks;
+mod lossy_hooks;
 mod poll_requests;
 mod pull_request_builds;
 mod pull_requests;
 mod pull_schedule;
 mod push_hooks;
 mod relay;
+mod reports;
 
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::Dialect;

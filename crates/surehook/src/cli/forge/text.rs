@@ -96,6 +96,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("excludes", if forge.excludes.is_empty() { "-".into() } else { forge.excludes.join(" ") }),
         ("private addresses", if forge.allow_private { "allowed" } else { "blocked" }.into()),
         ("clone URL from", forge.clone_url_from.as_str().into()),
+        ("push body from", forge.push_body_from.as_str().into()),
         ("interval", span_words(forge.budget.sweep_s.into())),
         ("longest delay", format!("{}, for a push without a webhook", span_words(forge.budget.longest_delay_s.into()))),
         ("request budget", format!("{} an hour", forge.budget.requests_per_hour)),
@@ -104,6 +105,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("hook URL", forge.hook_url.clone()),
         ("last inbound webhook", when_or(forge.last_hook_at, now, "never")),
     ];
+    rows.extend(forge.app_problems.iter().map(|problem| ("warning", problem.clone())));
     rows.extend(forge.budget.excess(forge.kind).map(|excess| ("warning", excess)));
     rows.extend(forge.budget.held_until.map(|until| ("rate limit ends", when(until, now))));
     rows.extend(
