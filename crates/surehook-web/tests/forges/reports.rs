@@ -199,3 +199,17 @@ async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
     forges::remove(&test.app, "acme", request(json!({}))).await.unwrap();
     assert_eq!(relayed().await, 2);
 }
+
+#[tokio::test]
+async fn reports_that_the_previous_release_has_ignored_send_nothing() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    for value in [&reports.commit("main", "tagged"), NULL_ID] {
+        reports.send(&reports.update(TAG, value)).await;
+        reports.site.fetch(APP).await;
+    }
+    assert_eq!(reports.site.events().await.len(), 2);
+    let ignored = "UPDATE forge_reports SET is_pending = true, event_id = NULL; DELETE FROM forge_captured_updates";
+    reports.site.test.execute(ignored).await;
+    reports.site.fetch(APP).await;
+    reports.site.assert_no_events().await;
+}
