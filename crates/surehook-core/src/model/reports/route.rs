@@ -1,6 +1,7 @@
 //! Finds the way of one ref from its captured value to its fetched one, through its reported updates.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use gix::ObjectId;
 use jiff::Timestamp;
@@ -31,6 +32,13 @@ struct Leg {
     update: Option<usize>,
 }
 
+/// The order in which a way may use the updates.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SearchOrder {
+    Any,
+    Arrival,
+}
+
 impl<'a> Route<'a> {
     pub(super) fn find(
         audit: &'a ReportAudit<'a>,
@@ -46,7 +54,7 @@ impl<'a> Route<'a> {
         let earlier = stored.filter(|earlier| route.must_pass(earlier.value));
         for target in earlier.into_iter().chain([latest]) {
             let passes = |legs: &Vec<Leg>| target.value == fetched || legs.iter().any(|leg| leg.after == target.value);
-            if let Some(legs) = route.search(fetched).filter(passes) {
+            if let Some(legs) = route.complete_way(fetched).filter(passes) {
                 route.extend(legs);
                 break;
             }
@@ -93,8 +101,11 @@ impl<'a> Route<'a> {
         }
         let mut ends: Vec<Timestamp> = Vec::new();
         ends.extend(self.awaited.and_then(|awaited| self.audit.end_of_wait(awaited.awaited_since)));
-        for (update, is_used) in self.updates.iter().zip(&self.is_used) {
+        for (index, (update, is_used)) in self.updates.iter().zip(&self.is_used).enumerate() {
             match self.audit.end_of_wait(update.received_at) {
+                _ if !is_used && blocked.is_empty() && self.has_passed(index) => {
+                    plan.discarded.extend(&update.report_ids)
+                }
                 Some(end) if !is_used || !blocked.is_empty() => ends.push(end),
                 None if !is_used && awaited.is_none() => plan.discarded.extend(&update.report_ids),
                 _ => {}
@@ -102,6 +113,15 @@ impl<'a> Route<'a> {
         }
         plan.due_at = ends.into_iter().chain(plan.due_at).min();
         steps
+    }
+
+    /// Whether the way has left an unused update behind, so that a later poll could only misplace it.
+    fn has_passed(&self, index: usize) -> bool {
+        let update = &self.updates[index];
+        let has_arrived = self.awaited.is_none() && !self.legs.is_empty();
+        let skips_it = |used: usize| used > index && self.updates[used].before.is_none();
+        (has_arrived && update.novelty == Novelty::Doubtful && self.audit.is_listed(update))
+            || self.legs.iter().filter_map(|leg| leg.update).any(skips_it)
     }
 
     /// The legs up to the last reported one. A gap has the position of the report that follows it.
@@ -133,9 +153,24 @@ impl<'a> Route<'a> {
         !self.audit.wait.is_zero() && value != self.value() && self.audit.is_available(value) && !was_restored
     }
 
+    /// A way to `target` without a gap. It departs from the order of arrival only if its values allow no other order.
+    fn complete_way(&self, target: ObjectId) -> Option<Vec<Leg>> {
+        let legs = self.search(target, SearchOrder::Any)?;
+        let has_fixed_place = |leg: &Leg| {
+            let is_final_deletion = leg.after.is_null() && target.is_null();
+            is_final_deletion || leg.update.is_some_and(|index| self.updates[index].before.is_some())
+        };
+        let values = BTreeSet::from_iter(legs.iter().map(|leg| leg.after));
+        let is_unambiguous = values.len() == legs.len() && legs.iter().all(has_fixed_place);
+        if is_unambiguous || legs.is_sorted_by_key(|leg| leg.update) {
+            return Some(legs);
+        }
+        self.search(target, SearchOrder::Arrival)
+    }
+
     /// The way to `target` without a gap that has the most updates that are not doubtful, and the fewest that are.
     /// Among equal ones, the order of arrival decides.
-    fn search(&self, target: ObjectId) -> Option<Vec<Leg>> {
+    fn search(&self, target: ObjectId, order: SearchOrder) -> Option<Vec<Leg>> {
         let is_doubtful = |index: usize| self.updates[index].novelty == Novelty::Doubtful;
         let ideal = (self.unused().filter(|index| !is_doubtful(*index)).count(), Reverse(0));
         let mut best = (self.value() == target).then(|| ((0, Reverse(0)), Vec::new()));
@@ -147,10 +182,10 @@ impl<'a> Route<'a> {
             let last = way.last().map(|index| &self.updates[*index]);
             let value = last.and_then(|last| last.after).unwrap_or(self.value());
             // An update that may be newer than the fetch cannot precede one that was reported earlier.
-            let is_past_fetch = last.is_some_and(|last| !self.audit.is_listed(last));
+            let keeps_order = order == SearchOrder::Arrival || last.is_some_and(|last| !self.audit.is_listed(last));
             let fits = |index: &usize| {
                 let update = &self.updates[*index];
-                let is_out_of_order = is_past_fetch && way.last().is_some_and(|last| index < last);
+                let is_out_of_order = keeps_order && way.last().is_some_and(|last| index < last);
                 !is_used[*index] && !is_out_of_order && self.can_follow(update, value)
             };
             let Some(next) = (first_untried..self.updates.len()).find(fits) else {
@@ -174,31 +209,42 @@ impl<'a> Route<'a> {
 
     /// Takes the updates that continue from the present value, until they end or reach `target`.
     fn follow(&mut self, target: AwaitedValue) {
+        let fetched = self.audit.listed_value(self.name);
         while self.value() != target.value {
             let listed = || self.unused().filter(|index| self.audit.is_listed(&self.updates[*index]));
             let landing = listed().find(|index| self.updates[*index].after == Some(target.value));
             let fits = |index: &usize| {
                 let update = &self.updates[*index];
                 let precedes_landing = landing.is_some_and(|landing| *index < landing);
-                let is_on_the_way = update.before.is_some() || update.received_at <= target.found_at;
-                let is_plausible = landing == Some(*index)
+                let is_ancestor = |after: ObjectId| !after.is_null() && self.audit.precedes(after, target.value);
+                let is_on_the_way = || {
+                    update.received_at <= target.found_at
+                        || (update.before.is_some() && update.after.is_some_and(is_ancestor))
+                };
+                landing == Some(*index)
                     || (precedes_landing && update.novelty != Novelty::Doubtful)
-                    || (is_on_the_way && self.is_trusted(*index));
-                is_plausible && self.can_follow(update, self.value())
+                    || (self.is_trusted(*index) && is_on_the_way())
             };
-            let Some(next) = listed().find(fits) else { return };
+            let is_adjacent = |index: &usize| self.can_follow(&self.updates[*index], self.value());
+            let Some(next) = listed().filter(is_adjacent).find(fits) else { return };
+            // The report of the newest value may have overtaken that of the target.
+            let update = &self.updates[next];
+            if target.value != fetched && update.after == Some(fetched) && update.received_at > target.found_at {
+                return;
+            }
             self.extend(self.leg(next));
         }
     }
 
     /// Reaches `target` with gaps, and with the updates that evidently lie between them.
     fn bridge(&mut self, target: AwaitedValue) {
-        let mut last_legs = Vec::new();
+        let mut last_legs: Vec<Leg> = Vec::new();
         let mut end_of_gaps = target.value;
         while end_of_gaps != self.value() {
             let leads_there = |index: &usize| {
                 let update = &self.updates[*index];
-                update.after == Some(end_of_gaps) && update.before != update.after && self.is_trusted(*index)
+                let closes_circle = last_legs.iter().any(|leg| Some(leg.after) == update.before);
+                update.after == Some(end_of_gaps) && !closes_circle && self.is_trusted(*index)
             };
             let Some(index) = self.unused().find(leads_there) else { break };
             self.is_used[index] = true;
