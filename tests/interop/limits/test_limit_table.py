@@ -12,6 +12,10 @@ THRESHOLDS = ("surehook-core/src/files.rs", "thresholds_are_relative_on_small_di
 UNIT_TESTS = {
     "Items of a forge's list": ("surehook-forge/src/tests/mod.rs", "a_listing_that_outgrows_its_memory_fails"),
     "Cached responses of a forge": ("surehook-forge/src/cache.rs", "cached_responses_are_limited_by_their_size"),
+    **dict.fromkeys(
+        ("Push body that is passed on", "Unsent push bodies of a repository", "Unsent push hooks of a repository"),
+        ("surehook-web/tests/forges/reports.rs", "pushes_beyond_the_limits_on_reports_are_rendered"),
+    ),
     "Text in a reconstructed event": (
         "surehook-forge/src/tests/mod.rs",
         "a_reconstructed_event_has_the_whole_description_up_to_a_limit",

@@ -213,3 +213,29 @@ async fn reports_that_the_previous_release_has_ignored_send_nothing() {
     reports.site.fetch(APP).await;
     reports.site.assert_no_events().await;
 }
+
+#[tokio::test]
+async fn pushes_beyond_the_limits_on_reports_are_rendered() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let test = &reports.site.test;
+    let fill = async |rows: usize, body: &str| {
+        let sql = format!(
+            "INSERT INTO forge_reports (connection_id, upstream_id, ref, kind, is_identified, body, claims)
+             SELECT connection_id, upstream_id, '', 'push', false, {body}::bytea, '{{}}'
+               FROM remotes, generate_series(1, {rows})"
+        );
+        test.execute(&sql).await;
+    };
+    let mut large = reports.push("a large body");
+    large[0].1["padding"] = json!(" ".repeat(4 * 1024 * 1024));
+    reports.send(&large).await;
+    fill(16, "repeat(' ', 4 * 1024 * 1024)").await;
+    reports.send(&reports.push("too many bytes")).await;
+    fill(2000 - 18, "''").await;
+    reports.send(&reports.push("too many reports")).await;
+    test.execute("DELETE FROM forge_reports WHERE ref = ''").await;
+    assert_eq!(test.count("SELECT count(body) FROM forge_reports").await, 0);
+
+    reports.site.fetch(APP).await;
+    assert_eq!(Vec::from_iter(reports.received().await.iter().map(is_marked)), [false, false, true]);
+}
