@@ -3,7 +3,7 @@
 import os
 import random
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -202,10 +202,14 @@ def no_repeats_and_the_right_end(project: Project, ref: str, direct: list[Webhoo
         if sum(each.event == event for each in ours) > sum(each.event == event for each in direct):
             return f"a {event} event has two ids"
     unreported = [project.unreported[ref]] if ref in project.unreported else []
-    # Each search continues after the previous match.
-    remaining = iter(unreported + commits(direct, "push"))
-    if not all(commit in remaining for commit in commits(ours, "push")):
-        return "a push has two ids, or follows a newer one"
+    pushed = unreported + commits(direct, "push")
+    received = commits(ours, "push")
+    if not Counter(received) <= Counter(pushed):
+        return "a push has two ids"
+    # Late webhooks do not show the order of a tag's values, nor that of a branch that returns to a value.
+    has_known_order = ref.startswith("refs/heads/") and len(set(pushed)) == len(pushed)
+    if has_known_order and received != sorted(received, key=pushed.index):
+        return "a push follows a newer one"
     if [ZERO, *commits(ours, "push", "delete")][-1] != project.refs().get(ref, ZERO):
         return "it ends at another value than in Gitea"
     return None

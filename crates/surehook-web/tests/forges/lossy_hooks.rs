@@ -113,8 +113,11 @@ impl LossyForge {
         for (name, history) in &self.histories {
             let values = received.remove(name).unwrap_or_default();
             let context = format!("{name} had {history:#?}, and the receiver got {values:#?}");
-            let mut remaining = history.iter();
-            assert!(values.iter().all(|value| remaining.any(|real| real == value)), "repeated or reordered: {context}");
+            // Once a ref returns to a value, late webhooks no longer show the order of the values in between.
+            for value in &values {
+                let count = |list: &[String]| list.iter().filter(|each| *each == value).count();
+                assert!(count(&values) <= count(history), "{value} has two ids: {context}");
+            }
             assert_eq!(values.last().map_or(NULL_ID, String::as_str), history.last().unwrap(), "{context}");
         }
         assert_eq!(received, Histories::new());
