@@ -11,6 +11,8 @@ use super::{AwaitedValue, ReplayPlan, ReplayStep, ReportAudit};
 
 /// The updates that a search tries besides one pass in the order of arrival.
 const EXTRA_TRIES_MAX: usize = 2000;
+/// The reports that start a circle are kept for this many waits. No fetch can replace them, and they delay no other push.
+const CIRCLE_WAITS: i32 = 8;
 
 /// The part of the way that is known, or that can wait no longer.
 pub(super) struct Route<'a> {
@@ -107,6 +109,7 @@ impl<'a> Route<'a> {
                     plan.discarded.extend(&update.report_ids)
                 }
                 Some(end) if !is_used || !blocked.is_empty() => ends.push(end),
+                None if self.may_be_in_circle(update) => ends.extend(self.audit.end_of_wait(self.audit.listed_at)),
                 None if !is_used && awaited.is_none() => plan.discarded.extend(&update.report_ids),
                 _ => {}
             }
@@ -122,6 +125,15 @@ impl<'a> Route<'a> {
         let skips_it = |used: usize| used > index && self.updates[used].before.is_none();
         (has_arrived && update.novelty == Novelty::Doubtful && self.audit.is_listed(update))
             || self.legs.iter().filter_map(|leg| leg.update).any(skips_it)
+    }
+
+    /// Whether the ref may have left its value and returned, as a short-lived branch does, with reports still to come.
+    fn may_be_in_circle(&self, update: &ReportedUpdate) -> bool {
+        let leaves =
+            |first: &ReportedUpdate| first.novelty != Novelty::Doubtful && self.can_follow(first, self.value());
+        self.legs.is_empty()
+            && self.audit.listed_at.duration_since(update.received_at) < self.audit.wait * CIRCLE_WAITS
+            && self.updates.iter().any(leaves)
     }
 
     /// The legs up to the last reported one. A gap has the position of the report that follows it.

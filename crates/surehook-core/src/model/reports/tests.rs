@@ -181,6 +181,7 @@ fn each_report_on_the_way_is_one_event() {
         ("reordered", "cd ab bc =d", "ab bc cd"),
         ("a reordered deletion", "- ab =0", "ab b0"),
         ("there and back", "ab =a ba =a", "ab ba"),
+        ("the way back is reported late", "ab =a ... ba =a", "ab ba"),
         ("a tag is pushed again, twice", "t:a0 t:- t:0a t:+a =a t:a0 t:0a =a", "t:a0* t:0a* t:a0 t:0a"),
         ("a moved tag", "t:0b t:+b t:0c t:+c t:=c", "t:ab* t:bc*"),
         ("a tag is named by its commit", "t:0b t:=B t:b0 t:=0", "t:aB t:B0"),
@@ -219,7 +220,7 @@ fn a_late_repeated_or_false_report_sends_nothing() {
         ("repeated", "ab ab =b ab =b ...", "ab"),
         ("a repeated circle", "ab ab ba ba =a ...", "ab ba"),
         ("a replayed deletion", "- 0b =b - =c ...", "a0 0b bc~"),
-        ("a value that the ref does not have", "ab =a ... ba =a ...", ""),
+        ("a value that the ref does not have", "ab =a ... ... ... ... ... ... ... ... ba =a ...", ""),
         ("a commit that the mirror lacks", "ax xa =a ...", ""),
     ];
     assert_cases(false, &cases);
