@@ -140,7 +140,7 @@ pub(super) fn redeployment(source: &'static str) -> BoxedStrategy<Story> {
     })
 }
 
-/// One delivery gets another error at each attempt.
+/// The error of one delivery changes every half minute.
 pub(super) fn alternating_errors(source: &'static str) -> BoxedStrategy<Story> {
     generate(source, 1, Just(vec![400, 401, 404, 500, 502]).prop_shuffle(), |story, statuses| {
         story.then(Push(MAIN));

@@ -1,4 +1,4 @@
-//! The watchdog pages for a database that is down or flapping, and for no restart.
+//! The watchdog pages for a database that is down or flapping, but not for a short restart.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
