@@ -63,7 +63,7 @@ pub struct Vitals {
     pub is_work_without_workers: bool,
 }
 
-/// Runs one check in one transaction. Does nothing while another process is checking, or while an earlier release
+/// Runs one check. Does nothing while another process is checking, or while an earlier release
 /// is running. Idempotent.
 ///
 /// `render` gets each page as an alert. The trigger and the resolve of a page have the same `alert_id`.
@@ -107,15 +107,16 @@ pub(super) async fn check(
     }
     alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
     let due = pages::update(&transaction, &settings.mute).await?;
-    // Each of these locks lanes in order, so one transaction must not do both.
-    let told = if due.is_empty() {
-        pages::replay_lost(&transaction).await?
-    } else {
+    if !due.is_empty() {
         enqueue(&transaction, &due, render).await?;
-        due.len()
-    };
+    }
     transaction.commit().await?;
-    Ok(Watched { told })
+
+    // Replays lock further lanes, which must not happen out of order in the same transaction.
+    let transaction = session.transaction().await?;
+    let replayed = pages::replay_lost(&transaction).await?;
+    transaction.commit().await?;
+    Ok(Watched { told: due.len() + replayed })
 }
 
 /// Reads the watchdog's measurements.

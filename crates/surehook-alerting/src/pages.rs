@@ -1,4 +1,4 @@
-//! Stores the planner's decisions, and sends a page again if it became a dead letter. Both need the monitor's lock.
+//! Stores the planner's decisions, and sends a page again if it became a dead letter.
 
 use std::collections::HashSet;
 
@@ -7,11 +7,11 @@ use surehook_core::model::problem::OpenProblem;
 use surehook_core::model::problem::page::{Page, PageMessage};
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::{alert_changes, alert_pages, alert_scopes};
+use surehook_store::{alert_changes, alert_pages, alert_scopes, alerts};
 
 use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
 
-/// Opens and resolves pages, and returns their messages.
+/// Opens and resolves pages, and returns their messages. Needs the monitor's lock.
 pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Result<Vec<PageMessage>, DatabaseError> {
     alert_pages::take_over(transaction).await?;
     let mut problems = alert_changes::list_open(transaction).await?;
@@ -42,7 +42,8 @@ pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Re
 /// Replays the triggers of open pages, and the resolves whose trigger has arrived. Returns their number.
 pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, DatabaseError> {
     let letters = dead_alerts(transaction).await?;
-    if !letters.iter().any(|letter| letter.is_due) {
+    // The lock keeps a trigger from being queued behind its resolve.
+    if !letters.iter().any(|letter| letter.is_due) || !alerts::try_lock(transaction).await? {
         return Ok(0);
     }
     let pages = alert_pages::list_recent(transaction, HISTORY).await?;

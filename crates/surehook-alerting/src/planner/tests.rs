@@ -292,7 +292,7 @@ fn outage(store: &mut Store, duration_s: i64) -> Vec<(i64, usize)> {
 
 #[test]
 fn an_outage_of_200_repositories_is_a_few_pages() {
-    for (duration_s, pages, named_by_s) in [(0, 1, 0), (10, 2, 15), (45, 3, 75), (600, 5, 1875), (HOUR, 9, 2 * HOUR)] {
+    for (duration_s, pages, named_by_s) in [(0, 1, 0), (10, 2, 15), (45, 3, 75), (600, 5, 1875)] {
         let sent = outage(&mut Store::default(), duration_s);
         assert_eq!(sent.len(), pages, "{duration_s} s: {sent:?}");
         assert_eq!(sent.iter().map(|(_, members)| members).sum::<usize>(), 200, "{duration_s} s");

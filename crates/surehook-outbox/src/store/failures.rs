@@ -44,7 +44,7 @@ pub struct FailureGroup {
     pub is_repository: bool,
     /// See [`REF_CLASS`]. Only the failed deliveries of a repository have one.
     pub ref_class: Option<String>,
-    /// Its last three attempts did not all fail in the same way.
+    /// Its last three attempts, and those of their last minute, did not all fail in the same way.
     pub is_cause_changing: bool,
     /// The code of the cause. `None` if no attempt has failed.
     pub cause: Option<String>,
@@ -171,8 +171,9 @@ fn groups_sql(sample: &str) -> String {
                       OR row_number() OVER (PARTITION BY endpoint_id ORDER BY first_queued_at) = 1
                     THEN (SELECT substr(payload, 1, $4) FROM outbox_events WHERE event_id = g.event_id LIMIT 1) END AS payload_start,
                (SELECT count(DISTINCT (a.status_code, a.cause)) > 1
-                  FROM (SELECT status_code, cause FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq
-                         ORDER BY attempt DESC LIMIT 3) AS a) AS is_cause_changing,
+                  FROM (SELECT status_code, cause, started_at, row_number() OVER (ORDER BY attempt DESC) AS place
+                          FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq ORDER BY attempt DESC LIMIT 20) AS a
+                 WHERE a.place <= 3 OR a.started_at > g.tried_at - interval '1 minute') AS is_cause_changing,
                {WORKED_AT} AS worked_at
           FROM latest AS g,
                least(g.failed_at, (SELECT started_at FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq
