@@ -379,7 +379,7 @@ kinds! {
     ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable, SelfCheckFailing], remedy: [
         "List them with their causes: surehook forge show {name}",
         "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
-        "If a repository that the token no longer sees was deleted: surehook repo confirm REPOSITORY",
+        "If a repository that the connection no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
     /// The last three inbound hooks of a forge connection were rejected, or none has reported three changes, so pushes and pull requests are late, and other events are lost.
@@ -393,9 +393,9 @@ kinds! {
     RecoveryFailing = "recovery_failing", Some(Warning),
     explained_by: [ForgeRejected, ForgeUnreachable, ForgeHooksRejected],
     remedy: [
-        "If pull requests cannot be read, let the token read them: surehook forge set {name} --token-file FILE",
-        "On GitHub, check that the organization has an active webhook with the hook URL: surehook forge show {name}",
-        "Give the token the scope admin:org_hook, or write access to the organization's webhooks. A GitHub App uses its own webhook.",
+        "If pull requests cannot be read, give the token or app that permission.",
+        "On GitHub, check that the app, or else the organization, has an active webhook with the hook URL: surehook forge show {name}",
+        "If the connection has a token, it needs the scope admin:org_hook, or write access to the organization's webhooks.",
         "Read the webhook's recent deliveries on GitHub, which keeps them for three days.",
     ];
     /// Webhooks of a forge may never have arrived: surehook was unavailable, GitHub discarded them, or one cannot be reconstructed.
