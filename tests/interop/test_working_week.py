@@ -181,8 +181,12 @@ def test_ordinary_work_sends_no_alert(tmp_path):
         assert_quiet(team)
         assert_no_more_builds(team, direct)
         assert team.buildbot.build_counts()["acme/new"] == 2
-        [event, *_] = team.surehook("event", "list", "--repo=acme/api")
-        assert '"developer"' in str(team.surehook("event", "show", event["event_id"])).replace("'", '"')
+        events = team.surehook("event", "list", "--repo=acme/api", "--limit=1000")
+        push_ids = [event["event_id"] for event in events if event["event_type"] == "RepositoryPushed"]
+        assert push_ids
+        for event_id in push_ids:
+            payload = team.surehook("event", "show", event_id)["payload"]
+            assert payload["pusher"] and payload["pusher"]["name"] == "developer", payload
 
 
 @BOTH_SETTINGS
