@@ -15,6 +15,11 @@ fn hook(site: &ForgeSite, name: &str, action: &str) -> String {
     json!({ "action": action, "ref": "refs/heads/main", "repository": site.mock.repository_json(name) }).to_string()
 }
 
+async fn report_first_push(site: &ForgeSite, name: &str) {
+    let commit = site.mock.git(name, ["rev-parse", "main"]);
+    site.mock.send_push_hook(name, "refs/heads/main", &"0".repeat(40), &commit).await;
+}
+
 /// Sets a token, and returns the result with its warnings.
 async fn set_token(site: &ForgeSite, token: &str) -> Value {
     site.mock.set_token(token);
@@ -38,7 +43,7 @@ async fn a_repository_that_only_webhooks_show_has_an_alert_until_the_token_sees_
     let listener = test.listen().await;
     site.set_hook(&listener, &added);
 
-    site.mock.send_hook("push", hook(&site, "acme/private", "")).await;
+    report_first_push(&site, "acme/private").await;
     test.run_triggered_polls().await;
     assert_eq!(site.show().await["status"], "incomplete");
     test.execute(AGE_REPORTS).await;
@@ -49,7 +54,7 @@ async fn a_repository_that_only_webhooks_show_has_an_alert_until_the_token_sees_
     assert_eq!(site.update(json!({ "excludes": ["private"] })).await["status"], "healthy");
     assert_eq!(site.update(json!({ "excludes": [] })).await["status"], "incomplete");
     assert_eq!(test.sync_forge("acme", json!({ "prune": true })).await.unwrap()["status"], "healthy");
-    site.mock.send_hook("push", hook(&site, "acme/private", "")).await;
+    report_first_push(&site, "acme/private").await;
     assert_eq!(site.sync().await["status"], "incomplete");
     site.mock.set_token_kind(TokenKind::FineGrained);
     assert_eq!(site.sync().await["repositories"], 2);
@@ -69,7 +74,7 @@ async fn a_push_that_a_webhook_reported_is_sent_however_late_the_token_sees_its_
         let name = format!("acme/after-{hidden_for_s}");
         site.create(&name, &[]);
         site.mock.update(&name, |repository| repository.is_hidden = true);
-        site.mock.send_hook("push", hook(&site, &name, "")).await;
+        report_first_push(&site, &name).await;
         site.sync().await;
         let created_at = site.mock.repository_json(&name)["created_at"].as_str().unwrap().to_owned();
         let listed_at = format!("'{created_at}'::timestamptz + interval '{hidden_for_s} seconds'");

@@ -53,7 +53,8 @@ async fn a_webhook_reveals_an_old_commit_that_is_pushed_before_the_first_fetch()
     let listener = site.test.listen().await;
     site.set_hook(&listener, &added);
     site.mock.git("acme/app", ["tag", "v2", "main"]);
-    let push = json!({ "ref": "refs/tags/v2", "repository": site.mock.repository_json("acme/app") });
+    let commit = site.mock.git("acme/app", ["rev-parse", "main"]);
+    let (_, push) = site.mock.push_hooks("acme/app", "refs/tags/v2", &"0".repeat(40), &commit).remove(0);
     assert_eq!(site.mock.send_hook("push", push.to_string()).await.status, 202);
     site.mock.recover();
     site.mock.send_hook("push", push.to_string()).await;

@@ -95,7 +95,7 @@ async fn any_change_that_no_webhook_has_reported_needs_the_api() {
     // The event has the ref's real value, and not the webhook's.
     let second = site.mock.commit(APP, "main");
     hooked.report(APP, "main", &hooked.first, &"a".repeat(40)).await;
-    assert_eq!(hooked.poll().await, Requests { git: 3, api: 1 });
+    assert_eq!(hooked.poll().await, Requests { git: 5, api: 1 }, "the reported commit is requested too");
     assert_eq!(site.events().await, ["acme/app updated main"]);
     let captured = format!("SELECT count(*) FROM repository_refs WHERE value = decode('{second}', 'hex')");
     assert_eq!(site.test.count(&captured).await, 1);

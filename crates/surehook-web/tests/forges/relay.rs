@@ -182,6 +182,7 @@ async fn an_event_reaches_only_the_endpoints_that_select_it_and_only_once() {
     let commit = forge.commit("acme/app", "main");
     assert_eq!(forge.send_hook("push", site.body("acme/app", 7)).await.status, 202);
     test.run_triggered_polls().await;
+    test.end_report_waits().await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_events WHERE event_type = 'RepositoryPushed'").await, 1);
     test.drained().await;
     assert_eq!(BTreeSet::from_iter(site.numbers("all")), BTreeSet::from([1, 2, 3]));
@@ -224,8 +225,9 @@ async fn the_headers_of_github_enterprise_reach_the_github_format_with_each_even
     for name in ["acme/app", "acme/new"] {
         forge.send_hook("pull_request", site.body(name, 1)).await;
     }
+    let before = forge.git("acme/app", ["rev-parse", "main"]);
     let after = forge.commit("acme/app", "main");
-    forge.send_push_hook("acme/app", "refs/heads/main", &"0".repeat(40), &after).await;
+    forge.send_push_hook("acme/app", "refs/heads/main", &before, &after).await;
     test.run_triggered_polls().await;
     forge.open_pull("acme/lib", &after, SignedDuration::from_mins(10));
     let hour_ago = "now() - interval '1 hour'";
@@ -410,8 +412,9 @@ async fn recovery_reports_what_it_cannot_recover() {
 }
 
 #[tokio::test]
-async fn a_backlog_of_relayed_events_delays_neither_pushes_nor_other_repositories() {
+async fn a_backlog_of_relayed_events_delays_neither_rendered_pushes_nor_other_repositories() {
     let site = RelaySite::new(Dialect::Github).await;
+    site.test.update_forge("acme", json!({ "push_body_from": "mirror" })).await.unwrap();
     let RelaySite { test, forge, receiver, .. } = &site;
     site.set_hook(&site.secret);
     site.add("ci", "acme/*", json!({ "format": "github", "event_types": ["pull_request", "push"] })).await;
@@ -429,6 +432,7 @@ async fn a_backlog_of_relayed_events_delays_neither_pushes_nor_other_repositorie
     let commit = forge.commit("acme/app", "main");
     assert_eq!(forge.send_hook("push", site.body("acme/app", 101)).await.status, 202);
     test.run_triggered_polls().await;
+    test.end_report_waits().await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_staged_events").await, 0, "they do not share the fan-out");
 
     let _worker = test.start_worker();
