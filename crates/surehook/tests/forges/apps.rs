@@ -18,9 +18,10 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// Returns what the receiver must get, as `EVENT COMMIT`.
 async fn work(site: &Site) -> [String; 3] {
     let mock = &site.mock;
+    let before = mock.git(APP, ["rev-parse", "main"]);
     let commit = mock.commit(APP, "main");
     let repository = mock.repository_json(APP);
-    mock.send_hook("push", json!({ "repository": repository }).to_string()).await;
+    mock.send_push_hook(APP, "refs/heads/main", &before, &commit).await;
     let number = mock.open_pull(APP, &commit, SignedDuration::ZERO);
     mock.send_pull_hook(&mock.pull_hook_body(APP, number, "opened")).await;
     let release = json!({ "release": { "target_commitish": commit }, "repository": repository });

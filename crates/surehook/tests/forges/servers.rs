@@ -52,9 +52,9 @@ async fn connect_for_a_day(site: &Site) -> Value {
 }
 
 async fn push_with_hook(site: &Site) {
-    site.mock.commit("acme/app", "main");
-    let body = json!({ "repository": site.mock.repository_json("acme/app") });
-    assert_eq!(site.mock.send_hook("push", body.to_string()).await.status, 202);
+    let before = site.mock.git("acme/app", ["rev-parse", "main"]);
+    let after = site.mock.commit("acme/app", "main");
+    assert_eq!(site.mock.send_push_hook("acme/app", "refs/heads/main", &before, &after).await.status, 202);
 }
 
 #[tokio::test(flavor = "multi_thread")]
