@@ -149,10 +149,17 @@ class SinceFormat1:
 
     def test_migrations_keep_every_row(self):
         self.fixture.load()
+        # A migration may add retained settings, so each stored one is compared by itself.
         selects = """
             SELECT format('SELECT %L, row(%s)::text FROM %I;', relname, string_agg(quote_ident(attname), ','), relname)
               FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attnum > 0 AND NOT attisdropped
-             WHERE relnamespace = 'public'::regnamespace AND relkind = 'r' GROUP BY relname"""
+             WHERE relnamespace = 'public'::regnamespace AND relkind = 'r' AND attname <> 'retained_settings'
+             GROUP BY relname
+            UNION ALL
+            SELECT format('SELECT %L, name, jsonb_each(retained_settings) FROM %I;', relname, relname)
+              FROM pg_class c JOIN pg_attribute ON attrelid = c.oid AND attname = 'retained_settings'
+             WHERE relnamespace = 'public'::regnamespace AND relkind = 'r'
+        """
         queries = {database: self.site.sql(selects, database) for database in DATABASES}
 
         def rows():
