@@ -64,7 +64,8 @@ const CASES: &[Case] = &[
             provoke: "exec >/dev/null 2>&1; PGAPPNAME=operator sql 'BEGIN; LOCK TABLE remotes; SELECT pg_sleep(600)' &",
             repair: r#"sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'operator'""#,
         },
-        page: &["self_check_failing", "locks step", "(operator) holds AccessExclusiveLock on remotes"],
+        // A round that has passed its locks step waits in a later one.
+        page: &["self_check_failing", "(operator) holds AccessExclusiveLock on remotes"],
     },
     Case {
         dependency: "commits",
@@ -190,6 +191,8 @@ impl Installation {
     }
 
     async fn break_and_repair(&self, case: &Case) {
+        // With the pages of the earlier cases, this one would count as flapping.
+        self.run("sql 'DELETE FROM alert_pages WHERE resolved_at IS NOT NULL'");
         let from = self.pager.requests().len();
         let frozen = matches!(case.fault, Fault::FrozenDisk).then(|| self.volume.freeze());
         match case.fault {
