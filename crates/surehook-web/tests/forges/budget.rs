@@ -57,6 +57,7 @@ async fn a_group_is_followed_within_the_limits_of_the_free_plan() {
     let before = requests(&site);
     site.mock.git("acme/7", ["branch", "unlisted", "main"]);
     pass_in_steps(&site, 300).await;
+    site.test.end_report_waits().await;
     assert_eq!(site.events().await, ["acme/7 created unlisted"]);
     let idle = requests(&site) - before;
     assert!(idle < 1500 / 12, "{idle} requests in five minutes");
@@ -67,6 +68,7 @@ async fn a_group_is_followed_within_the_limits_of_the_free_plan() {
         site.test.execute("UPDATE remotes SET next_poll_at = now() + interval '1 hour'").await;
         site.mock.commit("acme/8", "main");
         site.pass_time(60).await;
+        site.test.end_report_waits().await;
         assert_eq!(site.events().await, ["acme/8 updated main"]);
     }
     assert_eq!(site.mock.counts().refused, 0);
