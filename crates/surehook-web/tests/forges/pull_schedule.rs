@@ -97,6 +97,8 @@ async fn a_recovery_that_fails_in_the_database_opens_an_alert() {
 #[tokio::test]
 async fn work_that_a_running_server_leaves_undone_is_overdue_unless_it_was_paused() {
     let pulls = PullSite::new(Dialect::Github).await;
+    // With the lease below, a command would leave the first fetches to a server that does not exist.
+    pulls.site.sync().await;
     let test = &pulls.site.test;
     test.compare_pull_requests().await;
     recovery::run_due(&test.app, true).await.unwrap();
