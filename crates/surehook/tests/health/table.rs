@@ -16,7 +16,7 @@ fn own_tests(directory: &Path) -> String {
             return own_tests(path);
         }
         let text = std::fs::read_to_string(path).unwrap_or_default();
-        text.lines().filter(|line| line.contains("assert_reported(&")).collect()
+        text.lines().filter(|line| line.contains("assert_reported(")).collect()
     };
     directory.read_dir().unwrap().map(|entry| of_entry(&entry.unwrap().path())).collect()
 }
