@@ -9,7 +9,7 @@ use super::stories::{ORDERS, TOPIC};
 
 /// One check notices a change, and its page may wait for the next.
 const NOTICE_S: Seconds = 2 * CHECK_EVERY_S;
-/// From the third page about a source on, its resolve may wait this long.
+/// From the third fault of one subject on, a resolve may wait this long.
 const FLAPPING_S: Seconds = 600;
 
 /// The subject of a fault.
@@ -94,7 +94,7 @@ impl Oracle {
             return Ok(());
         }
         for page in pages.iter().filter(|page| page.is_open()) {
-            self.check_still_true(page, &pages, now)?;
+            self.check_still_true(page, now)?;
         }
         let overdue = Vec::from_iter(self.faults.iter().filter(|fault| fault.until.is_none() && fault.page_by <= now));
         for fault in &overdue {
@@ -132,9 +132,10 @@ impl Oracle {
         ShownPage { incident, written_at, named: self.faults.iter().filter(is_named).collect() }
     }
 
-    fn check_still_true(&self, page: &ShownPage<'_>, pages: &[ShownPage<'_>], now: Seconds) -> Result<(), String> {
+    fn check_still_true(&self, page: &ShownPage<'_>, now: Seconds) -> Result<(), String> {
         let keeps_it_open = |fault: &Fault| {
-            let is_flapping = pages.iter().filter(|other| other.names_source_of(fault)).count() >= 3;
+            let same = self.faults.iter().filter(|other| other.affected == fault.affected);
+            let is_flapping = same.filter(|other| other.existed_between(0, page.written_at)).count() >= 3;
             let delay_s = if is_flapping { FLAPPING_S + NOTICE_S } else { NOTICE_S };
             page.count(&fault.affected) > 0 && fault.existed_between(now - delay_s, now)
         };
