@@ -112,7 +112,7 @@ pub mod admission {
 
 /// The memory budget for large bodies.
 pub mod memory {
-    pub use crate::model::memory::{MemoryBusy, Reservation, Share};
+    pub use crate::model::memory::{MemoryBusy, Reservation, Share, listings_max};
 }
 
 /// Reads of events and dead letters whose memory use is bounded.

@@ -226,7 +226,7 @@ struct End {
 fn supervise(mut child: std::process::Child, args: &RunnerArgs, directory: &BuildDirectory) -> io::Result<End> {
     let group = Pid::from_child(&child);
     let deadline = args.timeout_ms.map(|timeout_ms| Instant::now() + Duration::from_millis(timeout_ms));
-    let (ended, end) = mpsc::channel();
+    let (ended, end) = mpsc::sync_channel(1);
     std::thread::scope(|scope| {
         scope.spawn(move || ended.send(child.wait()));
         let mut reason = None;

@@ -16,6 +16,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower::BoxError;
 
+use super::lookup::resolve;
 use super::proxy;
 use crate::model::ranges::AddressRanges;
 use crate::model::target::route::Origin;
@@ -137,10 +138,6 @@ pub async fn resolve_public(host: &str, port: u16) -> Result<Vec<SocketAddr>, Co
 fn host_and_port(uri: &Uri) -> Result<(&str, u16), ConnectError> {
     let port = uri.port_u16().unwrap_or(if uri.scheme_str() == Some("https") { 443 } else { 80 });
     Ok((uri.host().ok_or(ConnectError::NoHost)?, port))
-}
-
-async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
-    tokio::net::lookup_host((host.trim_matches(['[', ']']), port)).await.map(Iterator::collect)
 }
 
 /// Returns the resolved addresses if each is public or in `ranges`. `None` permits every address.

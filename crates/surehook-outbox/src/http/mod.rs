@@ -7,7 +7,9 @@ pub(crate) mod api;
 pub(crate) mod connect;
 pub mod direct;
 mod headers;
+mod idle;
 mod inspect;
+mod lookup;
 mod pool;
 mod proxy;
 mod traffic;
@@ -109,6 +111,8 @@ pub(crate) struct Details {
     pub(crate) stored_headers: Option<Bytes>,
     headers: HeaderMap,
     is_truncated: bool,
+    /// Keeps the permit of a large head for as long as `headers` keeps its memory.
+    traffic: Option<traffic::Traffic>,
 }
 
 impl Default for Sender {
@@ -120,7 +124,7 @@ impl Default for Sender {
 impl Sender {
     /// Makes a sender that trusts the certificates of the system and those in `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     pub fn new() -> Self {
-        Self { pool: Arc::new(Pool::new()) }
+        Self { pool: Arc::new(Pool::for_webhooks()) }
     }
 
     /// Makes one attempt, which ends within the target's deadline. `now_s` is database time in seconds since 1970. Dropping
@@ -161,6 +165,7 @@ impl Sender {
         // The status decides the outcome, so the body gets only a short wait within the deadline.
         let wait = target.timeout.saturating_sub(started.elapsed()).min(RESPONSE_BODY_WAIT_MAX);
         let (body, is_whole) = read_capped(body, &mut connection, wait).await;
+        details.traffic = Some(connection.traffic.clone()).filter(traffic::Traffic::is_large);
         if is_whole {
             self.pool.give_back(&route.origin, connection).await;
         }

@@ -20,23 +20,25 @@ use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
 use tower::{BoxError, Service};
 
 use super::connect;
+use super::idle::IdleConnections;
 use super::traffic::{Observed, Traffic};
-use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
+use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, connections_max, settings_bytes_max};
 use crate::model::target::route::{Origin, TlsSettings};
 use crate::tls;
 
-/// A connection that has been idle for this long is closed.
-const IDLE_MAX: Duration = Duration::from_secs(30);
 /// An older connection is not reused, so that a busy endpoint follows DNS changes.
 const AGE_MAX: Duration = Duration::from_secs(60);
 /// The most TLS configurations cached for endpoints with their own certificates.
 const TLS_CONFIGS_MAX: usize = 64;
-/// The maximum number of idle connections per origin.
-const IDLE_PER_ORIGIN_MAX: usize = 256;
+/// The most idle connections of all origins, if the process's limits allow that many.
+const IDLE_CONNECTIONS_MAX: usize = 2048;
+/// The most responses with a large head that a sender reads at a time.
+const LARGE_HEADS_MAX: usize = 16;
 /// The maximum number of response headers.
 const HEADERS_MAX: usize = 200;
 
@@ -63,23 +65,29 @@ pub(super) enum ExchangeError {
 pub(super) struct Pool {
     tls: Arc<rustls::ClientConfig>,
     custom_tls: Mutex<HashMap<TlsSettings, Arc<rustls::ClientConfig>>>,
-    idle: Mutex<HashMap<Origin, Vec<Idle>>>,
-}
-
-struct Idle {
-    connection: Box<Connection>,
-    since: Instant,
+    idle: Mutex<IdleConnections<Origin, Box<Connection>>>,
+    large_heads: Option<Arc<Semaphore>>,
 }
 
 impl std::fmt::Debug for Pool {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pool").field("origins", &self.idle.lock().len()).finish_non_exhaustive()
+        f.debug_struct("Pool").field("origins", &self.idle.lock().origins().count()).finish_non_exhaustive()
     }
 }
 
 impl Pool {
     pub(super) fn new() -> Self {
-        Self { tls: Arc::new(tls::client_config()), custom_tls: Mutex::default(), idle: Mutex::default() }
+        Self {
+            tls: Arc::new(tls::client_config()),
+            custom_tls: Mutex::default(),
+            idle: Mutex::new(IdleConnections::new(connections_max().min(IDLE_CONNECTIONS_MAX))),
+            large_heads: None,
+        }
+    }
+
+    /// A pool for many concurrent requests, of whose responses only the start is read.
+    pub(super) fn for_webhooks() -> Self {
+        Self { large_heads: Some(Arc::new(Semaphore::new(LARGE_HEADS_MAX))), ..Self::new() }
     }
 
     /// Sends a request and waits for the head of the response. Dropping the future closes the connection.
@@ -110,37 +118,29 @@ impl Pool {
 
     /// Returns a connection to the pool after its response was read completely.
     pub(super) async fn give_back(&self, origin: &Origin, mut connection: Box<Connection>) {
-        if !connection.is_ready().await {
+        // The buffer of a connection never shrinks.
+        if connection.traffic.is_large() || !connection.is_ready().await {
             return;
         }
         let mut idle = self.idle.lock();
         let is_large = origin.tls.bytes() > SMALL_SETTINGS_BYTES_MAX;
-        if is_large && !idle.contains_key(origin) && is_full(idle.keys().map(|origin| &origin.tls)) {
+        if is_large && !idle.contains(origin) && is_full(idle.origins().map(|origin| &origin.tls)) {
             return;
         }
-        match idle.get_mut(origin) {
-            Some(kept) if kept.len() >= IDLE_PER_ORIGIN_MAX => {}
-            Some(kept) => kept.push(Idle { connection, since: Instant::now() }),
-            None => {
-                idle.insert(origin.clone(), vec![Idle { connection, since: Instant::now() }]);
-            }
-        }
+        idle.put(origin, connection);
     }
 
     /// Closes expired idle connections.
     pub(super) fn close_idle(&self) {
-        self.idle.lock().retain(|_, kept| {
-            kept.retain(|idle| idle.since.elapsed() < IDLE_MAX);
-            !kept.is_empty()
-        });
+        self.idle.lock().close_expired();
     }
 
     /// Takes the most recently used connection that is still open.
     async fn take(&self, origin: &Origin) -> Option<Box<Connection>> {
         loop {
-            let mut idle = self.idle.lock().get_mut(origin)?.pop()?;
-            if idle.since.elapsed() < IDLE_MAX && idle.connection.is_ready().await {
-                return Some(idle.connection);
+            let mut connection = self.idle.lock().take(origin)?;
+            if connection.is_ready().await {
+                return Some(connection);
             }
         }
     }
@@ -149,7 +149,7 @@ impl Pool {
         let open = tower::service_fn(|_: Uri| connect::open(origin.clone()));
         let mut connector = HttpsConnector::from((open, self.tls_for(&origin.tls)?));
         let stream = TokioIo::new(Service::<Uri>::call(&mut connector, origin.uri.clone()).await?);
-        let traffic = Traffic::default();
+        let traffic = Traffic::new(self.large_heads.clone());
         let (sender, driver) = http1::Builder::new()
             .max_headers(HEADERS_MAX)
             .allow_obsolete_multiline_headers_in_responses(true)
@@ -189,7 +189,7 @@ fn is_full<'a>(kept: impl Iterator<Item = &'a TlsSettings>) -> bool {
 pub(super) struct Connection {
     sender: http1::SendRequest<Body>,
     driver: http1::Connection<Stream, Body>,
-    traffic: Traffic,
+    pub(super) traffic: Traffic,
     opened: Instant,
     has_ended: bool,
 }
@@ -207,7 +207,7 @@ impl Connection {
         let error = failed.into_error();
         Err(match self.traffic.status() {
             _ if is_unsent => ExchangeError::Connect(error.into()),
-            Some(status) if error.is_parse() => ExchangeError::Malformed(status),
+            Some(status) if error.is_parse() || self.traffic.is_large() => ExchangeError::Malformed(status),
             _ => ExchangeError::Broken(error.into()),
         })
     }

@@ -1,6 +1,7 @@
-//! Observes a connection below hyper, which does not report how far a failed exchange got.
+//! Observes a connection below hyper, which does not report how far a failed exchange got, and limits the
+//! memory of only one connection.
 
-use std::io::{IoSlice, Result};
+use std::io::{Error, IoSlice, Result};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -8,23 +9,42 @@ use std::task::{Context, Poll};
 use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Enough of a response to hold its version and status.
 const PREFIX_BYTES_MAX: usize = 32;
+/// Enough for an ordinary head and the stored part of a body. Reading more needs a permit.
+const SMALL_RESPONSE_BYTES_MAX: usize = 32 * 1024;
 
 /// The progress of the current exchange on a connection. Clones share it.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Traffic(Arc<Mutex<State>>);
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct State {
     response_prefix: Vec<u8>,
+    response_bytes: usize,
     is_write_blocked: bool,
+    large_heads: Option<Arc<Semaphore>>,
+    is_large: bool,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Traffic {
+    /// With `large_heads`, a large response fails unless it gets a permit, which lasts until every clone is dropped.
+    pub(super) fn new(large_heads: Option<Arc<Semaphore>>) -> Self {
+        Self(Arc::new(Mutex::new(State { large_heads, ..State::default() })))
+    }
+
     pub(super) fn begin_exchange(&self) {
-        self.0.lock().response_prefix.clear();
+        let mut state = self.0.lock();
+        state.response_prefix.clear();
+        state.response_bytes = 0;
+    }
+
+    /// Whether a response has needed a permit.
+    pub(super) fn is_large(&self) -> bool {
+        self.0.lock().is_large
     }
 
     pub(super) fn has_response_begun(&self) -> bool {
@@ -45,6 +65,19 @@ impl Traffic {
         StatusCode::from_bytes(words.next()?).ok().filter(|status| !status.is_informational())
     }
 
+    /// It does not wait for a permit, because receivers that hang could keep them all.
+    fn admit_read(&self) -> Result<()> {
+        let mut state = self.0.lock();
+        if state.response_bytes <= SMALL_RESPONSE_BYTES_MAX || state.permit.is_some() {
+            return Ok(());
+        }
+        let Some(large_heads) = state.large_heads.clone() else { return Ok(()) };
+        state.is_large = true;
+        let permit = large_heads.try_acquire_owned().map_err(|_| Error::other("too many large responses at once"))?;
+        state.permit = Some(permit);
+        Ok(())
+    }
+
     fn record_write<T>(&self, poll: Poll<T>) -> Poll<T> {
         self.0.lock().is_write_blocked = poll.is_pending();
         poll
@@ -59,9 +92,12 @@ pub(super) struct Observed<S> {
 
 impl<S: AsyncRead + Unpin> AsyncRead for Observed<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<Result<()>> {
+        self.traffic.admit_read()?;
         let before = buffer.filled().len();
         std::task::ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
-        let prefix = &mut self.traffic.0.lock().response_prefix;
+        let mut state = self.traffic.0.lock();
+        state.response_bytes = state.response_bytes.saturating_add(buffer.filled().len() - before);
+        let prefix = &mut state.response_prefix;
         let room = PREFIX_BYTES_MAX - prefix.len();
         prefix.extend(buffer.filled()[before..].iter().take(room));
         Poll::Ready(Ok(()))

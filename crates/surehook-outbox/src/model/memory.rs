@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use super::memory_limit::process_bytes_max;
+use super::memory_limit::{open_files_max, process_bytes_max};
 
 pub(super) const MIB: usize = 1024 * 1024;
 /// The largest body that is delivered from [`Share::SmallDeliveries`]: a rendered template.
@@ -20,6 +20,12 @@ const SMALL_DELIVERY_BYTES_MAX: usize = 2 * MIB;
 pub(crate) const SMALL_SETTINGS_BYTES_MAX: usize = 16 * 1024;
 /// Large settings may take this fraction of the process's memory. Sending makes about six copies of them.
 const SETTINGS_FRACTION: usize = 64;
+/// The process's memory for each of [`connections_max`]. A connection with TLS and its response take up to a tenth of this.
+const BYTES_PER_CONNECTION: usize = MIB;
+/// Lanes, their reserve and idle connections may each take this fraction of the process's open files.
+const FILES_FRACTION: usize = 4;
+/// The process's memory for each listing of a forge, which can take more than a third of this.
+const BYTES_PER_LISTING: usize = 128 * MIB;
 /// How long a request waits for its turn.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(60);
 
@@ -57,6 +63,16 @@ pub struct MemoryBusy;
 /// The most bytes of large endpoint settings that a worker holds at a time.
 pub(crate) fn settings_bytes_max() -> usize {
     process_bytes_max() / SETTINGS_FRACTION
+}
+
+/// The most lanes that fit in the process. Their reserve and the idle connections can each be as many again.
+pub(crate) fn connections_max() -> usize {
+    (process_bytes_max() / BYTES_PER_CONNECTION).min(open_files_max() / FILES_FRACTION).clamp(16, 65_536)
+}
+
+/// The most forge connections that a server lists at a time.
+pub fn listings_max() -> usize {
+    (process_bytes_max() / BYTES_PER_LISTING).clamp(2, 64)
 }
 
 impl Share {

@@ -1,4 +1,4 @@
-//! Finds out how much memory the operating system lets this process use. Reads that once.
+//! Finds out how much memory and how many files the operating system lets this process use. Reads that once.
 
 use std::fs::read_to_string;
 use std::path::Path;
@@ -9,6 +9,13 @@ use std::sync::LazyLock;
 pub(crate) fn process_bytes_max() -> usize {
     static BYTES: LazyLock<usize> = LazyLock::new(|| lowest_limit(|path| read_to_string(path).unwrap_or_default()));
     *BYTES
+}
+
+/// The limit on open files, or `usize::MAX` if it is unknown.
+pub(super) fn open_files_max() -> usize {
+    static FILES: LazyLock<Option<usize>> =
+        LazyLock::new(|| number_after("Max open files", &read_to_string("/proc/self/limits").unwrap_or_default()));
+    FILES.unwrap_or(usize::MAX)
 }
 
 /// `read` returns the text of a file, which is empty if the file is missing.

@@ -18,7 +18,8 @@ use super::isolation::{Isolation, LaneKind};
 use super::lane::HeldLane;
 use super::poller::{PolledEndpoint, Workload};
 use super::quotas::{self, Demand};
-use super::{Shared, contended, orphans, recorder};
+use super::reports::{Report, Reports};
+use super::{Shared, contended, orphans};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::target::NATIVE;
@@ -70,7 +71,7 @@ enum Round {
     Satisfied { lanes: usize },
 }
 
-pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: Feed) {
+pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
     let mut state = State::default();
     let mut workloads = shared.poller.follow();
     let mut log = LogThrottle::default();
@@ -112,6 +113,9 @@ pub(super) async fn run(shared: Arc<Shared>, reports: recorder::Reports, feed: F
             () = tokio::time::sleep(shared.settings.poll) => false,
             () = shared.stops.graceful.cancelled() => false,
         };
+        if woken {
+            shared.unrecorded.urge();
+        }
         while let Some(ended) = state.lanes.try_join_next() {
             log_join_error(ended);
         }
@@ -141,7 +145,7 @@ fn log_join_error(ended: Result<(), tokio::task::JoinError>) {
 /// Claims lanes within the limits, reads their deliveries, and starts a task for each.
 async fn claim_round(
     shared: &Arc<Shared>,
-    reports: &recorder::Reports,
+    reports: &Reports,
     feed: &Feed,
     state: &mut State,
     workloads: &watch::Receiver<Arc<Workload>>,
@@ -180,7 +184,7 @@ async fn claim_round(
 /// The context of one round of claims.
 struct Claimer<'a> {
     shared: &'a Arc<Shared>,
-    reports: &'a recorder::Reports,
+    reports: &'a Reports,
     feed: &'a Feed,
     workload: &'a Workload,
     generation: Generation,
@@ -317,7 +321,7 @@ impl Claimer<'_> {
         let leases: Vec<_> = claimed.iter().map(|lane| self.shared.held.add(lane, claimed_at)).collect();
         if let Err(error) = self.read_gaps(session, &mut claimed).await {
             // The lanes are released unchanged as soon as the database is available again.
-            claimed.iter().for_each(|lane| self.reports.send(recorder::Report::release(lane)));
+            claimed.iter().for_each(|lane| self.reports.send(Report::release(lane)));
             return Err(error);
         }
         point("claim.read");

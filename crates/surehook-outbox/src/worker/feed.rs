@@ -24,11 +24,11 @@ const RECENT: SignedDuration = SignedDuration::from_hours(24);
 
 /// The handle through which lanes request reads.
 #[derive(Clone)]
-pub(super) struct Feed(mpsc::UnboundedSender<ReadRequest>);
+pub(super) struct Feed(mpsc::Sender<ReadRequest>);
 
 /// A handle that does not keep the feed running, for holders that may outlive the worker.
 #[derive(Clone, Debug)]
-pub(super) struct WeakFeed(mpsc::WeakUnboundedSender<ReadRequest>);
+pub(super) struct WeakFeed(mpsc::WeakSender<ReadRequest>);
 
 impl WeakFeed {
     /// Returns `None` if the feed has ended.
@@ -58,20 +58,20 @@ impl Feed {
     /// channel closes without a reply if the database is unavailable or the worker stops.
     pub(super) fn request(&self, range: Range) -> oneshot::Receiver<Prefetched> {
         let (reply, answer) = oneshot::channel();
-        // If the feed has ended, the lane sees the closed channel.
-        let _ = self.0.send(ReadRequest { range, reply });
+        // If the feed has ended or is full, the lane sees the closed channel.
+        let _ = self.0.try_send(ReadRequest { range, reply });
         answer
     }
 }
 
-/// The queue is bounded in practice: each active lane has at most one request.
-pub(super) fn channel() -> (Feed, mpsc::UnboundedReceiver<ReadRequest>) {
-    let (sender, receiver) = mpsc::unbounded_channel();
+/// Each active lane waits for at most one request.
+pub(super) fn channel(lanes_max: usize) -> (Feed, mpsc::Receiver<ReadRequest>) {
+    let (sender, receiver) = mpsc::channel(lanes_max.max(BATCH_MAX));
     (Feed(sender), receiver)
 }
 
 /// Serves requests until the claim loop and all lanes have ended.
-pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::UnboundedReceiver<ReadRequest>) {
+pub(super) async fn run(shared: Arc<Shared>, mut requests: mpsc::Receiver<ReadRequest>) {
     let mut batch = Vec::with_capacity(BATCH_MAX);
     while requests.recv_many(&mut batch, BATCH_MAX).await > 0 {
         shared.progress.feed.mark_busy();
@@ -146,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn reclaimed_lane_does_not_share_a_read_with_its_earlier_claim() {
-        let (feed, mut requests) = channel();
+        let (feed, mut requests) = channel(2);
         let request = |lane_id: i64, after_seq: i64| {
             feed.request(Range { lane_id, after_seq, until_seq: after_seq + 20, format: "native".into() })
         };

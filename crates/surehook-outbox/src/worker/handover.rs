@@ -14,7 +14,7 @@ use super::feed::{Feed, WeakFeed};
 use super::fence::Generation;
 use super::lane::HeldLane;
 use super::poller::PolledEndpoint;
-use super::recorder::{Report, Reports, WeakReports};
+use super::reports::{Report, Reports, WeakReports};
 use super::signals::Signals;
 use crate::model::target::{NATIVE, Target};
 use crate::store::claim::ClaimedLane;

@@ -103,6 +103,7 @@ impl Limiter {
             active: limits.active,
             is_due: limits.crowded,
             is_responsive: limits.is_responsive(now),
+            is_failing: limits.concurrency.consecutive_failures() > 0,
             used_at: limits.used_at,
         }
     }

@@ -28,12 +28,14 @@ mod poller;
 mod progress;
 mod quotas;
 mod recorder;
+mod reports;
 pub(crate) mod schedule;
 mod settings;
 mod shared;
 mod signals;
 pub mod subscriber;
 mod supervisor;
+mod unrecorded;
 pub mod wake;
 
 use std::future::Future;
@@ -75,8 +77,8 @@ impl Worker {
     /// Starts the worker on the current Tokio runtime. The database need not be available yet.
     pub fn start(database: Database, settings: WorkerSettings, wake: Wake) -> Self {
         let shared = Arc::new(Shared::new(database, settings, Arc::clone(wake.signals())));
-        let (reports, inbox) = recorder::channel();
-        let (feed, requests) = feed::channel();
+        let (reports, inbox) = reports::channel(shared.active_lanes_max());
+        let (feed, requests) = feed::channel(shared.active_lanes_max());
         let tasks = TaskTracker::new();
         spawn(&tasks, &shared, "recorder", recorder::run(Arc::clone(&shared), inbox));
         spawn(&tasks, &shared, "recorder", Box::pin(endpoint_failures::run(Arc::clone(&shared))));

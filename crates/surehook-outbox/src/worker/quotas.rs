@@ -18,6 +18,8 @@ pub(super) struct Demand {
     pub(super) is_due: bool,
     /// Its last request succeeded, and its rate limit allows the next one.
     pub(super) is_responsive: bool,
+    /// Its last request failed.
+    pub(super) is_failing: bool,
     /// When one of its lanes last started or ended.
     pub(super) used_at: Instant,
 }
@@ -25,9 +27,11 @@ pub(super) struct Demand {
 /// The number of lanes to claim for each demand, in a worker that has `active` lanes and the limit `lanes_max`.
 ///
 /// Endpoints that hang or are rate limited can fill the limit. A reserve of the same size then gives every endpoint one
-/// lane, and lets the responsive ones have half the limit among them.
+/// lane, and lets the responsive ones have half the limit among them. Failing endpoints leave half of the reserve to others.
 pub(super) fn divide(demands: &[Demand], mut active: usize, lanes_max: usize) -> Vec<usize> {
     let mut responsive: usize = demands.iter().filter(|demand| demand.is_responsive).map(|demand| demand.active).sum();
+    let mut failing: usize = demands.iter().filter(|demand| demand.is_failing).map(|demand| demand.active).sum();
+    let failing_max = lanes_max.saturating_add(lanes_max / 2);
     let mut granted = vec![0; demands.len()];
     let mut queue: BinaryHeap<_> = (demands.iter().enumerate())
         .filter(|(_, demand)| demand.free > 0)
@@ -38,12 +42,13 @@ pub(super) fn divide(demands: &[Demand], mut active: usize, lanes_max: usize) ->
     {
         let demand = &demands[index];
         let may_use_reserve = lanes == 0 || (demand.is_responsive && responsive < lanes_max / 2);
-        if active >= lanes_max && !may_use_reserve {
+        if (active >= lanes_max && !may_use_reserve) || (demand.is_failing && failing >= failing_max) {
             continue;
         }
         granted[index] += 1;
         active += 1;
         responsive += usize::from(demand.is_responsive);
+        failing += usize::from(demand.is_failing);
         if granted[index] < demand.free {
             queue.push(Reverse((group, lanes + 1, used_at, index)));
         }
@@ -58,7 +63,7 @@ mod tests {
     use super::*;
 
     fn due(active: usize) -> Demand {
-        Demand { free: 8, active, is_due: true, is_responsive: false, used_at: Instant::now() }
+        Demand { free: 8, active, is_due: true, is_responsive: false, is_failing: false, used_at: Instant::now() }
     }
 
     #[test]
@@ -79,6 +84,14 @@ mod tests {
         let demands = [due(9), due(0), Demand { is_responsive: true, ..due(1) }, Demand { free: 0, ..due(0) }];
         assert_eq!(divide(&demands, 10, 10), [0, 1, 4, 0]);
         assert_eq!(divide(&[Demand { is_responsive: true, ..due(10) }], 10, 10), [0]);
+    }
+
+    #[test]
+    fn failing_endpoints_leave_half_of_the_reserve() {
+        let mut demands = vec![Demand { is_failing: true, ..due(0) }; 100];
+        assert_eq!(divide(&demands, 0, 10).iter().sum::<usize>(), 15);
+        demands.push(due(0));
+        assert_eq!(divide(&demands, 0, 10)[100], 1);
     }
 
     #[test]

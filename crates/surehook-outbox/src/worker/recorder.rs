@@ -10,16 +10,20 @@ use tokio::sync::{Mutex, Notify, mpsc};
 use uuid::Uuid;
 
 use super::lock_wait::in_time;
+use super::reports::{Report, merge};
 use super::{Shared, orphans};
 use crate::error::error_chain;
-use crate::store::claim::ClaimedLane;
-use crate::store::record::{self, Attempt, Batch, DeadLetter, Extras, LaneState, Release, Written};
+use crate::store::record::{self, Batch, Extras, LaneState, Release, Written};
 use crate::store::workers::{self, Freed};
 use crate::store::{DatabaseError, Transaction};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch fills while reports keep arriving.
 const GATHER: Duration = Duration::from_millis(5);
+/// The interval between writes while no delivery waits for them. A transaction costs far more than a row in it.
+const GATHER_FINISHED: Duration = Duration::from_millis(100);
+/// A batch ends with the lane that reaches this size. A much larger statement would close its connection.
+const BATCH_BYTES: usize = 2 * 1024 * 1024;
 /// The maximum number of lanes per transaction.
 const GROUP_MAX: usize = 1000;
 /// The minimum interval between updates of an endpoint's last success.
@@ -33,70 +37,6 @@ const TIMER_DELAY_MAX: Duration = Duration::from_millis(500);
 const LOCKED_RETRY_MAX: Duration = Duration::from_secs(1);
 /// The recorder queues for a lane that has been locked for this long.
 const QUEUE_AFTER: Duration = Duration::from_millis(25);
-
-/// A lane's progress after a delivery.
-#[derive(Debug, Default)]
-pub(super) struct Report {
-    pub(super) endpoint_id: Uuid,
-    pub(super) lane: Option<LaneState>,
-    pub(super) attempts: Vec<Attempt>,
-    pub(super) extras: Extras,
-    pub(super) dead: Vec<DeadLetter>,
-    pub(super) replays_delivered: Vec<(i64, Uuid)>,
-    pub(super) pauses: Vec<(i64, Uuid, String)>,
-    pub(super) succeeded: bool,
-}
-
-impl Report {
-    /// Releases a lane unchanged.
-    pub(super) fn release(lane: &ClaimedLane) -> Self {
-        let lane = LaneState {
-            lane_id: lane.lane_id,
-            epoch: lane.epoch,
-            done_seq: lane.done_seq,
-            head: lane.head,
-            first_tried_at: None,
-            last_error: None,
-            release: Some(Release::Now),
-            lease: Duration::ZERO,
-        };
-        Self { lane: Some(lane), ..Self::default() }
-    }
-}
-
-/// The lanes' end of the channel.
-#[derive(Clone)]
-pub(super) struct Reports(mpsc::UnboundedSender<Report>);
-
-/// A sender that does not keep the recorder running, for holders that may outlive the worker.
-#[derive(Clone, Debug)]
-pub(super) struct WeakReports(mpsc::WeakUnboundedSender<Report>);
-
-impl WeakReports {
-    /// Returns `None` if the recorder accepts no more reports.
-    pub(super) fn upgrade(&self) -> Option<Reports> {
-        self.0.upgrade().map(Reports)
-    }
-}
-
-impl Reports {
-    pub(super) fn downgrade(&self) -> WeakReports {
-        WeakReports(self.0.downgrade())
-    }
-
-    pub(super) fn send(&self, report: Report) {
-        // The recorder outlives the lanes, except after a hard stop.
-        if self.0.send(report).is_err() {
-            tracing::warn!("a result arrived after the recorder stopped; the delivery will be repeated");
-        }
-    }
-}
-
-/// The queue is bounded in practice by the active lanes times the deliveries per read.
-pub(super) fn channel() -> (Reports, mpsc::UnboundedReceiver<Report>) {
-    let (sender, receiver) = mpsc::unbounded_channel();
-    (Reports(sender), receiver)
-}
 
 /// Reports waiting to be written, merged per lane.
 struct Waiting {
@@ -159,14 +99,22 @@ impl Waiting {
         self.locked.retain(|id, _| self.lanes.contains_key(id));
     }
 
-    /// Takes a batch of up to `group_max` lanes that are due by `due_by`.
+    /// Takes a batch of up to `group_max` lanes that are due by `due_by`, with the oldest results first.
     fn take(&mut self, due_by: Instant, first: Option<i64>) -> (Batch, HashMap<i64, Report>) {
         let is_due = |id: &i64| self.locked.get(id).is_none_or(|locked| locked.retry_at <= due_by);
         let mut ids: Vec<i64> = self.lanes.keys().copied().filter(is_due).collect();
-        ids.sort_by_key(|id| (Some(*id) != first, self.locked.contains_key(id)));
+        ids.sort_by_cached_key(|id| (Some(*id) != first, self.locked.contains_key(id), self.lanes[id].since()));
         ids.truncate(self.group_max);
-        let taken: HashMap<i64, Report> =
-            ids.into_iter().filter_map(|id| Some((id, self.lanes.remove(&id)?))).collect();
+        let mut taken = HashMap::new();
+        let mut bytes = 0;
+        for id in ids {
+            let Some(report) = self.lanes.remove(&id) else { continue };
+            bytes += report.charged_bytes();
+            taken.insert(id, report);
+            if bytes >= BATCH_BYTES {
+                break;
+            }
+        }
         let mut batch = Batch::default();
         for report in taken.values() {
             batch.lanes.extend(report.lane.clone());
@@ -179,23 +127,7 @@ impl Waiting {
     }
 }
 
-fn merge(old: &mut Report, new: Report) {
-    let before = std::mem::replace(&mut old.lane, new.lane);
-    if let (Some(before), Some(now)) = (before, old.lane.as_mut())
-        && before.done_seq == now.done_seq
-    {
-        now.first_tried_at = now.first_tried_at.or(before.first_tried_at);
-        now.last_error = now.last_error.take().or(before.last_error);
-    }
-    old.attempts.extend(new.attempts);
-    old.extras.extend(new.extras);
-    old.dead.extend(new.dead);
-    old.replays_delivered.extend(new.replays_delivered);
-    old.pauses.extend(new.pauses);
-    old.succeeded |= new.succeeded;
-}
-
-pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Report>) {
+pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::Receiver<Report>) {
     let waiting = Mutex::new(Waiting::default());
     let found_locked = Notify::new();
     tokio::select! {
@@ -214,14 +146,10 @@ pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::UnboundedReceiver<Repo
 }
 
 /// Writes reports, skipping locked lanes, until all are written and no more can come.
-async fn gather(
-    shared: &Shared,
-    mut inbox: mpsc::UnboundedReceiver<Report>,
-    waiting: &Mutex<Waiting>,
-    found_locked: &Notify,
-) {
+async fn gather(shared: &Shared, mut inbox: mpsc::Receiver<Report>, waiting: &Mutex<Waiting>, found_locked: &Notify) {
     let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("recorder");
+    let mut gather_until = Instant::now();
     loop {
         shared.liveness.recorder.mark_idle();
         shared.progress.recorder.mark_idle();
@@ -237,10 +165,15 @@ async fn gather(
         if first.is_none() && due_at.is_none() {
             return;
         }
+        let mut reports = Vec::from_iter(first);
+        if due_at.is_none() {
+            gather_finished(shared, &mut inbox, &mut reports, gather_until).await;
+        }
+        gather_until = Instant::now() + GATHER_FINISHED;
         shared.liveness.recorder.beat();
         shared.progress.recorder.mark_busy();
         let mut waiting = waiting.lock().await;
-        first.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
+        reports.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
         let result = tracker.record(flush(shared, &mut waiting, None).await);
         let lanes = waiting.lanes.len();
         if !waiting.locked.is_empty() {
@@ -256,6 +189,27 @@ async fn gather(
         if lanes > 0 || !inbox.is_empty() {
             tokio::time::sleep(if log.failures() == 0 { GATHER } else { RETRY_AFTER }).await;
         }
+    }
+}
+
+/// Collects further reports until the deadline, or until one of them cannot wait.
+async fn gather_finished(
+    shared: &Shared,
+    inbox: &mut mpsc::Receiver<Report>,
+    reports: &mut Vec<Report>,
+    deadline: Instant,
+) {
+    let collect = async {
+        while Instant::now() < deadline && reports.len() < GROUP_MAX && reports.last().is_some_and(Report::can_wait) {
+            let Some(report) = inbox.recv().await else { return };
+            reports.push(report);
+        }
+    };
+    tokio::select! {
+        () = collect => {}
+        () = tokio::time::sleep_until(deadline.into()) => {}
+        () = shared.unrecorded.wait_until_urgent() => {}
+        () = shared.stops.graceful.cancelled() => {}
     }
 }
 
@@ -301,6 +255,7 @@ async fn flush(
     };
     match written {
         Ok(recorded) => {
+            let was_full = shared.unrecorded.is_full();
             let mut successes: Vec<Uuid> = Vec::new();
             for written in &recorded.done {
                 let Some(report) = taken.remove(&written.lane_id) else { continue };
@@ -322,7 +277,8 @@ async fn flush(
             // The remaining lanes were locked, and wait for the next flush.
             waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
             waiting.back_off(taken, Instant::now());
-            if recorded.more_is_due() {
+            shared.unrecorded.notify_written();
+            if recorded.more_is_due() || was_full {
                 shared.wake.wake_here();
             }
             note_success(shared, &mut waiting.successes_recorded, successes).await

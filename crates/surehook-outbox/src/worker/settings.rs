@@ -20,7 +20,8 @@ pub struct WorkerSettings {
     /// The initial number of deliveries per read from a lane.
     pub deliveries_per_read: usize,
     /// The limit on active lanes across all endpoints. If slow endpoints use it up, an idle endpoint still gets one
-    /// lane, and responsive endpoints get half as many among them.
+    /// lane, and responsive endpoints get half as many among them. The worker lowers it to one lane for each MiB of the
+    /// process's memory limit, and to a quarter of its limit on open files.
     pub lanes_in_flight_max: usize,
     /// The initial concurrency limit of an endpoint.
     pub window_start: usize,

@@ -18,8 +18,10 @@ use super::poller::Poller;
 use super::progress::WorkerProgress;
 use super::settings::WorkerSettings;
 use super::signals::Signals;
+use super::unrecorded::Unrecorded;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
+use crate::model::memory::connections_max;
 use crate::store::claim::READ_BYTES_MAX;
 use crate::store::workers::{self, Freed};
 use crate::store::{Database, DatabaseError};
@@ -51,6 +53,7 @@ pub(super) struct Shared {
     pub(super) orphans: Orphans,
     pub(super) limiter: Limiter,
     pub(super) results: UnstoredResults,
+    pub(super) unrecorded: Unrecorded,
     pub(super) poller: Poller,
     pub(super) lock_wait: LockWait,
     pub(super) progress: WorkerProgress,
@@ -62,7 +65,12 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(database: Database, settings: WorkerSettings, wake: Arc<Signals>) -> Self {
+    pub(super) fn new(database: Database, mut settings: WorkerSettings, wake: Arc<Signals>) -> Self {
+        let lanes_max = connections_max();
+        if settings.lanes_in_flight_max > lanes_max {
+            tracing::info!(lanes_max, "lowered lanes_in_flight_max to fit the limits on memory and open files");
+            settings.lanes_in_flight_max = lanes_max;
+        }
         let loops = &settings.pulse;
         Self {
             id: Uuid::new_v4(),
@@ -77,6 +85,7 @@ impl Shared {
             orphans: Orphans::default(),
             limiter: Limiter::new(settings.window_start),
             results: UnstoredResults::default(),
+            unrecorded: Unrecorded::default(),
             poller: Poller::default(),
             lock_wait: LockWait::default(),
             progress: WorkerProgress::default(),
@@ -89,6 +98,11 @@ impl Shared {
             runtime: Handle::current(),
             settings,
         }
+    }
+
+    /// An upper bound of the active lanes: the limit, its reserve, and as many again from concurrent handovers.
+    pub(super) fn active_lanes_max(&self) -> usize {
+        self.settings.lanes_in_flight_max * 4
     }
 
     /// How many deliveries of a lane to read at once.
@@ -106,7 +120,7 @@ impl Shared {
 
     /// Whether a producer may hand over lanes together with their bodies.
     pub(super) fn has_room_for_handover(&self) -> bool {
-        self.room() >= HANDOVER_ROOM_MIN
+        self.room() >= HANDOVER_ROOM_MIN && !self.unrecorded.is_full()
     }
 
     fn room(&self) -> usize {
@@ -130,9 +144,9 @@ impl Shared {
         self.held.body_bytes() > BODY_BYTES_MAX / 2
     }
 
-    /// Whether too many bytes are buffered to add a lane.
+    /// Whether too many bytes are buffered or unrecorded to add a lane.
     pub(super) fn is_buffer_full(&self) -> bool {
-        self.held.body_bytes() > BODY_BYTES_MAX
+        self.held.body_bytes() > BODY_BYTES_MAX || self.unrecorded.is_full()
     }
 }
 

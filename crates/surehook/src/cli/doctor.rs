@@ -74,15 +74,15 @@ fn time_limit() -> Duration {
 
 /// Ends the process at the deadline, unless the result is dropped first. It is a thread, because a hung disk can block
 /// the runtime.
-fn start_alarm(globals: Globals, out: Out, printed: Printed) -> mpsc::Sender<()> {
-    let (cancel, cancelled) = mpsc::channel();
+fn start_alarm(globals: Globals, out: Out, printed: Printed) -> mpsc::SyncSender<()> {
+    let (cancel, cancelled) = mpsc::sync_channel(1);
     let runtime = Handle::current();
     let alarm = move || {
         if cancelled.recv_timeout(time_limit()) != Err(RecvTimeoutError::Timeout) {
             return;
         }
         let late = late_finding(&globals);
-        let (found, blockers) = mpsc::channel();
+        let (found, blockers) = mpsc::sync_channel(1);
         if printed.lock().is_none() && globals.server.is_none() {
             let found = found.clone();
             runtime.spawn(async move { found.send(find_blockers(&globals).await).is_ok() });

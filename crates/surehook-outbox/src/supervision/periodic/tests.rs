@@ -42,7 +42,7 @@ impl Iteration {
 struct Scripted {
     spec: TaskSpec,
     iterations: u32,
-    began: mpsc::UnboundedSender<Iteration>,
+    began: mpsc::Sender<Iteration>,
     wake: Arc<Notify>,
     finished: Arc<Notify>,
 }
@@ -57,7 +57,7 @@ impl PeriodicTask for Scripted {
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, io::Error> {
         self.iterations += 1;
         let (sender, ending) = oneshot::channel();
-        let _ = self.began.send(Iteration { number: self.iterations, ending: sender });
+        let _ = self.began.try_send(Iteration { number: self.iterations, ending: sender });
         match ending.await {
             Ok(Ending::Return(next)) => Ok(next),
             Ok(Ending::Fail) => Err(io::Error::other("the disk is full")),
@@ -78,14 +78,14 @@ impl PeriodicTask for Scripted {
 /// The test's side of a running [`Scripted`] task.
 struct Script {
     handle: TaskHandle,
-    began: mpsc::UnboundedReceiver<Iteration>,
+    began: mpsc::Receiver<Iteration>,
     wake: Arc<Notify>,
     finished: Arc<Notify>,
 }
 
 impl Script {
     fn start(runner: &Runner, spec: TaskSpec) -> Self {
-        let (sender, began) = mpsc::unbounded_channel();
+        let (sender, began) = mpsc::channel(100);
         let wake = Arc::new(Notify::new());
         let finished = Arc::new(Notify::new());
         let task =

@@ -19,7 +19,8 @@ use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
-use super::recorder::{Report, Reports};
+use super::reports::{Report, Reports};
+use super::unrecorded::LaneAccount;
 use super::{ObservedAttempt, Shared};
 use crate::crash::point;
 use crate::error::error_chain;
@@ -50,6 +51,9 @@ const READ_GROWS_BELOW: usize = 8 * 1024 * 1024;
 
 /// While the worker's buffer is half full, a lane that waits this long discards what it has read ahead.
 const SLOW_AFTER: Duration = Duration::from_millis(100);
+
+/// A lane that has waited this long for the recorder frees its slot and its buffer.
+const RECORDER_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A claimed lane and the context that its task needs.
 #[derive(Debug)]
@@ -93,6 +97,7 @@ struct LaneRun {
     read_max: usize,
     /// The receiver accepted the previous delivery as new.
     previous_was_new: bool,
+    unrecorded: LaneAccount,
 }
 
 /// Whether the lane continues.
@@ -131,6 +136,7 @@ impl LaneRun {
             read_to,
             read_max,
             previous_was_new: false,
+            unrecorded: LaneAccount::default(),
         };
         run.keep_contiguous();
         run
@@ -141,7 +147,7 @@ impl LaneRun {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
         let mut sent = 0;
-        while !self.should_release(sent) {
+        while self.wait_for_recorder().await && !self.should_release(sent) {
             let found = match self.next(done).await {
                 // The next claim has the current settings.
                 NextItem::Delivery(delivery) if self.target.is_older_than(&delivery) => break,
@@ -169,6 +175,13 @@ impl LaneRun {
         if !self.lease.is_lost() {
             self.report(done, head, None, Report::default(), Some(Release::Now));
         }
+    }
+
+    /// Waits while too many results are unrecorded. Returns whether the lane may continue.
+    async fn wait_for_recorder(&self) -> bool {
+        let all = &self.shared.unrecorded;
+        all.has_room_for(&self.unrecorded)
+            || tokio::time::timeout(RECORDER_WAIT_MAX, all.wait_for_room(&self.unrecorded)).await.is_ok()
     }
 
     /// Whether to release the lane after `sent` deliveries.
@@ -401,7 +414,7 @@ impl Drop for LaneRun {
 }
 
 fn size(delivery: &Delivery) -> usize {
-    delivery.body.as_ref().map_or(0, bytes::Bytes::len)
+    size_of::<Delivery>() + delivery.headers.len() + delivery.body.as_ref().map_or(0, bytes::Bytes::len)
 }
 
 /// A placeholder for a delivery whose row is missing.

@@ -9,7 +9,7 @@ use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
-use crate::worker::recorder::Report;
+use crate::worker::reports::Report;
 
 impl LaneRun {
     /// Reports an attempt and returns whether the lane continues.
@@ -148,6 +148,7 @@ impl LaneRun {
             release,
             lease: claim::lease(self.target.timeout, self.shared.settings.deliveries_per_read),
         });
+        report.charges = vec![self.shared.unrecorded.charge(&self.unrecorded, report.content_bytes())];
         self.reports.send(report);
     }
 }
