@@ -115,3 +115,18 @@ pub(super) async fn require_resumed(database: &Database) -> Result<(), AppError>
     }
     Ok(())
 }
+
+/// Fails if the database allows too few connections for a process with a worker.
+pub async fn require_connections(database: &Database) -> Result<(), AppError> {
+    /// The heartbeat and the watchdog keep one each, and some work needs two at a time.
+    const CONNECTIONS_MIN: i32 = 4;
+    // Behind a pooler, the process's connections share those of the server. A role may also be unable to read the limit.
+    let is_direct = database.pooler() == surehook_outbox::Pooler::None;
+    match surehook_store::capacity::connection_limit(database).await {
+        Ok(Some(limit)) if is_direct && limit < CONNECTIONS_MIN => {
+            let message = format!("PostgreSQL allows {limit} connections, but a worker needs {CONNECTIONS_MIN}.");
+            Err(AppError::unavailable(message).hint("Raise the CONNECTION LIMIT of the role and of the database."))
+        }
+        _ => Ok(()),
+    }
+}

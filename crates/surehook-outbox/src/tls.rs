@@ -8,7 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::{self, PemObject as _};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, Der, ServerName, TrustAnchor, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
@@ -32,6 +32,21 @@ pub(crate) fn system_certificates() -> &'static [CertificateDer<'static>] {
         certificates
     });
     &CERTIFICATES
+}
+
+/// The roots borrow their contents, because each connection in use can have a configuration of its own.
+fn system_roots() -> RootCertStore {
+    static PARSED: LazyLock<RootCertStore> = LazyLock::new(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(system_certificates().iter().cloned());
+        roots
+    });
+    let borrow = |root: &'static TrustAnchor<'static>| TrustAnchor {
+        subject: Der::from_slice(&root.subject),
+        subject_public_key_info: Der::from_slice(&root.subject_public_key_info),
+        name_constraints: root.name_constraints.as_deref().map(Der::from_slice),
+    };
+    PARSED.roots.iter().map(borrow).collect()
 }
 
 /// A client configuration that trusts the [system certificates](system_certificates).
@@ -122,8 +137,8 @@ impl ServerCertVerifier for Verifier {
             check_validity(&Certificate::from_der(end_entity).map_err(|_| CertificateError::BadEncoding)?, now)?;
         } else {
             let roots = self.roots.get_or_init(|| {
-                let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(system_certificates().iter().chain(&self.extra).cloned());
+                let mut roots = system_roots();
+                roots.add_parsable_certificates(self.extra.iter().cloned());
                 roots
             });
             verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;

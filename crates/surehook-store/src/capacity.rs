@@ -1,4 +1,4 @@
-//! Finds out whether the database can store more data.
+//! Finds out whether the database can store more data, and how many connections it allows.
 
 use std::path::PathBuf;
 
@@ -12,6 +12,14 @@ pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, Dat
                 WHERE name = 'data_directory' AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)";
     let row = database.session().await?.query_opt(sql, &[]).await?;
     Ok(row.map(|row| row.try_get::<_, String>(0)).transpose()?.map(PathBuf::from))
+}
+
+/// The lower `CONNECTION LIMIT` of the role and the database, if one applies.
+pub async fn connection_limit(database: &Database) -> Result<Option<i32>, DatabaseError> {
+    let sql = "SELECT min(least(nullif(r.rolconnlimit, -1), nullif(d.datconnlimit, -1)))
+                 FROM pg_roles AS r, pg_database AS d
+                WHERE r.rolname = session_user AND NOT r.rolsuper AND d.datname = current_database()";
+    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
 }
 
 /// Whether the database is a replica, or set to be read-only.

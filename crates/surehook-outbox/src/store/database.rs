@@ -16,6 +16,7 @@ use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
 use super::schema::set_search_path;
 use super::session::{DriverCall, Session};
+use super::shortage::{Purpose, Queues, SharedPools, is_refusal};
 use crate::model::admission;
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
@@ -83,6 +84,7 @@ pub struct Database {
     /// One more worker connection, for claims. Their first plan on a connection takes tens of milliseconds.
     claims: Option<Pool>,
     connections: Connections,
+    queues: Arc<Queues>,
     /// How long to wait for an expected response.
     response_timeout: Duration,
     /// Set behind a pooler in transaction mode.
@@ -156,6 +158,7 @@ impl Database {
             workers: for_workers(worker_max)?,
             claims,
             connections,
+            queues: Arc::default(),
             response_timeout,
             types,
             pooler_checked: Arc::default(),
@@ -213,6 +216,7 @@ impl Database {
         let mut two = match self.pool.timeout_get(&soon).await {
             Ok(object) => Session::new(object, None),
             Err(PoolError::Timeout(TimeoutType::Wait)) => return Ok(()),
+            Err(_) if self.connections.is_short() => return Ok(()),
             Err(error) => return Err(pool::error(error)),
         };
         let before = one.server_process().await?;
@@ -241,21 +245,26 @@ impl Database {
                     Err(_) => return Err(pool::error(PoolError::Timeout(TimeoutType::Wait))),
                 },
             };
-            Ok(self.take(&self.pool).await?.holding(permit))
+            Ok(self.take(Purpose::General).await?.holding(permit))
         })
     }
 
-    /// Takes a connection that has the worker's planner settings.
+    /// Takes a connection that has the worker's planner settings, unless connections are short.
     pub(crate) async fn worker_session(&self) -> Result<Session, DatabaseError> {
-        self.take(&self.workers).await
+        self.take(Purpose::Worker).await
     }
 
     /// Takes the connection for claims, or another worker connection if there is none or it stays in use.
     pub(crate) async fn claim_session(&self) -> Result<Session, DatabaseError> {
-        let Some(claims) = &self.claims else { return self.worker_session().await };
+        let Some(claims) = self.claims.as_ref().filter(|_| !self.connections.is_short()) else {
+            return self.worker_session().await;
+        };
         match claims.timeout_get(&Timeouts { wait: Some(CLAIM_SESSION_WAIT), ..claims.timeouts() }).await {
             Err(PoolError::Timeout(TimeoutType::Wait)) => self.worker_session().await,
-            taken => self.open_session(taken.map_err(pool::error)?).await,
+            taken => match taken.map_err(pool::error) {
+                Err(error) if is_refusal(&error) => self.worker_session().await,
+                taken => self.open_session(taken?).await,
+            },
         }
     }
 
@@ -264,8 +273,10 @@ impl Database {
         self.claims.is_some()
     }
 
-    fn take<'a>(&'a self, from: &'a Pool) -> DriverCall<'a, Session> {
-        Box::pin(async move { self.open_session(from.get().await.map_err(pool::error)?).await })
+    fn take(&self, purpose: Purpose) -> DriverCall<'_, Session> {
+        let Self { pool, workers, claims, connections, queues, .. } = self;
+        let pools = SharedPools { general: pool, workers, claims: claims.as_ref(), connections, queues };
+        Box::pin(async move { self.open_session(pools.take(purpose, WAIT_TIMEOUT).await?).await })
     }
 
     async fn open_session(&self, mut object: Object) -> Result<Session, DatabaseError> {
@@ -292,6 +303,9 @@ impl Database {
         purpose: &str,
         on_message: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, DatabaseError> {
+        if self.connections.dedicated_refusal.is_recent() {
+            return Err(DatabaseError::Unsuitable("the pools need all connections that PostgreSQL allows".into()));
+        }
         let opened = self.connections.open(purpose, Some(self.response_timeout), None, on_message).await;
         let client = opened.map_err(|error| pool::error(PoolError::Backend(error)))?;
         if let (Some(schema), Pooler::None) = (self.settings().schema(), self.pooler()) {

@@ -56,6 +56,7 @@ pub mod retention;
 pub mod routing;
 mod schema;
 pub mod session;
+mod shortage;
 pub(crate) mod staged;
 pub mod undelivered;
 pub(crate) mod unmatched;

@@ -11,11 +11,14 @@ use deadpool::managed::{self, HookError, Metrics, PoolError, RecycleError, Recyc
 use deadpool_postgres::ClientWrapper;
 use futures_util::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, Sleep};
+use tokio_postgres::error::SqlState;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::connection::refusals::LastRefusal;
 use super::connection::{ConnectError, Connector};
 use super::deadline::{Deadlines, Traffic};
 use super::schema::{Schema, set_search_path};
@@ -160,6 +163,9 @@ pub(super) struct Connections {
     deadlines: Arc<Deadlines>,
     /// Cancelled when a server fails, so that the other connections to that server need not find out too.
     suspect: Arc<Mutex<CancellationToken>>,
+    /// When the dedicated connections last had to make room for the pools.
+    pub(super) dedicated_refusal: LastRefusal,
+    dedicated_must_close: Arc<Notify>,
 }
 
 impl Connections {
@@ -170,7 +176,32 @@ impl Connections {
             abort: CancellationToken::new(),
             deadlines: Arc::default(),
             suspect: Arc::default(),
+            dedicated_refusal: LastRefusal::default(),
+            dedicated_must_close: Arc::default(),
         }
+    }
+
+    /// Whether the server has recently refused a connection as too many.
+    pub(super) fn is_short(&self) -> bool {
+        self.connector.settings().last_refusal.is_recent()
+    }
+
+    /// Closes the connections outside the pools. Their users poll instead.
+    pub(super) fn close_dedicated(&self) {
+        self.dedicated_refusal.record();
+        self.dedicated_must_close.notify_waiters();
+    }
+
+    fn record_refusal(&self, error: &ConnectError) {
+        if !matches!(error, ConnectError::Rejected(error) if error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS)) {
+            return;
+        }
+        if !self.is_short() {
+            tracing::warn!(
+                "PostgreSQL allows no further connection; sharing the open ones. Raise max_connections or the CONNECTION LIMIT, or lower database.connections_max"
+            );
+        }
+        self.connector.settings().last_refusal.record();
     }
 
     /// The token of the connections that are opened now.
@@ -201,7 +232,8 @@ impl Connections {
         mut on_message: impl FnMut(AsyncMessage) + Send + 'static,
     ) -> Result<Client, ConnectError> {
         // Boxed, because this large future would otherwise be part of every future that takes a session.
-        let (client, mut messages) = self.connector.connect(purpose).boxed().await?;
+        let connected = self.connector.connect(purpose).boxed().await;
+        let (client, mut messages) = connected.inspect_err(|error| self.record_refusal(error))?;
         let mut idle_timer = idle_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
         let abort = self.abort.child_token();
         self.watch(traffic.clone(), abort.clone());
@@ -240,10 +272,13 @@ impl Connections {
     /// Cancels `closed` when the connection is lost. This is a task of its own, because every wakeup of the connection's
     /// task counts as traffic.
     fn watch(&self, traffic: Option<Arc<Traffic>>, closed: CancellationToken) {
-        let Self { connector, deadlines, .. } = self.clone();
+        let Self { connector, deadlines, dedicated_must_close, .. } = self.clone();
         let own = self.current_suspect();
         let lost = async move {
-            let Some(traffic) = traffic else { return own.cancelled().await };
+            let Some(traffic) = traffic else {
+                own.run_until_cancelled(dedicated_must_close.notified()).await;
+                return;
+            };
             deadlines.until_lost(&connector, &traffic).await;
             if !own.is_cancelled() {
                 tracing::warn!("PostgreSQL does not respond on an open connection; reconnecting");

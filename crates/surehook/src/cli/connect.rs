@@ -73,7 +73,8 @@ pub(super) async fn open_service(
     for warning in &connected.upgrade_warnings {
         tracing::warn!("{warning}");
     }
-    Ok(connected)
+    let checked = installation::require_connections(&connected.database).await;
+    connected.close_on_error(checked).await
 }
 
 /// Why no connection to an external database can be opened, for the alert about a failed start.

@@ -5,6 +5,7 @@ mod connector;
 mod files;
 mod parameters;
 mod redact;
+pub(super) mod refusals;
 mod settings;
 mod syntax;
 mod tls;

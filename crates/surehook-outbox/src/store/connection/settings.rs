@@ -11,6 +11,7 @@ use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslNegotiation};
 
 use super::parameters::{KNOWN, Parameters, SettingsError};
+use super::refusals::LastRefusal;
 use super::tls::{self, TlsMode, TlsSettings};
 use super::{files, syntax};
 use crate::store::Schema;
@@ -57,6 +58,8 @@ pub struct ConnectionSettings {
     parameters: Parameters,
     schema: Option<Schema>,
     master_keys: Option<MasterKeys>,
+    /// Shared by all pools that are made from these settings, so that they make room for each other.
+    pub(in crate::store) last_refusal: LastRefusal,
     /// The driver's settings that all servers share.
     pub(super) driver: Config,
     pub(super) servers: Vec<Server>,
@@ -212,6 +215,7 @@ impl ConnectionSettings {
             parameters,
             schema: None,
             master_keys: None,
+            last_refusal: LastRefusal::default(),
         })
     }
 }

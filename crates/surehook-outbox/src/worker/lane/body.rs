@@ -11,7 +11,7 @@ use crate::model::retry::Head;
 use crate::store::bodies::BodyKey;
 use crate::store::record::Release;
 use crate::worker::bodies::SharedBody;
-use crate::worker::recorder::Report;
+use crate::worker::reports::Report;
 
 /// How often a waiting lane renews its lease, and checks whether it must yield.
 const RENEW_EVERY: Duration = Duration::from_secs(2);
