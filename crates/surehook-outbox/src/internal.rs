@@ -136,9 +136,9 @@ pub mod endpoints {
     pub use crate::model::shared_failure::SharedFailure;
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
-        BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, failing, has_alert_endpoint,
-        has_application_events, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of,
-        with_filters,
+        BuildDeadline, BuildFilter, BuildFilterBatch, FailingEndpoint, build_deadlines, build_filter_batches,
+        build_filters, failing, has_alert_endpoint, has_application_events, recent_aggregates, retained_settings,
+        url_receives_any, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_failures::{shared_failure, with_owner};
     pub use crate::store::endpoint_lists::{

@@ -4,7 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use surehook_core::model::build::BuildTarget;
 use surehook_core::model::filter::{BuildRules, DeliveredChange, Demand};
-use surehook_outbox::internal::endpoints::build_filters;
+use surehook_outbox::internal::admission;
+use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -20,7 +21,21 @@ pub(super) async fn of_targets(database: &Database, targets: &[&BuildTarget]) ->
     let mut demands = Demands::new();
     let Some(first) = targets.first() else { return Ok(demands) };
     let event_ids = Vec::from_iter(targets.iter().map(|target| target.event_id));
-    let rules = rules(database, first.repository_id, &event_ids).await?;
+    for batch in batches(database, first.repository_id, &event_ids).await? {
+        demands.extend(admission::transient(of_batch(database, targets, &batch)).await?);
+    }
+    Ok(demands)
+}
+
+async fn of_batch(
+    database: &Database,
+    targets: &[&BuildTarget],
+    batch: &BuildFilterBatch,
+) -> Result<Demands, DatabaseError> {
+    let mut demands = Demands::new();
+    let Some(first) = targets.first() else { return Ok(demands) };
+    let event_ids = Vec::from_iter(targets.iter().map(|target| target.event_id));
+    let rules = rules(database, batch).await?;
     let listed = listed_commits(&database.session().await?, first.repository_id, &event_ids).await?;
     let mut decide = |event_id: Uuid, change: DeliveredChange<'_>| {
         for (endpoint_id, rules) in &rules {
@@ -53,20 +68,24 @@ pub async fn earlier_commits(database: &Database, push: &BuildTarget) -> Result<
     Ok(demands.values().filter_map(Demand::earlier_commit).map(str::to_owned).collect())
 }
 
-/// The rules of the endpoints that cover the repository, or that expect a build of one of these events.
-async fn rules(
+/// The endpoints that cover the repository, or that expect a build of one of these events.
+async fn batches(
     database: &Database,
     repository_id: Uuid,
     event_ids: &[Uuid],
-) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {
+) -> Result<Vec<BuildFilterBatch>, DatabaseError> {
     let sql = "SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
                  FROM repositories WHERE repository_id = $1";
     let session = database.session().await?;
     let Some(row) = session.query_opt(sql, &[&repository_id, &event_ids]).await? else { return Ok(Vec::new()) };
     let name: String = row.try_get(0)?;
     let expecting: Vec<Uuid> = row.try_get(1)?;
+    build_filter_batches(&session, &repository_id.to_string(), &name, &expecting).await
+}
+
+async fn rules(database: &Database, batch: &BuildFilterBatch) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {
     let mut rules = Vec::new();
-    for stored in build_filters(&session, &repository_id.to_string(), &name, &expecting).await? {
+    for stored in build_filters(&database.session().await?, batch).await? {
         // An unreadable filter excuses no build.
         let filter = stored.filter.and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
         let pull_requests = stored.pull_requests.parse().unwrap_or_default();

@@ -310,11 +310,15 @@ impl Outlet {
         self.stored = Some(stored);
     }
 
-    /// Attempts every message that is due.
+    /// Attempts the messages that are due. Those beyond a recipient's share wait for the next round.
     async fn send(&mut self) {
+        const REQUESTS_MAX: usize = 256;
+        let share = REQUESTS_MAX.div_ceil(self.recipients.len().max(1));
+        let now = self.context.instant();
         let mut sends = Vec::new();
         for recipient in self.recipients.values_mut() {
-            for (key, page) in &mut recipient.transmissions {
+            let due = recipient.transmissions.iter_mut().filter(|(_, page)| page.is_due(now));
+            for (key, page) in due.take(share) {
                 sends.push(recipient.channel.send(&self.context, key, page));
             }
         }

@@ -1,11 +1,14 @@
 //! Reads the alert endpoints and their dead letters.
 
+use std::sync::Once;
+
 use uuid::Uuid;
 
 use super::claim::target_of;
 use super::operate::{ReplaySettings, replay_in};
 use super::routing::subscription;
 use super::{DatabaseError, Session, Transaction, read_row};
+use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
 use crate::model::routing::Subscription;
 use crate::model::target::Target;
 
@@ -54,15 +57,26 @@ pub async fn replay_alert(transaction: &Transaction<'_>, letter: &DeadAlert) -> 
 }
 
 /// Lists the active HTTP endpoints that receive alerts, except those whose secrets this process cannot decrypt.
+/// Of those with large settings, it lists the oldest that fit in memory.
 pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, DatabaseError> {
     let sql = "
         SELECT e.endpoint_id, EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = e.endpoint_id AND l.ready_at IS NOT NULL)
-               OR EXISTS (SELECT FROM outbox_dlq WHERE endpoint_id = e.endpoint_id AND state = 'dead' AND failed_at > now() - interval '2 minutes')
+               OR EXISTS (SELECT FROM outbox_dlq WHERE endpoint_id = e.endpoint_id AND state = 'dead' AND failed_at > now() - interval '2 minutes'),
+               coalesce(octet_length(e.ca_certificates), 0) + coalesce(octet_length(e.ciphertext), 0)
+               + octet_length(concat(e.headers, e.event_types, e.routing, e.client_certificate, e.client_key))
           FROM endpoints AS e
          WHERE e.state = 'active' AND 'surehook.alert' = ANY (e.event_types) AND e.aggregate_id IS NULL AND e.aggregate_group IS NULL
          ORDER BY e.created_at LIMIT 100";
     let mut endpoints = Vec::new();
+    let mut room = settings_bytes_max();
     for row in session.query(sql, &[]).await? {
+        let bytes = usize::try_from(row.try_get::<_, i32>(2)?).unwrap_or(0);
+        if bytes > room.max(SMALL_SETTINGS_BYTES_MAX) {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!("the watchdog skips alert endpoints whose settings exceed its memory"));
+            continue;
+        }
+        room = room.saturating_sub(bytes);
         let endpoint_id = row.try_get(0)?;
         let has_pending = row.try_get(1)?;
         match (target_of(session, endpoint_id).await, subscription(session, endpoint_id).await) {

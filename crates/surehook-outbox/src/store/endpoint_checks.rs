@@ -171,20 +171,40 @@ pub struct BuildFilter {
     pub pull_requests: String,
 }
 
-/// Lists the endpoints with `expect_status` whose scopes include an aggregate, or that are among `others`.
-pub async fn build_filters(
+/// Endpoints whose filters fit in memory together.
+#[derive(Debug)]
+pub struct BuildFilterBatch {
+    ids: Vec<Uuid>,
+    are_in_scope: Vec<bool>,
+}
+
+/// Divides the endpoints with `expect_status` whose scopes include an aggregate, or that are among `others`, into
+/// batches with about 1 MiB of filters.
+pub async fn build_filter_batches(
     client: &impl Sql,
     aggregate_id: &str,
     aggregate_name: &str,
     others: &[Uuid],
-) -> Result<Vec<BuildFilter>, DatabaseError> {
+) -> Result<Vec<BuildFilterBatch>, DatabaseError> {
+    const BATCH_BYTES: i64 = 1024 * 1024;
     let sql = "
         WITH scoped AS MATERIALIZED (SELECT endpoint_id FROM outbox_scoped_endpoints($1, $2))
-        SELECT endpoint_id, endpoint_id IN (SELECT endpoint_id FROM scoped) AS is_in_scope,
-               routing ->> 'filter' AS filter, expect_pull_requests AS pull_requests
-          FROM endpoints
-         WHERE endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM scoped) || $3::uuid[]) AND expect_status IS NOT NULL";
-    let rows = client.query(sql, &[&aggregate_id, &aggregate_name, &others]).await?;
+        SELECT array_agg(endpoint_id) AS ids, array_agg(endpoint_id IN (SELECT endpoint_id FROM scoped)) AS are_in_scope
+          FROM (SELECT endpoint_id, sum(coalesce(octet_length(routing ->> 'filter'), 0)) OVER (ORDER BY endpoint_id) AS bytes
+                  FROM endpoints
+                 WHERE endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM scoped) || $3::uuid[])
+                   AND expect_status IS NOT NULL) AS e
+         GROUP BY bytes / $4::bigint";
+    let rows = client.query(sql, &[&aggregate_id, &aggregate_name, &others, &BATCH_BYTES]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => BuildFilterBatch { ids, are_in_scope }))).collect()
+}
+
+/// Reads the filters of one batch.
+pub async fn build_filters(client: &impl Sql, batch: &BuildFilterBatch) -> Result<Vec<BuildFilter>, DatabaseError> {
+    let sql = "
+        SELECT endpoint_id, is_in_scope, routing ->> 'filter' AS filter, expect_pull_requests AS pull_requests
+          FROM unnest($1::uuid[], $2::boolean[]) AS b (endpoint_id, is_in_scope) JOIN endpoints USING (endpoint_id)";
+    let rows = client.query(sql, &[&batch.ids, &batch.are_in_scope]).await?;
     rows.iter()
         .map(|row| Ok(read_row!(row => BuildFilter { endpoint_id, is_in_scope, filter, pull_requests })))
         .collect()

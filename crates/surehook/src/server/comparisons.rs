@@ -1,12 +1,15 @@
 //! The task that compares the pull requests of forge connections when they are due. The schedule is in the database.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_app::App;
 use surehook_app::forges::comparison;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions::Condition;
+use surehook_outbox::internal::memory::listings_max;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use uuid::Uuid;
 
@@ -23,6 +26,8 @@ pub(super) struct PullRequestComparisons {
     subtasks: JoinSet<(Uuid, Result<(), DatabaseError>)>,
     /// The connections that have a subtask.
     running: Vec<Uuid>,
+    /// Limits the subtasks that hold a list of pull requests.
+    turns: Arc<Semaphore>,
     /// Webhooks may have been missed before a start, or while the database was unavailable.
     is_forced: bool,
     cleaned_at: Option<Instant>,
@@ -35,6 +40,7 @@ impl PullRequestComparisons {
             has_forges: context.has_forges(),
             subtasks: JoinSet::new(),
             running: Vec::new(),
+            turns: Arc::new(Semaphore::new(listings_max())),
             is_forced: true,
             cleaned_at: None,
         }
@@ -62,7 +68,11 @@ impl PullRequestComparisons {
         for run in comparison::claim_due(&self.app, &self.running).await? {
             let app = self.app.clone();
             self.running.push(run.connection_id);
-            self.subtasks.spawn(async move { (run.connection_id, comparison::run(&app, run).await) });
+            let turns = Arc::clone(&self.turns);
+            self.subtasks.spawn(async move {
+                let _turn = turns.acquire().await;
+                (run.connection_id, comparison::run(&app, run).await)
+            });
         }
         if self.cleaned_at.is_none_or(|at| at.elapsed() > CLEAN_EVERY) {
             comparison::remove_expired(&self.app).await?;

@@ -6,6 +6,7 @@ use surehook_app::App;
 use surehook_app::forges::listing;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions::Condition;
+use surehook_outbox::internal::memory::listings_max;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
 };
@@ -17,7 +18,8 @@ use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 const TICK: Duration = Duration::from_millis(500);
 const CLEAN_EVERY: Duration = Duration::from_secs(60);
 
-/// Starts a subtask for each listing, so that a hung forge delays no other. Interrupted listings remain due.
+/// Starts a subtask for each listing that fits in memory, so that a hung forge delays no other.
+/// Interrupted listings remain due.
 pub(super) struct ForgeListings {
     app: App,
     has_forges: Condition,
@@ -51,7 +53,12 @@ impl PeriodicTask for ForgeListings {
     }
 
     async fn run_once(&mut self, progress: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        while let Some(claim) = listing::claim_due(&self.app).await? {
+        while let Some(joined) = self.running.try_join_next() {
+            resume_panic(joined);
+        }
+        while self.running.len() < listings_max()
+            && let Some(claim) = listing::claim_due(&self.app).await?
+        {
             // With many connections, another one can always be due.
             progress.mark_busy();
             let app = self.app.clone();
