@@ -73,7 +73,7 @@ impl Installation {
     /// The settings that differ from their defaults, by object. Each must also be recorded as retained.
     async fn settings(&self) -> Value {
         let sql = "
-            SELECT name, retained_settings::text, jsonb_strip_nulls(jsonb_build_object(
+            SELECT name, (retained_settings - 'not_found')::text, jsonb_strip_nulls(jsonb_build_object(
                        'expect_pull_requests', nullif(expect_pull_requests, 'all'),
                        'expect_build_per', nullif(expect_build_per, 'ref'),
                        'template_safe', nullif(template_safe, 'own-text')))::text
@@ -150,6 +150,18 @@ async fn data_that_0_4_0_has_upgraded_keeps_the_behavior_of_that_release() {
     installation.migrate(THIS_RELEASE, ALL_SETS).await;
     let expected = json!({ "builds": { "expect_build_per": "commit" }, "acme": { "push_body_from": "mirror" } });
     assert_eq!(installation.settings().await, expected);
+}
+
+#[tokio::test]
+async fn a_404_stays_a_rejection_only_at_stored_endpoints() {
+    let installation = Installation::empty().await;
+    for (release, endpoints) in [(RELEASE_0_5_0, BUILDS_AND_FORGE), (THIS_RELEASE, TEMPLATES)] {
+        installation.migrate(release, ALL_SETS).await;
+        installation.execute(endpoints).await;
+    }
+    let sql = "SELECT name, retained_settings ->> 'not_found' FROM endpoints WHERE not_found = 'reject'";
+    let row = installation.sql.query_one(sql, &[]).await.unwrap();
+    assert_eq!([0, 1].map(|column| row.get::<_, &str>(column)), ["builds", "reject"]);
 }
 
 #[tokio::test]

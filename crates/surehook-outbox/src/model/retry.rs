@@ -203,10 +203,7 @@ pub(crate) fn evaluate_for(
     answer: AttemptResponse,
     jitter: impl FnOnce() -> f64,
 ) -> Verdict {
-    let (policy, schedule) = match owned_delay_max(target) {
-        Some(retry_max_delay) => (Policy { retry_max_delay, ..target.policy }, Schedule::OWNED),
-        None => (target.policy, Schedule::GENERAL),
-    };
+    let (policy, schedule) = limits_of(target);
     let policy = &policy;
     let is_for_alerts = || target.settings().event_types.as_deref().is_some_and(|types| types == ["surehook.alert"]);
     match answer {
@@ -224,6 +221,24 @@ pub(crate) fn evaluate_for(
     }
 }
 
+/// Like [`evaluate_for`], for a response that is known to mean that the receiver is unavailable.
+pub(crate) fn evaluate_unavailable(
+    target: &Target,
+    head: Head,
+    answer: AttemptResponse,
+    jitter: impl FnOnce() -> f64,
+) -> Verdict {
+    let (policy, schedule) = limits_of(target);
+    evaluate_as(AttemptOutcome::Busy, &policy, schedule, head, answer, jitter)
+}
+
+fn limits_of(target: &Target) -> (Policy, Schedule) {
+    match owned_delay_max(target) {
+        Some(retry_max_delay) => (Policy { retry_max_delay, ..target.policy }, Schedule::OWNED),
+        None => (target.policy, Schedule::GENERAL),
+    }
+}
+
 /// A shorter wait for an endpoint that was healthy a moment ago, if the failure looks like a single lost request.
 ///
 /// Quick retries replace the first steps of the backoff instead of adding to them, which spares an endpoint that went down.
@@ -236,7 +251,9 @@ pub(crate) fn quick_delay(
     let Next::Retry(usual) = verdict.next else { return None };
     let is_transient = match answer {
         AttemptResponse::Silence { sent } => sent,
-        AttemptResponse::Status(429, _) | AttemptResponse::Status(_, Some(_)) | AttemptResponse::Unsendable => false,
+        AttemptResponse::Status(404 | 429, _) | AttemptResponse::Status(_, Some(_)) | AttemptResponse::Unsendable => {
+            false
+        }
         AttemptResponse::Status(_, None) => verdict.outcome == AttemptOutcome::Busy,
     };
     let earlier_attempts = verdict.head.attempts.saturating_sub(1);

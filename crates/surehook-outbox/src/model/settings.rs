@@ -45,6 +45,8 @@ macro_rules! __endpoint_options {
             on_dead(String) -> String { default: "skip".into(), parse: one_of(OnDead::WORDS), retries: false }
             /// How a 409 response counts: `auto`, `success`, or `reject` (stored as `strike`).
             conflict(String) -> String { default: "auto".into(), parse: conflict, retries: true }
+            /// How a 404 response counts: `auto` is transient if the URL has worked, and `reject` is always a rejection.
+            not_found(String) -> String { default: "auto".into(), parse: one_of(&["auto", "reject"]), retries: false }
             /// Whether the URL may resolve to a loopback or private address.
             allow_private(bool) -> bool { default: false, parse: Ok, retries: true }
             /// The timeout of one attempt.

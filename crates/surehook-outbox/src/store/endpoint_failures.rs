@@ -89,3 +89,10 @@ pub async fn with_owner(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<
     let sql = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND owner IS NOT NULL";
     client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
+
+/// Whether a delivery to the endpoint's current URL has ever succeeded.
+pub(crate) async fn has_url_worked(session: &super::Session, endpoint_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "SELECT FROM endpoints AS e JOIN endpoint_successes AS s USING (endpoint_id)
+                WHERE endpoint_id = $1 AND s.last_success_at > coalesce(e.url_changed_at, '-infinity')";
+    Ok(session.query_opt(sql, &[&endpoint_id]).await?.is_some())
+}

@@ -246,8 +246,10 @@ async fn save(
     change: SettingsChange,
 ) -> Result<StoredEndpoint, SaveError> {
     let reset_timeout = change.reset_timeout;
+    let old_url = settings.url.clone();
     change.apply(&mut settings)?;
     settings.check(name, format)?;
+    let is_new_url = credentials::split(&settings.url).0 != old_url;
     if settings.owner.is_some() && is_id_of_another_endpoint(client, name, endpoint_id).await? {
         return Err(EndpointError::NameTaken(name.into()).into());
     }
@@ -281,7 +283,7 @@ async fn save(
     ];
     columns.extend(option_columns(&settings));
 
-    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout];
+    let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout, &is_new_url];
     let mut names = Vec::new();
     let mut values = Vec::new();
     for (column, cast, value) in columns {
@@ -295,7 +297,8 @@ async fn save(
         "INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
          ON CONFLICT (endpoint_id) DO UPDATE
             SET ({names}) = ({values}), updated_at = clock_timestamp(),
-                adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END
+                adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END,
+                url_changed_at = CASE WHEN $5 THEN clock_timestamp() ELSE e.url_changed_at END
          RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}"
     );
     match client.query_one(&sql, &parameters).await {

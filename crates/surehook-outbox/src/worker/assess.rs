@@ -1,5 +1,5 @@
 //! Turns an attempt into a verdict, adding what the pure retry policy cannot know: whether a 409 answers a duplicate,
-//! whether the endpoint was healthy a moment ago, and whether its timeout should change.
+//! whether a 404 shows an outage, whether the endpoint was healthy a moment ago, and whether its timeout should change.
 
 use std::time::Duration;
 
@@ -12,6 +12,8 @@ use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head, Next, Verdict};
 use crate::model::target::Target;
+use crate::model::target::route::stored_path;
+use crate::store::endpoint_failures::has_url_worked;
 use crate::store::options::{self, TimeoutChange};
 use crate::store::repeats::{self, Evidence};
 use crate::store::{DatabaseError, Session};
@@ -55,6 +57,10 @@ impl Assessment<'_> {
                 annotate(sent, "no earlier arrival of this delivery is known");
             }
         }
+        let is_not_found = sent.status_code == Some(404) && verdict.outcome == AttemptOutcome::Strike;
+        if is_not_found && Box::pin(self.is_outage(&head)).await {
+            verdict = retry::evaluate_unavailable(target, head, sent.answer, jitter);
+        }
         // A server can fail after it has recorded the delivery.
         verdict.head.may_have_arrived |= matches!(sent.status_code, Some(500..=599));
         if let Some(delay) = retry::quick_delay(&target.policy, &verdict, sent.answer, jitter)
@@ -75,6 +81,8 @@ impl Assessment<'_> {
         let feedback = match verdict.outcome {
             AttemptOutcome::Success | AttemptOutcome::Conflict => Feedback::Success(sent.duration),
             AttemptOutcome::Unanswered => Feedback::NoResponse(sent.duration),
+            // A 404 may concern one repository, so it must not slow down the others.
+            AttemptOutcome::Busy if sent.status_code == Some(404) => Feedback::Rejection,
             AttemptOutcome::Busy => Feedback::Busy(sent.duration),
             AttemptOutcome::Strike | AttemptOutcome::Gone if matches!(sent.answer, AttemptResponse::Status(..)) => {
                 Feedback::Rejection
@@ -94,6 +102,22 @@ impl Assessment<'_> {
                 tracing::info!(%endpoint, open_s, "circuit closed: the endpoint is responding again; ramping up deliveries");
             }
         }
+    }
+
+    /// Whether a 404 may come from a proxy whose receiver is stopped.
+    async fn is_outage(&self, head: &Head) -> bool {
+        let endpoint_id = self.target.endpoint_id;
+        let is_receiver_up = head.attempts > 0 && head.others_got_through;
+        // The successes of other rendered paths say nothing about this one.
+        let has_own_url = stored_path(self.delivery).is_some();
+        if self.target.settings().not_found != "auto" || is_receiver_up || has_own_url {
+            return false;
+        }
+        if self.shared.limiter.has_succeeded(endpoint_id) {
+            return true;
+        }
+        let query = async { has_url_worked(&self.session().await?, endpoint_id).await };
+        self.bounded("check whether the URL has worked", query).await.unwrap_or(true)
     }
 
     /// `otherwise` is what happens if the 409 counts as a rejection.

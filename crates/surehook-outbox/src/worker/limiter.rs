@@ -73,6 +73,7 @@ impl Limiter {
         if limits.url.get_or_insert_with(|| url.to_owned()) != url {
             limits.previous_url = limits.url.replace(url.to_owned());
             limits.concurrency = Concurrency::new(self.start, now);
+            limits.succeeded_at = None;
         }
         if limits.version.replace(version).is_some_and(|before| before != version) {
             limits.concurrency.probe_now(now);
@@ -213,6 +214,11 @@ impl Limiter {
         self.endpoints.lock().get(&target.endpoint_id).is_some_and(|limits| {
             limits.concurrency.circuit() == Circuit::Closed && limits.active > limits.concurrency.limit(limits.max)
         })
+    }
+
+    /// Whether this worker remembers a success at the endpoint's current URL.
+    pub(super) fn has_succeeded(&self, endpoint_id: Uuid) -> bool {
+        self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| limits.succeeded_at.is_some())
     }
 
     /// Whether a delivery succeeded shortly before `at`, with few failures since. The failures of all lanes count, so an

@@ -65,6 +65,7 @@ settings! {
     Ordered: "--ordered", None;
     OnDead: "--on-dead", Some("After a dead letter");
     Conflict: "--conflict", Some("HTTP 409 means");
+    NotFound: "--not-found", Some("HTTP 404 means");
     TimeoutMs: "--timeout", Some("Timeout in milliseconds");
     RetryMaxDelayMs: "--retry-max-delay", Some("Longest delay in milliseconds");
     MaxAttempts: "--max-attempts", Some("Rejection limit");

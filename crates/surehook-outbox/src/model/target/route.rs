@@ -37,7 +37,7 @@ pub(crate) fn rendering_error(delivery: &Delivery) -> Option<String> {
 }
 
 /// The delivery's own path and query, which may be encrypted.
-pub(super) fn stored_path(delivery: &Delivery) -> Option<String> {
+pub(crate) fn stored_path(delivery: &Delivery) -> Option<String> {
     pseudo_header(delivery, PATH)
 }
 

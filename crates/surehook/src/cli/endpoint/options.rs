@@ -56,6 +56,9 @@ pub(in crate::cli) struct OptionArgs {
     #[arg(long, value_name = "MODE", help_heading = "Requests and responses")]
     #[arg(value_parser = ["auto".into(), "success".into(), PossibleValue::new("reject").alias("strike")])]
     conflict: Option<String>,
+    /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
+    #[arg(long, value_name = "MODE", value_parser = ["auto", "reject"], help_heading = "Requests and responses")]
+    not_found: Option<String>,
     /// A custom request header, "Name: value". May be repeated; replaces all existing headers
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
     headers: Vec<(String, String)>,
@@ -154,6 +157,7 @@ impl OptionArgs {
             rate_max_per_s: self.rate_max,
             on_dead: self.on_dead,
             conflict: self.conflict,
+            not_found: self.not_found,
             headers: non_empty(self.headers).map(|headers| headers.into_iter().collect()),
             event_types: non_empty(self.event_types),
             allowed_ranges: self.allow_range.map(|ranges| if ranges == ["none"] { Vec::new() } else { ranges }),
@@ -204,6 +208,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ordered,
         on_dead,
         conflict,
+        not_found,
         allow_private,
         timeout_ms,
         retry_max_delay_ms,
@@ -252,6 +257,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("rate max", rate_max_per_s.map_or("no limit".into(), |rate| format!("{rate} per second"))),
         ("on dead", on_dead),
         ("conflict (409)", conflict.replace("strike", "reject")),
+        ("not found (404)", not_found),
         ("adaptive timeout", if adaptive_timeout { current_timeout } else { String::new() }),
         ("allowed ranges", allowed_ranges.join(", ")),
         ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),

@@ -17,6 +17,7 @@ use crate::dashboard::ui::{self, Field};
 const ON_DEAD: &[(&str, &str)] = &[("skip", "Continue with the next webhook"), ("block", "Wait for an operator")];
 const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
+const NOT_FOUND: &[(&str, &str)] = &[("auto", "Unavailable, if the URL has worked"), ("reject", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const TEMPLATE_SAFE: &[(&str, &str)] =
@@ -131,6 +132,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
             .map_err(ui::or_at("accept_statuses"))?,
         on_dead: text("on_dead"),
         conflict: text("conflict"),
+        not_found: text("not_found"),
         ordered: checkbox("unordered").map(|is_unordered| !is_unordered),
         // A button ends a rotation, and empty lists clear the filters.
         end_rotation: false,
@@ -285,6 +287,7 @@ pub(super) fn retries(values: &Params) -> Markup {
             (statuses.textarea(values.text("accept_statuses")))
             (Field::new("on_dead", "After a dead letter").select(values.text("on_dead"), ON_DEAD))
             (Field::new("conflict", "HTTP 409 means").select(values.text("conflict"), CONFLICT))
+            (Field::new("not_found", "HTTP 404 means").select(values.text("not_found"), NOT_FOUND))
         }
         (checkbox("count_every_silence", "Count all transient failures", "Even while the whole endpoint is down."))
         (checkbox("unordered", "Deliver in any order", "A failing webhook does not delay later ones."))
