@@ -31,7 +31,7 @@ const HARMLESS: &[(&str, &str)] = &[
         "outbox_attempts.created_at outbox_bodies.created_at outbox_deliveries.created_at outbox_deliveries.event_created_at
          outbox_dlq.event_created_at outbox_events.created_at outbox_jobs.since outbox_jobs.until outbox_jobs.after_event_at
          outbox_partition_notes.ends_at outbox_retention_pins.starts_at outbox_retention_pins.ends_at
-         outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at",
+         outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at outbox_purges.published_until",
     ),
     (
         "something is only removed later",

@@ -81,6 +81,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20270103_erasure",
     "20270103_application_tests",
     "m0121_not_found",
+    "m0122_owner_events",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -55,6 +55,7 @@ pub mod repeats;
 pub mod retention;
 pub mod routing;
 mod schema;
+mod scoped_events;
 pub mod session;
 mod shortage;
 pub(crate) mod staged;

@@ -11,7 +11,7 @@ use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::store::endpoint_rows;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
 use crate::store::routing::Router;
-use crate::store::{Database, DatabaseError, Sql, Transaction, read_row};
+use crate::store::{Database, DatabaseError, Sql, Transaction, read_row, scoped_events};
 
 /// The time range and rate of a backfill.
 #[derive(Clone, Copy, Debug)]
@@ -91,7 +91,7 @@ const COUNT: &str = concat!(
      GROUP BY m.event_type ORDER BY m.event_type"
 );
 
-/// Counts the deliveries that a backfill would create now. Read-only, but scans all events from `since`.
+/// Counts the deliveries that a backfill would create now. Read-only, but scans the events in its scopes from `since`.
 pub async fn count_backfill(
     database: &Database,
     endpoint_id: Uuid,
@@ -156,8 +156,7 @@ async fn count(
         return Ok(routed::count(transaction, &scanner, &keys, since).await?);
     }
     fragments::disable_jit(transaction).await?;
-    let rows =
-        transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since, &endpoint.aggregate_id]).await?;
+    let rows = transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since]).await?;
     rows.iter()
         .map(|row| Ok(read_row!(row => BackfillCount { event_type, items, aggregates, late, oldest_at })))
         .collect()

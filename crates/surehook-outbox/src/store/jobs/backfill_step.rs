@@ -27,7 +27,7 @@ const LOCK_RETRIES: (u32, Duration) = (100, Duration::from_millis(10));
 
 /// The job's progress and its endpoint's settings.
 const STATUS: &str = "
-    SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format, p.aggregate_id,
+    SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format,
            j.after_position, j.after_event_id, j.newest_pushes::text, clock_timestamp() < j.created_at + interval '2 seconds' AS young,
            EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = j.endpoint_id AND l.held_since IS NOT NULL) AS holds
       FROM outbox_jobs AS j JOIN endpoints AS p ON p.endpoint_id = j.endpoint_id WHERE j.job_id = $1";
@@ -70,7 +70,7 @@ pub(super) async fn work(
 /// Runs once all transactions older than the job have ended. Holds the lanes in which they left events, and restarts
 /// the scan of all held lanes.
 async fn settle(transaction: &Transaction<'_>, job: &Job, status: &Row) -> Result<Progress, DatabaseError> {
-    let of = read_row!(status => hold::Selection { endpoint_id, format, aggregate_id });
+    let of = read_row!(status => hold::Selection { endpoint_id, format });
     let since = job.since.unwrap_or_default();
     let missing = hold::missing(transaction, &of, since, job.until).await?;
     let mut progress = Progress { restarts: true, ..Progress::default() };

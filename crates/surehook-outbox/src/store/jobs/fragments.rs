@@ -77,17 +77,17 @@ macro_rules! wanted_and_missing {
     };
 }
 
-/// The CTE `missing`: one row per missing delivery from time `$3`, optionally for aggregate `$4` only. Scans all those
-/// events.
+/// The CTE `missing`: one row per missing delivery from time `$3`. Scans the events in the endpoint's scopes.
 macro_rules! missing {
     () => {
         concat!(
             "missing AS MATERIALIZED (
         SELECT e.event_type, e.aggregate_id, e.ordering_key, e.created_at
-          FROM outbox_events AS e CROSS JOIN LATERAL ",
+          FROM ",
+            scoped_events::in_scopes!("e.created_at >= $3::timestamptz"),
+            " AS e CROSS JOIN LATERAL ",
             fragments::webhooks!(),
-            " AS w
-         WHERE e.created_at >= $3::timestamptz AND ($4::text IS NULL OR e.aggregate_id = $4) AND ",
+            " AS w WHERE ",
             fragments::wanted!(),
             " AND ",
             fragments::lacks_delivery!(),

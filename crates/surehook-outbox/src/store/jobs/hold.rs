@@ -5,22 +5,17 @@ use uuid::Uuid;
 
 use super::fragments;
 use crate::model::endpoint::Endpoint;
-use crate::store::{DatabaseError, Transaction, routing};
+use crate::store::{DatabaseError, Transaction, routing, scoped_events};
 
 /// The endpoint settings that select its events.
 pub(super) struct Selection<'a> {
     pub(super) endpoint_id: Uuid,
     pub(super) format: &'a str,
-    pub(super) aggregate_id: Option<&'a str>,
 }
 
 impl<'a> Selection<'a> {
     pub(super) fn endpoint(endpoint: &'a Endpoint) -> Self {
-        Self {
-            endpoint_id: endpoint.endpoint_id,
-            format: &endpoint.format,
-            aggregate_id: endpoint.aggregate_id.as_deref(),
-        }
+        Self { endpoint_id: endpoint.endpoint_id, format: &endpoint.format }
     }
 }
 
@@ -32,7 +27,7 @@ pub(super) struct Missing {
     pub(super) keys: Vec<String>,
 }
 
-/// Finds missing deliveries by scanning all events from `since`. Counts only those of events before `until`.
+/// Finds missing deliveries by scanning the events in the endpoint's scopes from `since`. Counts only those of events before `until`.
 pub(super) async fn missing(
     transaction: &Transaction<'_>,
     of: &Selection<'_>,
@@ -42,23 +37,24 @@ pub(super) async fn missing(
     const MISSING: &str = concat!(
         "WITH ",
         fragments::missing!(),
-        " SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($5::timestamptz, 'infinity')) AS items
+        " SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($4::timestamptz, 'infinity')) AS items
             FROM missing GROUP BY ordering_key"
     );
     // Only the router knows what a routed endpoint lacks. So every key is examined, and each event without a delivery is one item.
     const CANDIDATES: &str = concat!(
-        "SELECT e.ordering_key, count(*) FILTER (WHERE e.created_at < coalesce($4::timestamptz, 'infinity') AND ",
+        "SELECT e.ordering_key, count(*) FILTER (WHERE e.created_at < coalesce($3::timestamptz, 'infinity') AND ",
         fragments::enqueued_webhooks!(),
-        " = '{}') AS items
-           FROM outbox_events AS e WHERE e.created_at >= $2::timestamptz AND ($3::text IS NULL OR e.aggregate_id = $3) AND ",
+        " = '{}') AS items FROM ",
+        scoped_events::in_scopes!("e.created_at >= $2::timestamptz"),
+        " AS e WHERE ",
         fragments::wanted!(),
         " GROUP BY e.ordering_key"
     );
     fragments::disable_jit(transaction).await?;
     let rows = if routing::subscription(transaction, of.endpoint_id).await?.routing.is_some() {
-        transaction.query(CANDIDATES, &[&of.endpoint_id, &since, &of.aggregate_id, &until]).await?
+        transaction.query(CANDIDATES, &[&of.endpoint_id, &since, &until]).await?
     } else {
-        transaction.query(MISSING, &[&of.endpoint_id, &of.format, &since, &of.aggregate_id, &until]).await?
+        transaction.query(MISSING, &[&of.endpoint_id, &of.format, &since, &until]).await?
     };
     let mut missing = Missing { items: 0, keys: Vec::with_capacity(rows.len()) };
     for row in &rows {

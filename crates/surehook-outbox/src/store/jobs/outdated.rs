@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::fragments;
-use crate::store::{DatabaseError, Transaction};
+use crate::store::{DatabaseError, Transaction, scoped_events};
 
 /// How a backfill treats a push if the endpoint has a published or pending delivery of a newer push to the same ref.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum OutdatedPushes {
     Send,
 }
 
-/// Returns the value for `outbox_jobs.newest_pushes`. Scans all events from `since`.
+/// Returns the value for `outbox_jobs.newest_pushes`. Scans the events in the endpoint's scopes from `since`.
 pub(super) async fn find_newest(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
@@ -29,8 +29,9 @@ pub(super) async fn find_newest(
         fragments::push_subject!(),
         " AS subject, max(",
         fragments::event_order!(),
-        ") AS newest FROM outbox_events AS e
-           WHERE e.created_at >= $2::timestamptz AND e.event_type = 'RepositoryPushed' AND CASE WHEN ",
+        ") AS newest FROM ",
+        scoped_events::in_scopes!("e.created_at >= $2::timestamptz"),
+        " AS e WHERE e.event_type = 'RepositoryPushed' AND CASE WHEN ",
         fragments::wanted!(),
         " THEN (SELECT true FROM outbox_status AS s
                  WHERE s.event_id = e.event_id AND s.created_at >= e.created_at AND s.endpoint_id = $1::uuid

@@ -1,0 +1,93 @@
+//! SQL fragments that find the events of one owner, or in one endpoint's scopes, without reading those of others.
+
+/// The key of the indexes `outbox_events_by_owner` and `outbox_dlq_by_owner`, for a name or for an owner.
+macro_rules! owner_key {
+    ($name:literal) => {
+        concat!("lower(left(split_part(", $name, ", '/', 1), 255) COLLATE \"C\")")
+    };
+}
+
+/// True if those indexes have the event or dead letter `e` under this key. Keys ignore case, so this is a superset.
+macro_rules! has_owner_key {
+    ($key:expr) => {
+        concat!(
+            "strpos(e.aggregate_name, '/') > 0 AND NOT e.is_erased AND ",
+            scoped_events::owner_key!("e.aggregate_name"),
+            " = ",
+            $key
+        )
+    };
+}
+
+/// True if `e` is a push, a forge's event or one of surehook's own. These belong to no owner, whatever their name.
+macro_rules! is_built_in {
+    () => {
+        "(e.event_type = 'RepositoryPushed' OR starts_with(e.event_type, 'surehook.'))"
+    };
+}
+
+/// One row with the index keys of the scopes of endpoint `$1`: `owner_keys` and `aggregate_ids`. It `is_wide` if a scope
+/// has neither. An owned endpoint can also select the notices about its owner's endpoints, whatever its scopes.
+macro_rules! scope_keys {
+    () => {
+        concat!(
+            "SELECT bool_or(s.aggregate_id IS NULL AND coalesce(strpos(s.prefix, '/'), 0) = 0) AS is_wide,
+                    array_remove(array_agg(DISTINCT s.aggregate_id), NULL) AS aggregate_ids,
+                    array_remove(array_agg(DISTINCT ",
+            scoped_events::owner_key!("s.prefix"),
+            "), NULL) AS owner_keys
+               FROM endpoints AS p
+              CROSS JOIN LATERAL (
+                    SELECT p.aggregate_id, p.aggregate_group || '/' AS prefix
+                    UNION ALL
+                    SELECT scope ->> 'aggregate_id', scope ->> 'prefix' FROM jsonb_array_elements(p.scopes) AS scope
+                    UNION ALL
+                    SELECT 'surehook.alerts/endpoint/' || endpoint_id, NULL FROM endpoints WHERE owner = p.owner) AS s
+              WHERE p.endpoint_id = $1::uuid"
+        )
+    };
+}
+
+macro_rules! events_where {
+    () => {
+        "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, e.aggregate_name,
+                e.ordering_key, e.payload, e.is_erased
+           FROM outbox_events AS e WHERE "
+    };
+}
+
+/// A subquery with a superset of the events in the scopes of endpoint `$1`, each once. It may omit erased ones.
+///
+/// `$range` is a condition on `e.created_at`. It can end with an order and a limit, which apply to each index scan.
+macro_rules! in_scopes {
+    ($range:literal) => {
+        concat!(
+            "(WITH keys AS MATERIALIZED (",
+            scoped_events::scope_keys!(),
+            ") SELECT event_id, created_at, position_in_call, event_type, aggregate_id, aggregate_name, ordering_key,
+                      payload, is_erased
+                 FROM (SELECT NULL::text AS owner_key, NULL::text AS id FROM keys WHERE is_wide
+                       UNION ALL SELECT unnest(owner_keys), NULL FROM keys WHERE NOT is_wide
+                       UNION ALL SELECT NULL, unnest(aggregate_ids) FROM keys WHERE NOT is_wide) AS scan
+                CROSS JOIN LATERAL ((",
+            scoped_events::events_where!(),
+            "scan.owner_key IS NULL AND scan.id IS NULL AND e.position_in_call >= 0 AND ",
+            $range,
+            " OFFSET 0) UNION ALL (",
+            scoped_events::events_where!(),
+            "scan.owner_key IS NOT NULL AND ",
+            scoped_events::has_owner_key!("scan.owner_key"),
+            " AND ",
+            $range,
+            " OFFSET 0) UNION ALL (",
+            scoped_events::events_where!(),
+            "scan.id IS NOT NULL AND e.aggregate_id = scan.id AND NOT (",
+            scoped_events::has_owner_key!("ANY (SELECT unnest(owner_keys) FROM keys)"),
+            ") AND ",
+            $range,
+            " OFFSET 0)) AS found)"
+        )
+    };
+}
+
+pub(super) use {events_where, has_owner_key, in_scopes, is_built_in, owner_key, scope_keys};
