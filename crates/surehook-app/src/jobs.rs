@@ -76,6 +76,8 @@ row_view! {
         /// The endpoint that the job is limited to.
         pub endpoint_id: Option<Uuid>,
         pub endpoint_name: Option<String>,
+        /// The owner that a purge erases.
+        pub owner: Option<String> = None,
         /// The aggregate that the job is limited to.
         pub aggregate_id: Option<String>,
         /// The dead-letter reason that a replay is limited to.
@@ -119,8 +121,9 @@ impl From<Purge> for JobView {
             job_id: purge.job_id,
             kind: JobViewKind::Purge,
             state: purge.state,
-            endpoint_id: Some(purge.endpoint_id),
+            endpoint_id: purge.endpoint_id,
             endpoint_name: purge.endpoint_name,
+            owner: purge.owner,
             aggregate_id: None,
             reason: None,
             since: None,

@@ -37,6 +37,7 @@ pub mod mask;
 pub mod migrations;
 mod open_enum;
 pub mod overview;
+pub mod owners;
 mod paging;
 pub mod publish;
 pub mod pull;

@@ -149,9 +149,9 @@ pub mod endpoints {
     };
 }
 
-/// Jobs that erase the history of a removed endpoint.
+/// Jobs that erase the history of a removed endpoint or of an owner.
 pub mod purges {
-    pub use crate::store::purges::{Purge, PurgeStep, cancel, find, list, resume, start, step};
+    pub use crate::store::purges::{Purge, PurgeStep, cancel, find, list, resume, start, start_for_owner, step};
 }
 
 /// Whether the role of any process can maintain partitions.

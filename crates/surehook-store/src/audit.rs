@@ -81,18 +81,30 @@ pub async fn finish(
     database.session().await?.execute(sql, &[&audit_id, &outcome, &target]).await.map(drop)
 }
 
-/// Removes the host of an endpoint's URL from its entries. Those have only its name, which other endpoints can have had
-/// before or after it, so the removals of that name bound them.
-pub async fn erase_endpoint_host(database: &Database, name: &str, created_at: Timestamp) -> Result<(), DatabaseError> {
+/// Removes the host of an endpoint's URL and the reasons for its pauses from its entries. Those have only its name, which
+/// other endpoints can have had before or after it, so the removals of that name bound them.
+pub async fn erase_endpoint_details(
+    database: &Database,
+    name: &str,
+    created_at: Timestamp,
+) -> Result<(), DatabaseError> {
     let sql = "
         WITH lifetime AS (
             SELECT max(occurred_at) FILTER (WHERE occurred_at < $2) AS since, min(occurred_at) FILTER (WHERE occurred_at > $2) AS until
-              FROM audit_log WHERE action = 'endpoint.remove' AND target = $1 AND outcome = 'succeeded'
+              FROM audit_log WHERE action = 'endpoint.remove' AND left(target, 255) = $1 AND outcome = 'succeeded'
         )
-        UPDATE audit_log AS a SET details = a.details - 'host' FROM lifetime AS l
-         WHERE a.action IN ('endpoint.create', 'endpoint.update') AND a.target = $1 AND a.details ? 'host'
+        UPDATE audit_log AS a SET details = a.details - 'host' - 'reason' FROM lifetime AS l
+         WHERE a.action IN ('endpoint.create', 'endpoint.update', 'endpoint.pause') AND left(a.target, 255) = $1
            AND a.occurred_at BETWEEN coalesce(l.since, '-infinity') AND coalesce(l.until, 'infinity')";
     database.session().await?.execute(sql, &[&name, &created_at]).await.map(drop)
+}
+
+/// Removes hosts and notes from the entries that name an owner, including those of rejected requests.
+pub async fn erase_owner_details(database: &Database, owner: &str) -> Result<(), DatabaseError> {
+    let sql = "UPDATE audit_log SET details = details - 'host' - 'note'
+                WHERE details ? 'owner' AND left(details ->> 'owner', 255) = $1
+                  AND action IN ('endpoint.create', 'endpoint.update', 'token.create')";
+    database.session().await?.execute(sql, &[&owner]).await.map(drop)
 }
 
 /// Lists entries, newest first.

@@ -130,6 +130,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0116_alert_upgrades",
     "m0117_forge_reports",
     "m0118_app_setup",
+    "m0123_owner_erasure",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -227,6 +227,12 @@ pub async fn revoke(database: &Database, token_id: Uuid) -> Result<Revoked, Data
     }
 }
 
+/// Revokes all tokens of an owner, erases their notes, and returns their number. May be repeated.
+pub async fn erase_of_owner(database: &Database, owner: &str) -> Result<u64, DatabaseError> {
+    let sql = "UPDATE tokens SET revoked_at = coalesce(revoked_at, clock_timestamp()), note = NULL WHERE owner = $1";
+    database.session().await?.execute(sql, &[&owner]).await
+}
+
 /// Checks a token's access to a repository, named without `.git`. Updates `last_used_at` at most once a minute.
 ///
 /// The lookup uses the token's SHA-256, so its timing reveals nothing about the token.

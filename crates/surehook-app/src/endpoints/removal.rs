@@ -70,7 +70,7 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
     let database = &app.database;
     let change = async {
         let (_, cancelled) = endpoints::remove(database, &endpoint_id.to_string()).await?;
-        audit::erase_endpoint_host(database, &name, created_at).await?;
+        audit::erase_endpoint_details(database, &name, created_at).await?;
         Ok::<_, AppError>((cancelled, purges::start(database, endpoint_id).await?))
     };
     let (cancelled, job) = app.audited("endpoint.remove", &name, json!({ "purge": true }), change).await?;

@@ -26,6 +26,7 @@ pub mod identity;
 mod jobs;
 mod json_check;
 mod manifest;
+mod owners;
 mod problem;
 mod remotes;
 mod reply;
@@ -67,6 +68,7 @@ fn operations() -> OpenApiRouter<WebState> {
         .merge(identity::routes())
         .merge(jobs::routes())
         .merge(manifest::routes())
+        .merge(owners::routes())
         .merge(remotes::routes())
         .merge(repositories::routes())
         .merge(search::routes())

@@ -151,11 +151,12 @@ fn progress_bar(job: &JobView, out: Out) -> ProgressBar {
 }
 
 fn list_row(job: &JobView, now: Timestamp) -> Row {
+    let of_owner = job.owner.as_ref().map(|owner| format!("all of {owner}"));
     vec![
         ("JOB", job.job_id.to_string()),
         ("KIND", job.kind.to_string()),
         ("STATE", job.state.to_string()),
-        ("ENDPOINT", job.endpoint_name.clone().unwrap_or_else(|| "-".into())),
+        ("ENDPOINT", job.endpoint_name.clone().or(of_owner).unwrap_or_else(|| "-".into())),
         ("ITEMS", job.items_total.to_string()),
         ("DONE", job.items_done.to_string()),
         ("SKIPPED", job.items_skipped().to_string()),
@@ -171,6 +172,7 @@ fn detail_text(job: &JobView, now: Timestamp) -> String {
         ("state", job.state.to_string()),
         ("endpoint", job.endpoint_name.clone().unwrap_or_else(|| "any".into())),
     ];
+    rows.extend(job.owner.clone().map(|owner| ("owner", owner)));
     rows.extend(job.aggregate_id.as_deref().map(|id| ("aggregate", cell(id, 200))));
     rows.extend(job.reason.map(|reason| ("reason", reason.to_string())));
     rows.extend(job.since.map(|since| ("since", since.to_string())));

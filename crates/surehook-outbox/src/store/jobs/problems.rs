@@ -3,6 +3,7 @@
 use crate::store::monitor::Problem;
 use crate::store::{DatabaseError, Sql, read_row};
 
+/// A paused endpoint or a dead letter is ordinary and is reported by itself, so a purge may wait a week for it.
 const PROBLEMS: &str = "
     (SELECT j.job_id::text AS subject, j.job_id::text AS name,
             format('%s job %s%s failed after %s of %s items', j.kind, j.job_id, ' of endpoint ' || p.name, j.items_done, j.items_total) AS details
@@ -10,10 +11,14 @@ const PROBLEMS: &str = "
       WHERE j.state = 'failed' AND p.state IS DISTINCT FROM 'removed' ORDER BY j.created_at LIMIT 100)
     UNION ALL
     (SELECT j.job_id::text, j.job_id::text,
-            format('purge job %s of endpoint %s %s', j.job_id, p.name,
-                   CASE j.state WHEN 'failed' THEN 'failed' ELSE 'began over an hour ago, and waits for ' || j.waiting_for END)
-       FROM outbox_purges AS j JOIN endpoints AS p USING (endpoint_id)
-      WHERE j.state = 'failed' OR j.waiting_for IS NOT NULL AND j.created_at < now() - interval '1 hour'
+            format('purge job %s of %s %s', j.job_id, coalesce('endpoint ' || p.name, 'owner ' || j.owner),
+                   CASE WHEN j.state = 'failed' THEN 'failed'
+                        WHEN j.awaited_by IS NOT NULL THEN 'began over a week ago, and waits for endpoint ' || j.awaited_by
+                        ELSE 'began over an hour ago, and waits for ' || j.waiting_for END)
+       FROM outbox_purges AS j LEFT JOIN endpoints AS p USING (endpoint_id)
+      WHERE j.state = 'failed'
+         OR j.awaited_by IS NULL AND j.waiting_for IS NOT NULL AND j.created_at < now() - interval '1 hour'
+         OR j.awaited_by IS NOT NULL AND j.state = 'running' AND j.created_at < now() - interval '7 days'
       ORDER BY j.created_at LIMIT 100)
     UNION ALL
     SELECT p.endpoint_id::text, j.job_id::text,

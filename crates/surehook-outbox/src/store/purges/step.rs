@@ -2,7 +2,9 @@
 
 use uuid::Uuid;
 
-use super::erase::{self, Cursor, ErasedPage, IS_OWN_EVENT, PayloadCounts};
+use super::erase::{self, Cursor, ErasedPage};
+use super::payloads::PayloadCounts;
+use super::{conditions, owner};
 use crate::error::error_chain;
 use crate::store::jobs::FAILURES_MAX;
 use crate::store::{Database, DatabaseError, Session, Transaction, maintenance, read_row};
@@ -16,7 +18,7 @@ pub enum PurgeStep {
     Idle,
 }
 
-/// The value of `outbox_purges.phase`, in order.
+/// The value of `outbox_purges.phase`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
 enum Phase {
@@ -24,35 +26,54 @@ enum Phase {
     DeadLetters,
     Payloads,
     UnsentPayloads,
-}
-
-impl Phase {
-    fn next(self) -> Option<Self> {
-        match self {
-            Self::Responses => Some(Self::DeadLetters),
-            Self::DeadLetters => Some(Self::Payloads),
-            Self::Payloads => Some(Self::UnsentPayloads),
-            Self::UnsentPayloads => None,
-        }
-    }
+    Renderings,
+    OwnerPayloads,
+    OwnerLetters,
 }
 
 /// A purge whose row is locked.
 struct DuePurge {
     job_id: Uuid,
-    endpoint_id: Uuid,
+    is_of_owner: bool,
+    /// The endpoint that it is erasing. `None` after the last endpoint of an owner.
+    endpoint_id: Option<Uuid>,
+    items_needed: i64,
     phase: Phase,
     cursor: Cursor,
 }
 
+impl DuePurge {
+    /// The phase after this page, or `None` if the purge is done.
+    fn next_phase(&self, page: &ErasedPage) -> Option<Phase> {
+        if page.next.is_some() {
+            return Some(self.phase);
+        }
+        let is_awaited = self.items_needed > 0 || page.payloads.awaited_by.is_some();
+        match self.phase {
+            Phase::Responses if self.endpoint_id.is_none() => Some(Phase::OwnerPayloads),
+            Phase::Responses => Some(Phase::DeadLetters),
+            Phase::DeadLetters if self.is_of_owner => Some(Phase::Renderings),
+            Phase::DeadLetters => Some(Phase::Payloads),
+            Phase::Payloads => Some(Phase::UnsentPayloads),
+            // The owner's next endpoint follows.
+            Phase::Renderings => Some(Phase::Responses),
+            Phase::OwnerPayloads => Some(Phase::OwnerLetters),
+            Phase::OwnerLetters if is_awaited => Some(Phase::OwnerPayloads),
+            Phase::UnsentPayloads | Phase::OwnerLetters => None,
+        }
+    }
+}
+
 const CHOOSE: &str = "
-    SELECT job_id, endpoint_id, phase, after_key, after_seq, after_at FROM outbox_purges
+    SELECT job_id, owner IS NOT NULL AS is_of_owner, items_needed, phase, after_key, after_seq, after_at,
+           coalesce(endpoint_id, owner_endpoint_ids[endpoints_done + 1]) AS endpoint_id
+      FROM outbox_purges
      WHERE state = 'running' AND ($1::uuid IS NULL OR job_id = $1) AND next_at <= clock_timestamp()
      ORDER BY next_at LIMIT 1 FOR UPDATE SKIP LOCKED";
 
 /// After a restore into another cluster, transaction ids can be lower than the stored boundary.
 const OBSTACLES: &str = "
-    SELECT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = j.endpoint_id AND l.ready_at IS NOT NULL) AS has_pending,
+    SELECT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = $2 AND l.ready_at IS NOT NULL) AS has_pending,
            j.transactions_before > pg_snapshot_xmin(pg_current_snapshot())::text::bigint
                AND j.transactions_before <= pg_current_xact_id()::text::bigint AS has_older_transaction
       FROM outbox_purges AS j WHERE j.job_id = $1";
@@ -64,6 +85,15 @@ const WAIT: &str = "
            next_at = clock_timestamp() + least(greatest((clock_timestamp() - created_at) / 20, '50 ms'), '5 s')
      WHERE job_id = $1";
 
+/// Like [`WAIT`], before another pass over the events that other endpoints await.
+const WAIT_FOR_ENDPOINT: &str = "
+    UPDATE outbox_purges
+       SET waiting_for = format('endpoint %s to receive or dismiss events of the owner', awaited_by),
+           next_at = clock_timestamp() + least(greatest((clock_timestamp() - created_at) / 20, '250 ms'), '10 min')
+     WHERE job_id = $1";
+
+const NEXT_ENDPOINT: &str = "UPDATE outbox_purges SET endpoints_done = endpoints_done + 1 WHERE job_id = $1";
+
 const ADVANCE: &str = "
     UPDATE outbox_purges
        SET phase = coalesce($2, phase), after_key = $3, after_seq = $4, after_at = $5,
@@ -72,6 +102,7 @@ const ADVANCE: &str = "
                                   items_done + items_shared + items_needed + $6 + $7 + $8),
            state = CASE WHEN $2 IS NULL THEN 'done' ELSE state END,
            ended_at = CASE WHEN $2 IS NULL THEN clock_timestamp() END,
+           awaited_by = CASE WHEN $2 IS NOT NULL AND owner IS NOT NULL THEN coalesce($10, awaited_by) END,
            waiting_for = NULL, failures = 0, last_error = NULL, worked_by = $9,
            next_at = clock_timestamp(), updated_at = clock_timestamp()
      WHERE job_id = $1";
@@ -98,7 +129,9 @@ pub async fn step(database: &Database, only: Option<Uuid>, worked_by: &str) -> R
         Ok(PurgeStep::Idle) => {
             transaction.commit().await?;
             // The removal has skipped the lanes that were locked, and the next sweep may be a minute away.
-            maintenance::cancel_removed(&session, Some(purge.endpoint_id)).await?;
+            if purge.endpoint_id.is_some() {
+                maintenance::cancel_removed(&session, purge.endpoint_id).await?;
+            }
             Ok(PurgeStep::Idle)
         }
         Err(error) => {
@@ -114,11 +147,11 @@ async fn lock_due(transaction: &Transaction<'_>, only: Option<Uuid>) -> Result<O
     let phase: &str = row.try_get("phase")?;
     let phase = phase.parse().map_err(|_| DatabaseError::Unsuitable(format!("unknown phase of a purge: {phase}")))?;
     let cursor = read_row!(row => Cursor { after_key, after_seq, after_at });
-    Ok(Some(read_row!(row => DuePurge { job_id, endpoint_id; phase, cursor })))
+    Ok(Some(read_row!(row => DuePurge { job_id, is_of_owner, endpoint_id, items_needed; phase, cursor })))
 }
 
 async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
-    let DuePurge { job_id, endpoint_id, phase, cursor } = purge;
+    let job_id = &purge.job_id;
     // Compiling a plan that covers every partition takes longer than running it.
     transaction.batch_execute("SET LOCAL jit = off").await?;
     if let Some(obstacle) = obstacle(transaction, purge).await? {
@@ -127,28 +160,43 @@ async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) 
     }
     // Retention takes this lock to copy a partition, and backfills and redeliveries before they refer to an old event.
     transaction.execute("SELECT FROM outbox_retention FOR UPDATE", &[]).await?;
-    let ErasedPage { next, payloads } = match phase {
-        Phase::Responses => erase::responses(transaction, *endpoint_id, cursor).await?,
-        Phase::DeadLetters => erase::dead_letters(transaction, *endpoint_id, cursor).await?,
-        Phase::Payloads => erase::payloads(transaction, *endpoint_id, cursor).await?,
-        Phase::UnsentPayloads => erase::unsent_payloads(transaction, *endpoint_id, cursor).await?,
-    };
-    let next_phase = if next.is_some() { Some(*phase) } else { phase.next() };
-    let next_phase: Option<&str> = next_phase.map(Into::into);
-    let Cursor { after_key, after_seq, after_at } = next.unwrap_or_default();
-    let PayloadCounts { erased, shared, needed } = payloads;
+    let page = erase_page(transaction, purge).await?;
+    let next_phase = purge.next_phase(&page);
+    let phase: Option<&str> = next_phase.map(Into::into);
+    let Cursor { after_key, after_seq, after_at } = page.next.unwrap_or_default();
+    let PayloadCounts { erased, shared, needed, awaited_by } = page.payloads;
     transaction
         .execute(
             ADVANCE,
-            &[job_id, &next_phase, &after_key, &after_seq, &after_at, &erased, &shared, &needed, &worked_by],
+            &[job_id, &phase, &after_key, &after_seq, &after_at, &erased, &shared, &needed, &worked_by, &awaited_by],
         )
         .await?;
+    if purge.phase == Phase::Renderings && next_phase == Some(Phase::Responses) {
+        transaction.execute(NEXT_ENDPOINT, &[job_id]).await?;
+    }
+    if purge.phase == Phase::OwnerLetters && next_phase == Some(Phase::OwnerPayloads) {
+        transaction.execute(WAIT_FOR_ENDPOINT, &[job_id]).await?;
+    }
     Ok(PurgeStep::Advanced)
+}
+
+async fn erase_page(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<ErasedPage, DatabaseError> {
+    let cursor = &purge.cursor;
+    match (purge.phase, purge.endpoint_id) {
+        (Phase::OwnerPayloads, _) => owner::payloads(transaction, purge.job_id, cursor).await,
+        (Phase::OwnerLetters, _) => owner::dead_letters(transaction, purge.job_id).await,
+        (_, None) => Ok(ErasedPage::default()),
+        (Phase::Responses, Some(id)) => erase::responses(transaction, id, cursor).await,
+        (Phase::DeadLetters, Some(id)) => erase::dead_letters(transaction, id, cursor).await,
+        (Phase::Renderings, Some(id)) => erase::renderings(transaction, id, cursor).await,
+        (Phase::Payloads, Some(id)) => erase::payloads(transaction, id, cursor).await,
+        (Phase::UnsentPayloads, Some(id)) => erase::unsent_payloads(transaction, purge.job_id, id, cursor).await,
+    }
 }
 
 /// Describes whatever could still write the rows of the current phase, or send them once they are erased.
 async fn obstacle(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<Option<String>, DatabaseError> {
-    let found = transaction.query_one(OBSTACLES, &[&purge.job_id]).await?;
+    let found = transaction.query_one(OBSTACLES, &[&purge.job_id, &purge.endpoint_id]).await?;
     // Until its lane is cancelled, the response to a request in flight is recorded.
     if found.try_get("has_pending")? {
         return Ok(Some("a transaction that has locked pending deliveries of the endpoint".into()));
@@ -159,17 +207,15 @@ async fn obstacle(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<Opt
     if found.try_get("has_older_transaction")? {
         return Ok(Some("the end of a transaction that began before the purge".into()));
     }
-    if purge.phase == Phase::UnsentPayloads && has_staged_events(transaction, purge.job_id).await? {
-        return Ok(Some("a worker to pick up published events in the endpoint's scope".into()));
+    let erases_unsent = matches!(purge.phase, Phase::UnsentPayloads | Phase::OwnerPayloads);
+    if erases_unsent && has_staged_events(transaction, purge.job_id).await? {
+        return Ok(Some("a worker to pick up published events".into()));
     }
     Ok(None)
 }
 
 async fn has_staged_events(transaction: &Transaction<'_>, job_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = format!(
-        "SELECT EXISTS (SELECT FROM outbox_purges AS j JOIN endpoints AS own USING (endpoint_id), outbox_staged_events AS e
-                         WHERE j.job_id = $1 AND e.staged_at <= j.created_at AND {IS_OWN_EVENT})"
-    );
+    let sql = format!("SELECT EXISTS ({}) FROM outbox_purges AS j WHERE j.job_id = $1", conditions::staged_events());
     Ok(transaction.query_one(&sql, &[&job_id]).await?.try_get(0)?)
 }
 

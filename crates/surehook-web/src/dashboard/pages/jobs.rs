@@ -116,7 +116,7 @@ fn title(job: &JobView) -> String {
     match job.kind {
         JobViewKind::Replay => format!("Replay to {endpoint}"),
         JobViewKind::Backfill => format!("Backfill to {endpoint}"),
-        JobViewKind::Purge => format!("Purge of {endpoint}"),
+        JobViewKind::Purge => format!("Purge of {}", job.owner.as_deref().unwrap_or(endpoint)),
     }
 }
 

@@ -39,7 +39,7 @@ use surehook_app::storages::{self, ForgottenWorkers, StorageView};
 use surehook_app::time;
 use surehook_app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
 use surehook_app::watches::{self, WatchView};
-use surehook_app::{AppError, Page, PageRequest, WithWarnings, ids};
+use surehook_app::{AppError, Page, PageRequest, WithWarnings, ids, owners};
 use surehook_web::api::identity::{Identity, ResolvedId};
 use uuid::Uuid;
 
@@ -135,6 +135,8 @@ operations! {
         = endpoints::remove, DELETE["endpoints", name];
     fn purge_endpoint(name: &str) -> RemovedEndpoint
         = endpoints::purge, DELETE["endpoints", name].query(endpoints::RemoveEndpoint { purge: true });
+    fn erase_owner(owner: &str) -> owners::ErasedOwner
+        = owners::erase, DELETE["owners", owner];
     fn pause_endpoint(name: &str, reason: &str) -> EndpointRecord
         = endpoints::pause, POST["endpoints", name, "pause"].body(json!({ "reason": reason }));
     fn resume_endpoint(name: &str) -> EndpointRecord

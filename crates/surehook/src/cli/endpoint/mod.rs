@@ -104,15 +104,20 @@ pub enum EndpointCommand {
     /// Remove an endpoint, erase its credentials and cancel its pending deliveries
     #[command(after_help = format!("Examples:\n  \
         surehook endpoint remove ci\n  \
-        surehook endpoint remove ci --purge\n\n\
-        Without --purge, its history and its dead letters stay readable. A purge cannot be undone. It keeps ids, counts, \
-        and the payloads that were also sent to another owner. See {}.", manual::page("docs/reference/retention.md")))]
+        surehook endpoint remove ci --purge\n  \
+        surehook endpoint remove --owner customer-42 --purge\n\n\
+        Without --purge, its history and its dead letters stay readable. A purge cannot be undone. It keeps ids and counts. \
+        Without --owner, it also keeps the payloads that were also sent to another owner. See {}.", manual::page("docs/reference/retention.md")))]
     Remove {
         /// The endpoint's name or id
+        #[arg(required_unless_present = "owner", default_value = "", hide_default_value = true)]
         name: String,
         /// Also erase its URL, responses and payloads. The endpoint may be removed already
         #[arg(long)]
         purge: bool,
+        /// Erase all endpoints and tokens of this owner, and the payloads of all events under OWNER/
+        #[arg(long, value_name = "OWNER", requires = "purge", conflicts_with = "name")]
+        owner: Option<String>,
     },
     /// Send a ping or the latest push now, and print the request and the response
     #[command(after_help = "Examples:\n  \
@@ -167,8 +172,9 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             let retried = client.retry_endpoint(&name).await?;
             out.one(&retried, || retried.message())
         }
-        EndpointCommand::Remove { name, purge: true } => purge::run(client, &name, out).await,
-        EndpointCommand::Remove { name, purge: false } => {
+        EndpointCommand::Remove { owner: Some(owner), .. } => purge::erase_owner(client, &owner, out).await,
+        EndpointCommand::Remove { name, purge: true, .. } => purge::run(client, &name, out).await,
+        EndpointCommand::Remove { name, purge: false, .. } => {
             let removed = client.remove_endpoint(&name).await?;
             let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
             out.one(&removed, || format!("Removed endpoint {name} and cancelled {cancelled}."))

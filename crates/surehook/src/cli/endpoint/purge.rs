@@ -1,4 +1,4 @@
-//! `surehook endpoint remove --purge`: removes an endpoint, and waits until its data is erased.
+//! `surehook endpoint remove --purge`: erases the data of an endpoint or of an owner.
 
 use surehook_app::endpoints::StartedPurge;
 use surehook_app::jobs::JobView;
@@ -6,7 +6,7 @@ use surehook_app::jobs::JobView;
 use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::job::follow;
-use crate::cli::output::{Out, count};
+use crate::cli::output::{Out, count, warn};
 
 pub(super) async fn run(client: Client<'_>, name: &str, out: Out) -> Result<(), CliError> {
     let mut removed = client.purge_endpoint(name).await?;
@@ -21,6 +21,24 @@ pub(super) async fn run(client: Client<'_>, name: &str, out: Out) -> Result<(), 
     let text = finished_text(&job);
     purge.started.job = job;
     out.one(&removed, || text)
+}
+
+/// Does not wait for the purge, which lasts for as long as another endpoint awaits an event of the owner.
+pub(super) async fn erase_owner(client: Client<'_>, owner: &str, out: Out) -> Result<(), CliError> {
+    let erased = client.erase_owner(owner).await?;
+    erased.warnings.iter().map(String::as_str).for_each(warn);
+    if erased.purge.workers == 0 {
+        warn("No worker is running. The purge waits until one starts.");
+    }
+    let endpoints = count(erased.endpoints, "endpoint", "endpoints");
+    let tokens = count(erased.tokens, "token", "tokens");
+    let job_id = erased.purge.job.job_id;
+    out.one(&erased, || {
+        format!(
+            "Removed {endpoints} and revoked {tokens} of {owner}.\n\
+             A job erases the log and the payloads. Check it with: surehook job show {job_id}"
+        )
+    })
 }
 
 fn plan_text(StartedPurge { started, erases, keeps }: &StartedPurge) -> String {

@@ -1,0 +1,49 @@
+//! The SQL conditions that decide which events a purge may erase. `e` is an event, and `j` the row of the purge.
+
+use crate::store::scoped_events;
+
+/// Whether `e` belongs to the customer of endpoint `own`, even without a delivery. An endpoint that has no owner or no
+/// scope says nothing about that. `outbox_is_excluded` tests whether any element of a list of scopes matches.
+pub(super) const IS_OF_ENDPOINT: &str = "own.owner IS NOT NULL
+    AND CASE WHEN own.aggregate_id IS NOT NULL THEN own.aggregate_id = e.aggregate_id
+             WHEN own.aggregate_group = '(multiple)' AND own.scopes IS NOT NULL
+             THEN outbox_is_excluded(own.scopes, e.aggregate_id, e.aggregate_name)
+                  AND NOT outbox_is_excluded(own.excluded_scopes, e.aggregate_id, e.aggregate_name)
+             ELSE starts_with(e.aggregate_name, own.aggregate_group || '/') END
+    AND outbox_subscribes_to(own.event_types, own.format, e.event_type)";
+
+/// Whether `e`, which can also be a dead letter, belongs to the owner of `j` and is not erased yet.
+pub(super) const IS_OF_OWNER: &str = concat!(
+    scoped_events::has_owner_key!(scoped_events::owner_key!("j.owner")),
+    " AND starts_with(e.aggregate_name, j.owner || '/') AND NOT ",
+    scoped_events::is_built_in!()
+);
+
+/// Whether a purge covers the endpoint `p`.
+pub(super) const IS_PURGED: &str = "(p.state = 'removed' AND EXISTS (
+    SELECT FROM outbox_purges AS x
+     WHERE x.endpoint_id = p.endpoint_id OR x.owner = p.owner AND p.endpoint_id = ANY (x.owner_endpoint_ids)))";
+
+/// Whether the id of `e` was generated before `j` began. A UUID of version 7 starts with its time in milliseconds.
+pub(super) const HAS_EARLIER_ID: &str = "(substr(e.event_id::text, 15, 1) = '7'
+    AND substr(uuid_send(e.event_id), 1, 6)
+        < substr(int8send(floor(extract(epoch FROM j.published_until) * 1000)::bigint), 3))";
+
+/// Whether `e` was published before `j` began. The column `created_at` has the time of the fan-out, which can be later.
+pub(super) fn was_published_before(created_at: &str) -> String {
+    format!("({created_at} <= j.published_until OR {HAS_EARLIER_ID} OR e.event_id = ANY (j.staged_event_ids))")
+}
+
+/// A query for the `event_id` of each event of `j` that was published before it began, and awaits fan-out.
+pub(super) fn staged_events() -> String {
+    // The digit 0 follows the slash.
+    format!(
+        r#"SELECT e.event_id FROM outbox_staged_events AS e
+            WHERE e.aggregate_name COLLATE "C" >= j.owner || '/' AND e.aggregate_name COLLATE "C" < j.owner || '0'
+              AND e.staged_at <= j.published_until
+           UNION ALL
+           SELECT e.event_id FROM endpoints AS own, outbox_staged_events AS e
+            WHERE j.owner IS NULL AND own.endpoint_id = j.endpoint_id AND {IS_OF_ENDPOINT}
+              AND e.staged_at <= j.published_until"#
+    )
+}
