@@ -10,9 +10,9 @@ use crate::browser::Browser;
 use crate::support::test_app;
 
 /// The texts that a removal erases. In the database, each follows its owner's name.
-const CREDENTIALS: &[&str] = &["-secret", "-next-secret", "-header", "-password", "-query"];
+const CREDENTIALS: &[&str] = &["-secret", "-next-secret", "-header", "-password", "-query", "-path"];
 /// The texts that only a purge erases.
-const HISTORY: &[&str] = &["-path", "-accepted", "-rejected", "-reply-header", "-paid", "-refused"];
+const HISTORY: &[&str] = &["-accepted", "-rejected", "-reply-header", "-paid", "-refused"];
 
 /// An application with an admin token.
 struct Application {

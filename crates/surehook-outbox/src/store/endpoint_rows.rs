@@ -190,17 +190,20 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndp
         }
         tokio::time::sleep(CANCEL_RETRIES.1).await;
     }
-    hide_url_tokens(&session, endpoint.endpoint_id).await?;
-    endpoint.settings.url = mask::stored_url(&endpoint.settings.url);
+    // A chat service or a customer chooses the path, so even a short one can be the secret.
+    let is_path_secret = endpoint.format == "slack" || endpoint.settings.owner.is_some();
+    let hide = if is_path_secret { mask::origin_only } else { mask::stored_url };
+    hide_url_tokens(&session, endpoint.endpoint_id, hide).await?;
+    endpoint.settings.url = hide(&endpoint.settings.url);
     Ok((endpoint, cancelled))
 }
 
 /// Hides the tokens in the URL of a removed endpoint, and in the copies that its dead letters have.
-async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid) -> Result<(), DatabaseError> {
+async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid, hide: fn(&str) -> String) -> Result<(), DatabaseError> {
     let read =
         "SELECT url FROM endpoints WHERE endpoint_id = $1 UNION SELECT url FROM outbox_dlq WHERE endpoint_id = $1";
     let urls = column(&client.query(read, &[&endpoint_id]).await?, |row| row.get::<_, String>(0));
-    let hidden = column(&urls, |url| mask::stored_url(url));
+    let hidden = column(&urls, |url| hide(url));
     let write = "
         WITH changed AS (
             SELECT url, hidden FROM unnest($2::text[], $3::text[]) AS u (url, hidden) WHERE url <> hidden
