@@ -13,6 +13,7 @@ pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
 pub use crate::store::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
 pub use crate::store::batch::RoutedBatch;
+pub use crate::store::catch_up::{CaughtUp, catch_up};
 pub use crate::store::encryption::rekey::finish_encryption;
 pub use crate::store::history::feed::feed_cursor_at;
 pub use crate::store::jobs::problems::job_problems;

@@ -77,7 +77,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     problems.extend(owned.iter().map(failing));
     for name in &health.endpoints_paused {
         let details = match survey.disabled_at.get(name) {
-            Some(at) => format!("{name} was disabled at {at:.0}, and needs a backfill when it is resumed"),
+            Some(at) => format!("{name} was disabled at {at:.0}, and needs --catch-up when it is resumed"),
             None => format!("{name} is paused"),
         };
         problems.push(Problem::new(Kind::EndpointPaused, name, name, details));

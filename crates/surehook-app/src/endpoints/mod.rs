@@ -12,6 +12,7 @@ pub mod probe;
 mod read;
 mod record;
 mod removal;
+mod resume;
 mod save;
 mod scopes;
 mod status;
@@ -19,10 +20,8 @@ mod verification;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_capture::routing::Routing;
 use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
 use utoipa::ToSchema;
 
 pub use self::flag_names::flag_schemas;
@@ -35,11 +34,11 @@ pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;
 pub use self::record::{EndpointRecord, OptionsView};
 pub use self::removal::{RemoveEndpoint, RemovedEndpoint, StartedPurge, purge, remove};
+pub use self::resume::{ResumeEndpoint, ResumedEndpoint, StartedCatchUp, catch_up, resume};
 pub use self::save::{CreateEndpoint, SavedEndpoint, create, rotate_secret, update};
 pub(crate) use self::status::BacklogView;
 pub use self::status::ConcurrencyView;
 pub use self::verification::{receiver_needs_secret, standard_form_advice};
-use super::mask::HIDDEN;
 use super::wording::count;
 use super::{App, AppError};
 
@@ -87,20 +86,6 @@ pub async fn pause(app: &App, name: &str, reason: &str) -> Result<EndpointRecord
         .audited("endpoint.pause", target, details, endpoints::set_paused(&app.database, name, Some(reason)))
         .await?
         .into())
-}
-
-/// Resumes delivery. Idempotent.
-pub async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
-    let StoredEndpoint { endpoint_id, name: target, settings, .. } = find(app, name).await?;
-    let template = Routing::load(&app.database.session().await?, endpoint_id).await?.template;
-    if settings.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
-        return Err(AppError::conflict(format!("The URL of endpoint {target} was discarded by a key reset."))
-            .hint("Set its URL and secret again, then resume it."));
-    }
-    let endpoint =
-        app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
-    app.wake_workers().await;
-    Ok(endpoint.into())
 }
 
 /// Finds an endpoint, or suggests a similar name to an administrator.

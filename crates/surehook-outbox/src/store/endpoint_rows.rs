@@ -215,7 +215,7 @@ async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid, hide: fn(&str) ->
 }
 
 /// A removed endpoint can only be removed again.
-async fn set_state(
+pub(super) async fn set_state(
     client: &impl Sql,
     name_or_id: &str,
     state: EndpointState,

@@ -6,6 +6,7 @@ pub(crate) mod alert_endpoints;
 pub mod audience;
 pub(crate) mod batch;
 pub(crate) mod bodies;
+pub(crate) mod catch_up;
 pub mod claim;
 mod claim_statements;
 pub(crate) mod clock;

@@ -7,7 +7,7 @@ use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, 
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
-    EndpointView, RemoveEndpoint, RemovedEndpoint, RetriedEndpoint, SavedEndpoint,
+    EndpointView, RemoveEndpoint, RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
 use utoipa::ToSchema;
 
@@ -112,10 +112,19 @@ async fn pause(
 }
 
 /// Resume delivery to an endpoint
+///
+/// With `catch_up`, it first gets everything that it has missed.
 #[utoipa::path(post, path = "/endpoints/{name}/resume", params(("name" = String, Path)),
-    responses((status = 200, body = EndpointRecord)))]
-async fn resume(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<EndpointRecord> {
-    ok(endpoints::resume(&app, &name).await?)
+    request_body = Option<ResumeEndpoint>, responses((status = 200, body = ResumedEndpoint)))]
+async fn resume(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<ResumeEndpoint>,
+) -> Reply<ResumedEndpoint> {
+    if request.catch_up {
+        return ok(endpoints::catch_up(&app, &name).await?);
+    }
+    ok(ResumedEndpoint { record: endpoints::resume(&app, &name).await?, catch_up: None })
 }
 
 /// Retry all waiting deliveries now

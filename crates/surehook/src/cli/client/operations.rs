@@ -141,6 +141,8 @@ operations! {
         = endpoints::pause, POST["endpoints", name, "pause"].body(json!({ "reason": reason }));
     fn resume_endpoint(name: &str) -> EndpointRecord
         = endpoints::resume, POST["endpoints", name, "resume"];
+    fn catch_up_endpoint(name: &str) -> endpoints::ResumedEndpoint
+        = endpoints::catch_up, POST["endpoints", name, "resume"].body(endpoints::ResumeEndpoint { catch_up: true });
     fn retry_endpoint(name: &str) -> endpoints::RetriedEndpoint
         = endpoints::retry, POST["endpoints", name, "retry"];
     fn rotate_secret(name: &str) -> SavedEndpoint

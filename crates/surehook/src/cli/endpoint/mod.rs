@@ -89,10 +89,15 @@ pub enum EndpointCommand {
         reason: String,
     },
     /// Resume delivery to a paused or disabled endpoint
-    #[command(after_help = "Example:\n  surehook endpoint resume ci")]
+    #[command(
+        after_help = "Examples:\n  surehook endpoint resume ci\n  surehook endpoint resume customer-42 --catch-up"
+    )]
     Resume {
         /// The endpoint's name or id
         name: String,
+        /// Also send its dead letters and the events since it was disabled, in order and before new events
+        #[arg(long)]
+        catch_up: bool,
     },
     /// Retry all waiting deliveries now, instead of after their backoff
     #[command(after_help = "Example:\n  surehook endpoint retry ci\n\n\
@@ -165,7 +170,11 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         EndpointCommand::Pause { name, reason } => out.one(&client.pause_endpoint(&name, &reason).await?, || {
             format!("Paused endpoint {name}. Deliveries wait until you run: surehook endpoint resume {name}")
         }),
-        EndpointCommand::Resume { name } => {
+        EndpointCommand::Resume { name, catch_up: true } => {
+            let resumed = client.catch_up_endpoint(&name).await?;
+            out.one(&resumed, || resumed.message())
+        }
+        EndpointCommand::Resume { name, catch_up: false } => {
             out.one(&client.resume_endpoint(&name).await?, || format!("Resumed endpoint {name}."))
         }
         EndpointCommand::Retry { name } => {

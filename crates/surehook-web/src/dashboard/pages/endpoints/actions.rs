@@ -52,6 +52,10 @@ pub(super) async fn resume(visit: Visit) -> PageResult {
     Ok(visit.done(format!("Resumed endpoint {}.", endpoint.name)))
 }
 
+pub(super) async fn catch_up(visit: Visit) -> PageResult {
+    Ok(visit.done(endpoints::catch_up(visit.admin()?, visit.params().text("id")).await?.message()))
+}
+
 pub(super) async fn retry(visit: Visit) -> PageResult {
     Ok(visit.done(endpoints::retry(visit.admin()?, visit.params().text("id")).await?.message()))
 }

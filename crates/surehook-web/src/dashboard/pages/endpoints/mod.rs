@@ -30,6 +30,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/endpoints/{id}/test", action(actions::test))
         .route("/-/endpoints/{id}/pause", action(actions::pause))
         .route("/-/endpoints/{id}/resume", action(actions::resume))
+        .route("/-/endpoints/{id}/catch-up", action(actions::catch_up))
         .route("/-/endpoints/{id}/retry", action(actions::retry))
         .route("/-/endpoints/{id}/rotate", action(actions::rotate))
         .route("/-/endpoints/{id}/end-rotation", action(actions::end_rotation))
@@ -144,7 +145,7 @@ fn problems(endpoint: &EndpointView) -> Markup {
             (ui::notice(tone, html! {
                 @if let Some(since) = endpoint.record.disabled_at {
                     strong { "This endpoint is disabled, and gets no new deliveries." }
-                    p { "After you resume it, backfill the events since " (format!("{since:.0}")) "." }
+                    p { "Catch up resumes it, and sends its dead letters and the events since " (format!("{since:.0}")) "." }
                 } @else {
                     strong { "Deliveries are queued until you resume this endpoint." }
                 }
@@ -207,6 +208,7 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
         (visit.button(&format!("{path}/test"), "Send test"))
+        @if endpoint.record.disabled_at.is_some() { (visit.button(&format!("{path}/catch-up"), "Catch up")) }
         (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }
     }

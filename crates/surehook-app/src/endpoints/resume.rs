@@ -1,0 +1,94 @@
+//! Resumes an endpoint, and optionally sends everything that it has missed.
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_capture::payload::subject::subject_of;
+use surehook_capture::routing::Routing;
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
+use surehook_outbox::internal::{self, CaughtUp};
+use surehook_outbox::model::routing::HIDDEN_TEMPLATE;
+use utoipa::ToSchema;
+
+use super::{EndpointRecord, find};
+use crate::jobs::{self, DEFAULT_RATE, StartedJob};
+use crate::mask::HIDDEN;
+use crate::wording::count;
+use crate::{App, AppError};
+
+/// Options for resuming an endpoint.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct ResumeEndpoint {
+    /// Also send its dead letters and the events since it was disabled, in order and before new events.
+    pub catch_up: bool,
+}
+
+/// An endpoint that was resumed.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ResumedEndpoint {
+    #[serde(flatten)]
+    pub record: EndpointRecord,
+    /// Present if it was requested.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub catch_up: Option<StartedCatchUp>,
+}
+
+/// The missed events that an endpoint is being sent.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct StartedCatchUp {
+    /// Dead letters that were queued.
+    pub replayed: u64,
+    /// The job that sends the events since the endpoint was disabled. Null if it was not disabled.
+    pub backfill: Option<StartedJob>,
+    /// Why events may be missing.
+    pub warning: Option<String>,
+}
+
+impl ResumedEndpoint {
+    pub fn message(&self) -> String {
+        let mut sentences = vec![format!("Resumed endpoint {}.", self.record.name)];
+        if let Some(StartedCatchUp { replayed, backfill, warning }) = &self.catch_up {
+            sentences.push(format!("Queued {}.", count(*replayed, "dead letter", "dead letters")));
+            sentences.push(match backfill {
+                Some(started) => format!("Job {} sends the events since it was disabled.", started.job.job_id),
+                None => "It was not disabled, so no backfill was started.".to_owned(),
+            });
+            sentences.extend(warning.clone());
+        }
+        sentences.join(" ")
+    }
+}
+
+/// Resumes delivery. Idempotent.
+pub async fn resume(app: &App, name: &str) -> Result<EndpointRecord, AppError> {
+    let target = find_resumable(app, name).await?.name;
+    let endpoint =
+        app.audited("endpoint.resume", target, json!({}), endpoints::set_paused(&app.database, name, None)).await?;
+    app.wake_workers().await;
+    Ok(endpoint.into())
+}
+
+/// Resumes delivery, beginning with the dead letters and the events since the endpoint was disabled. May be repeated.
+pub async fn catch_up(app: &App, name: &str) -> Result<ResumedEndpoint, AppError> {
+    let StoredEndpoint { endpoint_id, name, .. } = find_resumable(app, name).await?;
+    let change = Box::pin(internal::catch_up(&app.database, endpoint_id, subject_of, DEFAULT_RATE));
+    let CaughtUp { endpoint, replayed, backfill, expired_before } =
+        app.audited("endpoint.resume", name, json!({ "catch_up": true }), change).await?;
+    app.wake_workers().await;
+    let backfill = match backfill {
+        Some(job) => Some(jobs::started(app, job).await?),
+        None => None,
+    };
+    let warning = expired_before.map(|oldest| format!("Retention has deleted the missed events before {oldest}."));
+    Ok(ResumedEndpoint { record: endpoint.into(), catch_up: Some(StartedCatchUp { replayed, backfill, warning }) })
+}
+
+async fn find_resumable(app: &App, name: &str) -> Result<StoredEndpoint, AppError> {
+    let endpoint = find(app, name).await?;
+    let template = Routing::load(&app.database.session().await?, endpoint.endpoint_id).await?.template;
+    if endpoint.settings.url.ends_with(HIDDEN) || template.path.as_deref() == Some(HIDDEN_TEMPLATE) {
+        return Err(AppError::conflict(format!("The URL of endpoint {} was discarded by a key reset.", endpoint.name))
+            .hint("Set its URL and secret again, then resume it."));
+    }
+    Ok(endpoint)
+}
