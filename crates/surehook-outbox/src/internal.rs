@@ -148,6 +148,7 @@ pub mod endpoints {
     pub use crate::store::endpoint_rows::{
         EndpointError, SaveError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
     };
+    pub use crate::store::overlaps::{ScopeOverlap, has_overlap, overlaps};
 }
 
 /// Jobs that erase the history of a removed endpoint or of an owner.

@@ -161,14 +161,13 @@ async fn the_worker_applies_retention_and_deregisters_when_dropped() {
 }
 
 #[tokio::test]
-async fn an_owned_endpoint_needs_a_scope_and_replaces_nobody_elses() {
+async fn an_owned_endpoint_gets_its_owners_group_and_replaces_nobody_elses() {
     let ((database, outbox), receiver) = (migrated().await, Receiver::accepting().await);
     let endpoint = |name: &str| outbox.endpoint(name, receiver.url("/")).allow_private(true);
     let owned = |name: &str, owner: &str| endpoint(name).owner(owner).scope(Scope::Group(owner.into()));
-    assert_eq!(invalid_setting(endpoint("hook").owner("acme").save().await), "scopes");
     assert_eq!(invalid_setting(owned("hook", "").save().await), "owner");
 
-    owned("hook", "acme").save().await.unwrap();
+    endpoint("hook").owner("acme").save().await.unwrap();
     endpoint("hook").owner("acme").save().await.unwrap();
     endpoint("hook").save().await.unwrap();
     endpoint("billing").save().await.unwrap();

@@ -103,7 +103,13 @@ impl Check {
             Self::Tokens => tokens::check(&app.database).await,
             Self::Secrets => secrets::check(app).await,
             Self::Deliveries => deliveries::check(&app.database, health, purpose).await,
-            Self::Endpoints => owners::demote(&app.database, endpoints::check(&app.database, health).await?).await,
+            Self::Endpoints => {
+                let mut findings = endpoints::check(&app.database, health).await?;
+                if purpose == Purpose::Report {
+                    findings.extend(owners::overlaps(&app.database).await?);
+                }
+                owners::demote(&app.database, findings).await
+            }
             Self::Builds => builds::check(&app.database).await,
             Self::MissingBuilds => owners::demote(&app.database, missing_builds::check(&app.database).await?).await,
             Self::Jobs => jobs::check(&app.database).await,

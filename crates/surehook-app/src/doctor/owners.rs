@@ -1,10 +1,10 @@
-//! Makes the problems of endpoints with an owner notices, and reports a failure that many owners share.
+//! Makes the problems of endpoints with an owner notices, and reports shared failures and overlapping scopes.
 
 use std::collections::HashSet;
 
 use surehook_core::model::problem::{Cause, Kind, Problem, subject_id};
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, SharedFailure};
+use surehook_outbox::internal::endpoints::{self, ScopeOverlap, SharedFailure};
 use uuid::Uuid;
 
 use super::Finding;
@@ -33,6 +33,21 @@ pub(super) async fn demote(database: &Database, findings: Vec<Finding>) -> Resul
 pub(super) async fn shared_failure(database: &Database) -> Result<Option<Finding>, AppError> {
     let found = endpoints::shared_failure(&database.session().await?).await?;
     Ok(found.map(|shared| Finding::problem(problem(shared))))
+}
+
+/// Warns about endpoints that select another owner's events. That can be intended, so it opens no alert.
+pub(super) async fn overlaps(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let Some(overlaps) = endpoints::overlaps(database).await? else {
+        let found = "comparing the scopes of all owners took too long";
+        return Ok(vec![Finding::warn("endpoint", found, "Begin each scope of an owned endpoint with OWNER/.")]);
+    };
+    let warning = |ScopeOverlap { endpoint, owner, other_owner, other_scope }| {
+        let found = format!("the scope of endpoint {endpoint} of {owner} overlaps {other_scope} of {other_owner}");
+        let advice =
+            format!("Unless both may read those events, run: surehook endpoint set {endpoint} --repo 'OWNER/*'");
+        Finding::warn("endpoint", found, advice)
+    };
+    Ok(overlaps.into_iter().map(warning).collect())
 }
 
 fn problem(SharedFailure { owners, began_at, endpoint, cause }: SharedFailure) -> Problem {

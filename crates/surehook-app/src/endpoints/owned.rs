@@ -3,9 +3,9 @@
 use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Setting, Warning};
-use surehook_outbox::internal::endpoints::{Selector, StoredEndpoint};
+use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
 
-use crate::AppError;
+use crate::{App, AppError};
 
 /// A URL template that was stored before the endpoint had an owner must be replaced.
 pub(super) fn check_routing(endpoint: &StoredEndpoint, routing: &Routing) -> Result<(), AppError> {
@@ -26,4 +26,16 @@ pub(super) fn wide_scope_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
     })?;
     let problem = format!("The scope {glob} can match other customers' events, because an owner does not limit it. ");
     Some(message![problem, "Use a group in ", Setting::Repositories, format!(", such as {owner}/*.")].into())
+}
+
+/// Warns if two owners select the same events. It does not name the other owner, because a customer may read it.
+pub(super) async fn overlap_warning(app: &App, endpoint: &StoredEndpoint) -> Option<Warning> {
+    let owner = endpoint.settings.owner.as_ref()?;
+    // The endpoint is saved by now, so a failed check must not keep its secret from being returned.
+    let problem = match endpoints::has_overlap(&app.database, endpoint.endpoint_id).await {
+        Ok(Some(false)) => return None,
+        Ok(Some(true)) => "overlap another owner's, so one can receive the other's events",
+        Ok(None) | Err(_) => "could not be compared with those of other owners",
+    };
+    Some(format!("The scopes of {owner} {problem}. For details, run: surehook doctor").into())
 }

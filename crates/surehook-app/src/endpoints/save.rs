@@ -267,7 +267,7 @@ impl CreateEndpoint {
             let hint = message![Message::either("Pass ", "Set "), Setting::Url, ", or use ", pagerduty, "."];
             return Err(AppError::missing(Setting::Url, "An endpoint needs a URL.").hint(hint));
         }
-        if settings.scopes.is_none() {
+        if settings.scopes.is_none() && settings.owner.is_none() {
             return Err(AppError::missing(Setting::Repositories, "An endpoint needs a repository.")
                 .hint("Name a repository, GROUP/*, a glob or *."));
         }
@@ -276,8 +276,10 @@ impl CreateEndpoint {
 }
 
 async fn saved(app: &App, endpoint: StoredEndpoint, warnings: Vec<Warning>) -> Result<SavedEndpoint, AppError> {
+    let overlap = owned::overlap_warning(app, &endpoint).await;
     let mut detail = detail(app, endpoint).await?;
     detail.warnings.extend(warnings);
+    detail.warnings.extend(overlap);
     Ok(SavedEndpoint { detail, secret: None, backfill: None, retried: 0 })
 }
 

@@ -219,8 +219,11 @@ pub(super) async fn check(
         }
         None if trial.alerts || trial.settings.aggregate_id.is_some() => {}
         None => {
-            return Err(missing("repositories")
-                .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
+            let Some(owner) = &trial.settings.owner else {
+                return Err(missing("repositories")
+                    .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
+            };
+            repositories.insert(format!("{owner}/*"));
         }
     }
     let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;

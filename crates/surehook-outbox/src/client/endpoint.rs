@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use super::Error;
 use crate::model::clock::milliseconds;
-use crate::model::endpoint::{Endpoint, Scope, invalid, subscriber_name};
+use crate::model::endpoint::{Endpoint, Scope, subscriber_name};
 use crate::model::scope::Selector;
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
 use crate::store::endpoint_rows::{self, EndpointError, SaveError};
+use crate::store::overlaps::has_overlap;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.
@@ -30,7 +31,7 @@ impl EndpointBuilder {
 
     /// The customer that the endpoint belongs to, as your application names them. Default: none, or the stored owner.
     ///
-    /// An owner does not select events, so a new endpoint also needs a [`scope`](Self::scope). An endpoint of another
+    /// Without a [`scope`](Self::scope), a new endpoint gets the events under `OWNER/`. An endpoint of another
     /// owner, or of none, is never updated: its name counts as taken.
     pub fn owner(mut self, owner: impl Into<String>) -> Self {
         self.settings.owner = Some(owner.into());
@@ -52,7 +53,7 @@ impl EndpointBuilder {
         self
     }
 
-    /// Delivers only the events of one aggregate or group. Default: [`Scope::All`].
+    /// Delivers only the events of one aggregate or group. Default: the owner's group, or else [`Scope::All`].
     ///
     /// An aggregate's id is never a glob. One that looks like a glob is saved, and a warning is logged.
     pub fn scope(mut self, scope: Scope) -> Self {
@@ -123,16 +124,17 @@ impl EndpointBuilder {
                 endpoint_rows::update(&transaction, name, change).await.map_err(SaveError::released)
             }
             Ok(_) => Err(EndpointError::NameTaken(name.clone())),
-            // The default scope would send every customer's events to this one.
-            Err(EndpointError::NotFound(_)) if settings.owner.is_some() && settings.scope.is_none() => {
-                Err(invalid("scopes", "an owned endpoint needs a scope, such as the group of its owner").into())
-            }
             Err(EndpointError::NotFound(_)) => {
                 endpoint_rows::add(&transaction, name, NATIVE, change).await.map_err(SaveError::released)
             }
             Err(error) => Err(error),
         }?;
         transaction.commit().await?;
+        drop(session);
+        let is_owned = endpoint.settings.owner.is_some();
+        if is_owned && matches!(has_overlap(database, endpoint.endpoint_id).await, Ok(Some(true))) {
+            tracing::warn!(endpoint = name, "its scope overlaps another owner's, so both can receive the same events");
+        }
         Ok(endpoint)
     }
 

@@ -14,7 +14,7 @@ use super::maintenance::{self, Cancelled};
 use super::{Database, DatabaseError, Sql, column};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
-use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
+use crate::model::endpoint::{EndpointState, InvalidSetting, Scope, invalid};
 use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
 use crate::model::setting_error::SettingError;
@@ -83,13 +83,17 @@ impl SaveError {
     }
 }
 
-/// Adds an endpoint with the default settings and this change. Generates a secret if the change has none.
+/// Adds an endpoint with the default settings and this change. Generates a secret if the change has none. The default
+/// scope of an owned endpoint is `OWNER/*`.
 pub async fn add(
     client: &impl Sql,
     name: &str,
     format: &str,
-    change: SettingsChange,
+    mut change: SettingsChange,
 ) -> Result<StoredEndpoint, SaveError> {
+    if change.scope.is_none() && change.scopes.is_none() {
+        change.scope = change.owner.clone().map(Scope::Group);
+    }
     let settings = Settings { secret: new_secret()?, ..Settings::default() };
     save(client, (Uuid::new_v4(), name, format), settings, change).await
 }

@@ -41,6 +41,7 @@ pub mod migrate;
 pub mod monitor;
 pub mod operate;
 pub mod options;
+pub(crate) mod overlaps;
 pub(crate) mod partition_roles;
 mod planned;
 mod plans;
