@@ -56,11 +56,22 @@ fn simplify(value: &mut Value, schemas: &Value) {
     if let Some(simpler) = uniform_tuple(value).or_else(|| flattened_enum(value, schemas)) {
         *value = simpler;
     }
+    if let Some(properties) = value.get_mut("properties").and_then(Value::as_object_mut) {
+        properties.values_mut().for_each(describe_default);
+    }
     match value {
         Value::Object(fields) => fields.values_mut().for_each(|field| simplify(field, schemas)),
         Value::Array(items) => items.iter_mut().for_each(|item| simplify(item, schemas)),
         _ => {}
     }
+}
+
+/// Moves the default of a property into its description, because openapi-typescript makes a property with one required.
+fn describe_default(property: &mut Value) {
+    let default = property.as_object_mut().and_then(|keywords| keywords.remove("default"));
+    let Some(default) = default.filter(|default| !default.is_null() && !default.is_object()) else { return };
+    let description = property["description"].as_str().unwrap_or_default();
+    property["description"] = format!("{description} Default: `{default}`.").trim_start().into();
 }
 
 /// A tuple of one type, as an array of fixed length.
@@ -99,6 +110,9 @@ fn complete_operation(noun: &str, operation: &mut Value) {
     for (status, description) in ERRORS {
         operation["responses"][status] = json!({ "description": description, "content": content });
     }
+    if let Some(body) = operation.pointer_mut("/requestBody/content/application~1json/schema") {
+        remove_null(body);
+    }
     for parameter in operation.get_mut("parameters").and_then(Value::as_array_mut).into_iter().flatten() {
         remove_null(&mut parameter["schema"]);
         if let Some(description) = parameter["schema"].as_object_mut().and_then(|schema| schema.remove("description")) {
@@ -107,7 +121,7 @@ fn complete_operation(noun: &str, operation: &mut Value) {
     }
 }
 
-/// An optional parameter is omitted. It is never null.
+/// An optional parameter or body is omitted. It is never null.
 fn remove_null(schema: &mut Value) {
     if let Some(value) = schema["oneOf"].as_array().and_then(|choices| choices.iter().find(|it| it["type"] != "null")) {
         *schema = value.clone();
