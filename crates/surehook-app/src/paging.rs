@@ -46,12 +46,22 @@ impl PageRequest {
     where
         Key: Ord + Serialize + DeserializeOwned,
     {
+        self.skip_earlier(&mut items, &key)?;
+        Ok(self.page(items, key))
+    }
+
+    /// Removes the items of earlier pages from a complete list that is sorted by `key`.
+    pub(super) fn skip_earlier<T, Key>(&self, items: &mut Vec<T>, key: impl Fn(&T) -> Key) -> Result<(), AppError>
+    where
+        Key: Ord + DeserializeOwned,
+    {
         if let Some(after) = self.after::<Key>()? {
             // The database may collate text differently, so the order is used only if the last item is gone.
             let next = items.iter().position(|item| key(item) == after).map(|last| last + 1);
-            items.drain(..next.unwrap_or_else(|| items.partition_point(|item| key(item) < after)));
+            let start = next.unwrap_or_else(|| items.partition_point(|item| key(item) < after));
+            items.drain(..start);
         }
-        Ok(self.page(items, key))
+        Ok(())
     }
 
     /// How many rows to read: the extra row shows whether there is another page.

@@ -38,9 +38,12 @@ async fn every_endpoint_is_listed_once_and_in_order_across_batches_and_pages() {
         }
     }
     assert_eq!(paged, expected);
-    let mut visited = Vec::new();
-    endpoints::for_each(&test.app, |endpoint| visited.push(endpoint.record.name)).await.unwrap();
-    assert_eq!(visited, expected);
+    let unless_second = |view: &endpoints::EndpointView| Some(view.record.name.clone()).filter(|name| name != "e002");
+    let first = endpoints::summarize_page(&test.app, None, PageRequest::first(2), unless_second).await.unwrap();
+    assert_eq!(first.items, ["e001", "e003"]);
+    let next = PageRequest { limit: 2, cursor: first.next_cursor };
+    let last = endpoints::summarize_page(&test.app, None, next, unless_second).await.unwrap();
+    assert_eq!((last.items.as_slice(), last.next_cursor), (&expected[3..], None));
     let summaries = overview::show(&test.app).await.unwrap().endpoints;
     assert_eq!(Vec::from_iter(summaries.into_iter().map(|endpoint| endpoint.name)), expected);
 }

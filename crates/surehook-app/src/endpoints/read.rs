@@ -29,6 +29,9 @@ use crate::mask::Mask;
 use crate::warnings::unmatched_scope;
 use crate::{App, AppError, Page, PageRequest, alerts, filters, paging};
 
+/// The number of endpoints after which [`summarize_page`] checks whether its page is full.
+const SUMMARIZED_TOGETHER: usize = 200;
+
 /// Selects endpoints.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -150,13 +153,30 @@ pub async fn list_page(app: &App, query: EndpointQuery, page: PageRequest) -> Re
     Ok(Page { items, next_cursor })
 }
 
-/// Passes each endpoint that is not removed to `visit`, by name and without its `ca_subjects`. Holds only a batch of them
-/// at a time.
-pub async fn for_each(app: &App, mut visit: impl FnMut(EndpointView)) -> Result<(), AppError> {
-    for batch in endpoints::all_batches(&app.database, false).await? {
-        admission::transient(views(app, &batch)).await?.into_iter().for_each(&mut visit);
+/// One page of the endpoints for which `summarize` returns a value, by name. It gets them without their `ca_subjects`.
+/// Holds only a batch of endpoints at a time, and stops reading when the page is full.
+pub async fn summarize_page<T>(
+    app: &App,
+    owner: Option<&str>,
+    page: PageRequest,
+    mut summarize: impl FnMut(&EndpointView) -> Option<T>,
+) -> Result<Page<T>, AppError> {
+    let mut names = endpoints::names(&app.database, owner, false).await?;
+    page.skip_earlier(&mut names, |endpoint| endpoint.name.clone())?;
+    let mut found = Vec::new();
+    for ids in ids_of(&names).chunks(SUMMARIZED_TOGETHER) {
+        for batch in endpoints::batches(&app.database, ids, false).await? {
+            for view in admission::transient(views(app, &batch)).await? {
+                if let Some(summary) = summarize(&view) {
+                    found.push((view.record.name, summary));
+                }
+            }
+        }
+        if found.len() > page.limit as usize {
+            break;
+        }
     }
-    Ok(())
+    Ok(page.page(found, |(name, _)| name.clone()).map(|(_, summary)| summary))
 }
 
 /// The first `limit` endpoints whose scopes include a repository, without their `ca_subjects`, and the number of all of them.

@@ -44,24 +44,18 @@ pub(super) fn dead_letters_link(name: &str) -> Markup {
 async fn list(visit: Visit) -> PageResult {
     let owner = visit.params().optional("owner");
     let wanted = visit.params().text("match");
-    let mut has_endpoints = false;
-    let mut has_owners = false;
-    let mut rows = Vec::new();
-    endpoints::for_each(visit.admin()?, |endpoint| {
-        has_endpoints = true;
+    let mut has_owners = owner.is_some();
+    let rows = endpoints::summarize_page(visit.admin()?, owner.as_deref(), visit.page(), |endpoint| {
         has_owners |= endpoint.record.options.owner.is_some();
         let state = summary(endpoint.health, &endpoint.problems);
         let text = format!("{} {} {state}", endpoint.record.name, endpoint.scope());
-        let is_of_owner = owner.is_none() || endpoint.record.options.owner == owner;
-        if is_of_owner && text.to_lowercase().contains(&wanted.to_lowercase()) {
-            rows.push(row(&endpoint));
-        }
+        text.to_lowercase().contains(&wanted.to_lowercase()).then(|| row(endpoint))
     })
     .await?;
     let screen = Screen::new("Endpoints")
         .subtitle("The URLs that receive webhooks.")
         .actions(html! { a.button.primary href="add-endpoint" { "Add endpoint" } });
-    if !has_endpoints {
+    if rows.items.is_empty() && !visit.is_filtered() {
         let advice = html! { p { "Add your CI server's webhook URL. It then receives signed webhooks, in order." } };
         return Ok(screen.show_live(ui::empty("No endpoints yet", advice)));
     }
@@ -70,11 +64,12 @@ async fn list(visit: Visit) -> PageResult {
             (Field::new("match", "Name, repository or health").input(wanted))
             @if has_owners { (Field::new("owner", "Owner").input(visit.params().text("owner"))) }
         }))
-        @if rows.is_empty() {
+        @if rows.items.is_empty() {
             (ui::empty("No matching endpoints", html! { p { "Change or clear the filter." } }))
         } @else {
-            (table_of(&rows))
+            (table_of(&rows.items))
         }
+        (visit.pager(&rows))
     }))
 }
 
