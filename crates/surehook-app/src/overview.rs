@@ -63,6 +63,9 @@ row_view! {
         /// Whether it receives alerts instead of events.
         #[serde(default)]
         pub is_for_alerts: bool = configure::is_for_alerts(&endpoint),
+        /// Whether its `send` is `if-missing` or `never`.
+        #[serde(default)]
+        pub withholds_webhooks: bool = endpoint.settings.send_mode() != endpoints::SendMode::Always,
         pub endpoint_id: Uuid,
         pub name: String,
         pub health: HealthState = assessment.health,

@@ -80,6 +80,13 @@ pub fn skip_pooler_check(database: &crate::Database) {
     database.skip_pooler_check();
 }
 
+/// The webhooks that one event has at one endpoint.
+pub mod event_webhooks {
+    pub use crate::model::send_mode::WITHHELD;
+    pub use crate::store::operate::event_webhooks::{EventWebhook, list, replace_body, withdraw};
+    pub use crate::store::operate::redeliver::redeliver_in;
+}
+
 /// The state of the receivers behind endpoints.
 pub mod receivers {
     pub use crate::store::receivers::{ReceiverState, states};
@@ -132,6 +139,7 @@ pub mod endpoints {
     };
     pub use crate::model::owner::check_owner;
     pub use crate::model::scope::{MULTIPLE, SCOPES_MAX, Selector};
+    pub use crate::model::send_mode::SendMode;
     pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
     pub use crate::model::shared_failure::SharedFailure;

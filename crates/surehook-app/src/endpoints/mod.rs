@@ -15,6 +15,7 @@ mod removal;
 mod resume;
 mod save;
 mod scopes;
+pub(crate) mod sending;
 mod status;
 mod verification;
 

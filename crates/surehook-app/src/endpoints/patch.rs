@@ -31,7 +31,7 @@ macro_rules! define_patch {
         #[serde(remote = "Self", default, deny_unknown_fields)]
         #[schema(as = EndpointSettings)]
         pub struct EndpointPatch {
-            /// The URL that webhooks are sent to. Its path and query may be a template.
+            /// The URL that webhooks are sent to. Its path and query may be a template. It can be empty if `send` is `never`.
             pub url: Option<String>,
             /// Applies `url` even if it equals the displayed URL, which drops the stored userinfo and path template.
             pub replace_url: bool,
@@ -116,6 +116,7 @@ impl EndpointPatch {
     pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
         self.check_exclusions()?;
         self.reject_masked_values()?;
+        super::sending::check_workers(app, self.send.as_deref()).await?;
         if let Some(Err(reason)) = self.expect_status.as_deref().map(ContextGlob::parse) {
             return Err(AppError::invalid(format!("The expected status is not a valid glob: {reason}."))
                 .about(Setting::ExpectStatus)

@@ -4,7 +4,7 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 
-use super::{CreateEndpoint, owned};
+use super::{CreateEndpoint, owned, sending};
 use crate::{App, AppError};
 
 /// The endpoint as [`super::create`] would store it, with its routing and warnings.
@@ -21,6 +21,7 @@ pub(crate) async fn preview(
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(sending::context_warning(&endpoint));
     transaction.rollback().await?;
     Ok((endpoint, routing, warnings))
 }

@@ -117,6 +117,9 @@ pub async fn send(app: &App, name: &str, subject: TestSubject) -> Result<TestRep
 async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> Result<TestReport, AppError> {
     let database = &app.database;
     let name = &endpoint.name;
+    if endpoint.settings.url.is_empty() {
+        return Err(super::sending::lacks_url(name));
+    }
     let target = target_of(&database.session().await?, endpoint.endpoint_id).await?;
     let target = target.filter(|target| target.url.starts_with("http")).ok_or_else(|| {
         AppError::conflict(format!("Endpoint {name} is removed or is an in-process subscriber."))

@@ -16,7 +16,7 @@ use uuid::Uuid;
 pub struct EndpointRecord {
     pub endpoint_id: Uuid,
     pub name: String,
-    /// The URL without its userinfo.
+    /// The URL without its userinfo. Empty if the endpoint has none.
     pub url: String,
     /// The id of the one repository or aggregate that it subscribes to.
     pub aggregate_id: Option<String>,

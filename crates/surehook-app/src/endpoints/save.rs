@@ -11,7 +11,7 @@ use surehook_core::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::Transaction;
 use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
-use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange, StoredEndpoint};
+use surehook_outbox::internal::endpoints::{self, Selector, SendMode, SettingsChange, StoredEndpoint};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::jobs::Backfill;
@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{find, owned};
+use super::{find, owned, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -80,6 +80,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
     let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
     let job = match &backfill {
@@ -262,7 +263,11 @@ impl CreateEndpoint {
         }
         settings.event_types.get_or_insert_with(|| configure::default_event_types(format));
         settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
-        if settings.url.is_none() {
+        if settings.url.is_none() && settings.expect_status.is_some() && !self.alerts {
+            settings.send.get_or_insert_with(|| SendMode::Never.as_str().into());
+            sending::check_workers(app, settings.send.as_deref()).await?;
+        }
+        if settings.url.is_none() && settings.send.as_deref() != Some(SendMode::Never.as_str()) {
             let pagerduty = Part::Value(Setting::Format, PAGERDUTY.into());
             let hint = message![Message::either("Pass ", "Set "), Setting::Url, ", or use ", pagerduty, "."];
             return Err(AppError::missing(Setting::Url, "An endpoint needs a URL.").hint(hint));

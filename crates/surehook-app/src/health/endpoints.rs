@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_core::model::alert::Alert;
 use surehook_core::model::problem::{Kind, NOTICE, Problem, subject_id};
+use surehook_outbox::internal::endpoints::SendMode;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitor::Backlog;
@@ -77,6 +78,8 @@ impl EndpointProblems {
             EndpointState::Removed => HealthState::Removed,
             EndpointState::Paused => HealthState::Paused,
             EndpointState::Active if backlog.lanes_blocked > 0 => HealthState::Blocked,
+            // It can work for months without a request.
+            EndpointState::Active if endpoint.settings.send_mode() != SendMode::Always => HealthState::Healthy,
             EndpointState::Active if endpoint.last_success_at.is_none() => HealthState::New,
             EndpointState::Active => HealthState::Healthy,
         };

@@ -79,7 +79,9 @@ fn is_redirected(entry: &Entry, stored: &Values) -> bool {
     // A remote's URL has more spellings, in which the host must be found as it will be for the request.
     let remote = wanted.filter(|_| entry.kind == Kind::Remote).and_then(|url| RemoteUrl::parse_displayed(url).ok());
     let wanted = remote.as_ref().map(|(url, _)| url.as_str()).or(wanted);
-    wanted.zip(text(stored, "url")).is_some_and(|(wanted, stored)| server(wanted) != server(stored))
+    // An endpoint without a URL can still have the credentials for an earlier one.
+    let stored = text(stored, "url").or((entry.kind == Kind::Endpoint).then_some(""));
+    wanted.zip(stored).is_some_and(|(wanted, stored)| server(wanted) != server(stored))
 }
 
 /// Whether the server at the URL receives this value itself. Most formats only sign with their secret.

@@ -22,6 +22,7 @@ pub(crate) mod redirect;
 pub mod retry;
 pub mod routing;
 pub(crate) mod scope;
+pub(crate) mod send_mode;
 pub(crate) mod setting_error;
 pub(crate) mod settings;
 pub(crate) mod shared_failure;

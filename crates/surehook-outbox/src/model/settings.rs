@@ -18,6 +18,7 @@ use super::endpoint::{
 use super::owner::{self, check_owner};
 use super::ranges::AddressRanges;
 use super::scope::{self, MULTIPLE, Selector};
+use super::send_mode::SendMode;
 use super::setting_error::SettingError;
 use super::target::NATIVE;
 use crate::tls;
@@ -85,6 +86,9 @@ macro_rules! __endpoint_options {
             expect_build_per(String) -> String {
                 default: "ref".into(), parse: one_of(&["ref", "commit"]), retries: false
             }
+            /// When webhooks are sent: `always`, `if-missing` (for a build that has not started by its deadline) or `never`.
+            /// The last two need `expect_status`. A new endpoint without a URL gets `never`.
+            send(String) -> String { default: "always".into(), parse: one_of(SendMode::WORDS), retries: true }
             /// The text that a template's `| safe` exempts from escaping: `own-text`, `none`, or `all`, which includes event data.
             template_safe(String) -> String {
                 default: "own-text".into(), parse: one_of(&["own-text", "none", "all"]), retries: false
@@ -219,6 +223,11 @@ impl Settings {
         !self.timeout_fixed && self.timeout_ms == DEFAULT_TIMEOUT_MS
     }
 
+    /// The option `send`.
+    pub fn send_mode(&self) -> SendMode {
+        SendMode::from_word(&self.send).unwrap_or(SendMode::Always)
+    }
+
     /// The subjects of the certificates that are trusted in addition to the system roots.
     pub fn ca_subjects(&self) -> Vec<String> {
         self.ca_certificates.as_deref().map(tls::subjects).unwrap_or_default()
@@ -227,7 +236,10 @@ impl Settings {
     /// Validates the settings that depend on each other or on the format, and normalizes the URL.
     pub(crate) fn check(&mut self, name: &str, format: &str) -> Result<(), SettingError> {
         check_name(name)?;
-        self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
+        self.check_send_mode()?;
+        if !self.url.is_empty() {
+            self.url = parse_url(&self.url, self.allow_private, &self.allowed_ranges)?.into();
+        }
         if self.owner.is_some() {
             owner::check_settings(self)?;
         }
@@ -256,6 +268,27 @@ impl Settings {
             return Err(
                 invalid("expect_status", "a build deadline needs the context to wait for; * matches any").into()
             );
+        }
+        Ok(())
+    }
+
+    fn check_send_mode(&self) -> Result<(), InvalidSetting> {
+        let mode = self.send_mode();
+        if self.url.is_empty() && mode != SendMode::Never {
+            return Err(invalid(
+                "url",
+                "an endpoint that sends webhooks needs one, which must begin with http:// or https://",
+            ));
+        }
+        if mode == SendMode::Always {
+            return Ok(());
+        }
+        if self.event_types.iter().flatten().any(|name| name == "surehook.alert") {
+            return Err(invalid("send", "an endpoint for alerts must always send them"));
+        }
+        if self.expect_status.is_none() {
+            let problem = "an endpoint that does not always send needs the context to wait for; * matches any";
+            return Err(invalid("expect_status", problem));
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::{DatabaseError, Sql, read_row};
+use crate::model::send_mode::SendMode;
 
 /// An endpoint whose latest requests failed.
 #[derive(Clone, Debug)]
@@ -143,7 +144,7 @@ pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)
 pub struct BuildDeadline {
     pub endpoint_id: Uuid,
     pub name: String,
-    /// The host and port of its URL. Endpoints with the same one share a CI server.
+    /// The host and port of its URL, or its id if it has no URL. Endpoints with the same one share a CI server.
     pub host: String,
     /// A glob for the status's context.
     pub context: String,
@@ -155,6 +156,9 @@ pub struct BuildDeadline {
     pub pull_requests: String,
     /// Whether one build counts for all refs that are pushed to its commit together.
     pub shares_builds: bool,
+    pub send: SendMode,
+    pub format: String,
+    pub has_url: bool,
     pub updated_at: jiff::Timestamp,
 }
 
@@ -214,14 +218,15 @@ pub async fn build_filters(client: &impl Sql, batch: &BuildFilterBatch) -> Resul
 pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDeadline>, DatabaseError> {
     let sql = "SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,
                       expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at,
-                      expect_build_per = 'commit' AS shares_builds,
-                      coalesce(lower(substring(url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')), url) AS host
+                      expect_build_per = 'commit' AS shares_builds, send, format, url <> '' AS has_url,
+                      coalesce(lower(substring(url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')), nullif(url, ''), endpoint_id::text) AS host
                  FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
     let rows = database.session().await?.query(sql, &[]).await?;
     rows.iter()
         .map(|row| {
             Ok(read_row!(row => BuildDeadline {
-                endpoint_id, name, host, context, within_s, result_within_s, pull_requests, shares_builds, updated_at
+                endpoint_id, name, host, context, within_s, result_within_s, pull_requests, shares_builds, updated_at,
+                send, format, has_url,
             }))
         })
         .collect()

@@ -156,6 +156,15 @@ impl Limiter {
         self.endpoints.lock().get(&endpoint_id).is_some_and(|limits| limits.concurrency.circuit() != Circuit::Closed)
     }
 
+    /// Forgets the failures that have opened an endpoint's circuit.
+    pub(super) fn close_circuit(&self, endpoint_id: Uuid) {
+        if let Some(limits) = self.endpoints.lock().get_mut(&endpoint_id)
+            && limits.concurrency.circuit() != Circuit::Closed
+        {
+            limits.concurrency = Concurrency::new(self.start, Instant::now());
+        }
+    }
+
     /// Whether an endpoint has no active lane.
     pub(super) fn is_idle(&self, endpoint_id: Uuid) -> bool {
         self.endpoints.lock().get(&endpoint_id).is_none_or(|limits| limits.active == 0)

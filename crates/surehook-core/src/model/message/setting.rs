@@ -77,6 +77,7 @@ settings! {
     RateMaxPerS: "--rate-max", Some("Requests per second");
     AcceptStatuses: "--accept-status", Some("Accepted statuses");
     SignaturePrefix: "--signature-prefix", Some("X-Signature prefix");
+    Send: "--send", Some("Send webhooks");
     ExpectStatus: "--expect-status", Some("Expected status");
     ExpectWithinS: "--expect-within", Some("Seconds until the first status");
     ExpectResultWithinS: "--expect-result-within", Some("Seconds until the result");

@@ -8,6 +8,7 @@ pub(crate) mod causes;
 pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
 mod dismiss;
+pub(crate) mod event_webhooks;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod head;
@@ -15,7 +16,7 @@ mod ids;
 mod lists;
 pub(crate) mod outdated;
 mod preview;
-mod redeliver;
+pub(crate) mod redeliver;
 mod replay;
 
 pub use crate::compat::in_operate::*;

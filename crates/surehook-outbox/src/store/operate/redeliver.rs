@@ -18,26 +18,35 @@ pub async fn redeliver(
 ) -> Result<Replayed, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    // Read before the dead letter: if the delivery has finished here, its dead letter is visible below.
-    let entry = newest_entry(&transaction, delivery_id).await?;
-    let outcome = match (find_dead_letter(&transaction, delivery_id).await?, entry) {
-        (Some(letter), _) if letter.state == DeadLetterState::Delivered && letter.body_bytes.is_some() => {
-            let topic = topic(&transaction, Original::from(&letter), settings).await?;
-            match outdated(&transaction, topic.as_ref(), 0).await? {
-                Some(outdated) => outdated,
-                None => replay_in(&transaction, delivery_id, &ReplaySettings { subject_of: None, ..*settings }).await?,
-            }
-        }
-        (Some(_), _) => replay_in(&transaction, delivery_id, settings).await?,
-        (None, None) => Replayed::Unknown,
-        (None, Some(entry)) if entry.endpoint_removed => Replayed::EndpointRemoved,
-        (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
-        (None, Some(entry)) => append(&transaction, &entry, settings).await?,
-    };
+    let outcome = redeliver_in(&transaction, delivery_id, settings).await?;
     if outcome.skip_word().is_none() {
         transaction.commit().await?;
     }
     Ok(outcome)
+}
+
+/// Like [`redeliver`], in a transaction that the caller commits.
+pub async fn redeliver_in(
+    transaction: &Transaction<'_>,
+    delivery_id: Uuid,
+    settings: &ReplaySettings,
+) -> Result<Replayed, DatabaseError> {
+    // Read before the dead letter: if the delivery has finished here, its dead letter is visible below.
+    let entry = newest_entry(transaction, delivery_id).await?;
+    Ok(match (find_dead_letter(transaction, delivery_id).await?, entry) {
+        (Some(letter), _) if letter.state == DeadLetterState::Delivered && letter.body_bytes.is_some() => {
+            let topic = topic(transaction, Original::from(&letter), settings).await?;
+            match outdated(transaction, topic.as_ref(), 0).await? {
+                Some(outdated) => outdated,
+                None => replay_in(transaction, delivery_id, &ReplaySettings { subject_of: None, ..*settings }).await?,
+            }
+        }
+        (Some(_), _) => replay_in(transaction, delivery_id, settings).await?,
+        (None, None) => Replayed::Unknown,
+        (None, Some(entry)) if entry.endpoint_removed => Replayed::EndpointRemoved,
+        (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
+        (None, Some(entry)) => append(transaction, &entry, settings).await?,
+    })
 }
 
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.

@@ -307,6 +307,9 @@ impl LaneRun {
                 "its row is missing",
             ));
         };
+        if self.target.settings().send_mode().withholds(&delivery) {
+            return Some(self.withhold(&delivery, *head));
+        }
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";
             return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message));

@@ -7,6 +7,7 @@ use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
+use crate::model::send_mode::WITHHELD;
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
 use crate::worker::reports::Report;
@@ -81,6 +82,30 @@ impl LaneRun {
         if is_last { Step::Released } else { Step::Continue }
     }
 
+    /// Skips a delivery that the endpoint sends only on request.
+    pub(super) fn withhold(&self, delivery: &Delivery, head: Head) -> Step {
+        // This may have been the probe, and the next request can be weeks away.
+        self.shared.limiter.close_circuit(self.target.endpoint_id);
+        let attempts = vec![self.unsent_attempt(delivery, head, Ends::Skipped, WITHHELD)];
+        self.advance(delivery.seq, Report { attempts, ..Report::default() })
+    }
+
+    fn unsent_attempt(&self, delivery: &Delivery, head: Head, ends: Ends, message: &str) -> Attempt {
+        Attempt {
+            lane_id: self.lane.lane_id,
+            seq: delivery.seq,
+            attempt: head.attempts + 1,
+            delivery_id: delivery.delivery_id,
+            outcome: AttemptOutcome::NotSent,
+            ends: Some(ends),
+            status_code: None,
+            error: Some(message.to_owned()),
+            response_body: None,
+            started_at: self.shared.clock.now(),
+            duration: Duration::ZERO,
+        }
+    }
+
     /// Dead-letters a delivery without making a request.
     pub(super) fn dead_letter_unsent(
         &self,
@@ -96,19 +121,7 @@ impl LaneRun {
         );
         let extra = Extra { cause: Some(FailureCause::NotSent), code: None, response_headers: None };
         let report = Report {
-            attempts: vec![Attempt {
-                lane_id: self.lane.lane_id,
-                seq,
-                attempt: head.attempts + 1,
-                delivery_id: delivery.delivery_id,
-                outcome: AttemptOutcome::NotSent,
-                ends: Some(Ends::Failed),
-                status_code: None,
-                error: Some(message.to_owned()),
-                response_body: None,
-                started_at: self.shared.clock.now(),
-                duration: Duration::ZERO,
-            }],
+            attempts: vec![self.unsent_attempt(&delivery, head, Ends::Failed, message)],
             extras: [((self.lane.lane_id, seq, head.attempts + 1), extra)].into(),
             dead: vec![DeadLetter {
                 lane_id: self.lane.lane_id,

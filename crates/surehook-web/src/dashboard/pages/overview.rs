@@ -48,7 +48,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
 }
 
 fn is_unused(endpoint: &EndpointSummary) -> bool {
-    endpoint.last_success_at.is_none() && endpoint.pending + endpoint.dead_letters == 0
+    !endpoint.withholds_webhooks && endpoint.last_success_at.is_none() && endpoint.pending + endpoint.dead_letters == 0
 }
 
 /// One item per affected endpoint, which also stands for the alerts about its backlog, and one per other problem.

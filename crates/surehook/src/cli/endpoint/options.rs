@@ -9,7 +9,7 @@ use clap::builder::PossibleValue;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
 use surehook_core::model::filter::Pattern;
-use surehook_outbox::internal::endpoints::IDENTITY_BYTES_MAX;
+use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
 use surehook_outbox::model::endpoint::OnDead;
 use surehook_outbox::store::options::CA_BYTES_MAX;
 
@@ -107,9 +107,14 @@ pub(in crate::cli) struct OptionArgs {
     /// Skip the deletion of a branch, tag or other ref
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", help_heading = "Filters")]
     skip_deletions: Option<bool>,
-    /// Alert if a delivered push gets no commit status whose context matches this glob; '*' for any, none to stop
+    /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop
     #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
     expect_status: Option<String>,
+    /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
+    ///
+    /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline, and alerts after a second deadline. A CI server that reports late can then build twice
+    #[arg(long, value_name = "WHEN", value_parser = SendMode::WORDS.to_vec(), help_heading = "Builds")]
+    send: Option<String>,
     /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
     #[arg(long, value_name = "TIME", value_parser = parse_deadline, help_heading = "Builds")]
     expect_within: Option<i32>,
@@ -168,6 +173,7 @@ impl OptionArgs {
             clear_client_certificate: self.no_client_cert,
             accept_statuses: non_empty(self.accept_status).map(|all| all.into_iter().flat_map(|one| one.0).collect()),
             signature_prefix: self.signature_prefix,
+            send: self.send,
             expect_status: self.expect_status,
             expect_within_s: self.expect_within,
             expect_result_within_s: self.expect_result_within,
@@ -226,6 +232,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_result_within_s,
         expect_pull_requests,
         expect_build_per,
+        send,
         template_safe,
         ca_subjects,
         client_certificate,
@@ -241,6 +248,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
+    let send = expect_status.as_ref().map(|_| send);
     let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),
@@ -262,6 +270,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("allowed ranges", allowed_ranges.join(", ")),
         ("accepted statuses", Vec::from_iter(accept_statuses.iter().map(i32::to_string)).join(", ")),
         ("signature prefix", signature_prefix.unwrap_or_default()),
+        ("send", send.unwrap_or_default()),
         ("expect status", expect_status.unwrap_or_default()),
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),

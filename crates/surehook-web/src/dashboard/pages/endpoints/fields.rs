@@ -19,6 +19,8 @@ const CONFLICT: &[(&str, &str)] =
     &[("auto", "Delivered, if it can be a duplicate"), ("success", "Delivered"), ("strike", "Rejected")];
 const NOT_FOUND: &[(&str, &str)] = &[("auto", "Unavailable, if the URL has worked"), ("reject", "Rejected")];
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
+const SEND: &[(&str, &str)] =
+    &[("always", "Always"), ("if-missing", "If a build is missing"), ("never", "Never, only alert")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const TEMPLATE_SAFE: &[(&str, &str)] =
     &[("own-text", "The template's own text"), ("none", "None"), ("all", "All, also event data")];
@@ -121,6 +123,8 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         retry_max_delay_ms: number("retry_max_delay_ms")?,
         in_flight_max: number("in_flight_max")?,
         rate_max_per_s: number_or_zero("rate_max_per_s")?,
+        // A new endpoint without a URL never sends, although its form starts with `always`.
+        send: filled("send").filter(|send| send != "always" || form.has("url") || form.has("original")),
         expect_status: text("expect_status"),
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: number_or_zero("expect_result_within_s")?,
@@ -223,11 +227,14 @@ pub(super) fn filters(values: &Params) -> Markup {
 pub(super) fn builds(values: &Params) -> Markup {
     let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
     let context = Field::new("expect_status", "Expected status")
-        .hint("A glob for the context; * matches any. An alert opens if a delivered push gets no such commit status.");
+        .hint("A glob for the context; * matches any. An alert opens if a push gets no such commit status.");
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
+    let send = Field::new("send", "Send webhooks")
+        .hint("Unless it is Always, the CI server keeps the forge's webhook. Never needs no URL.");
     let build_per = Field::new("expect_build_per", "Refs pushed together need");
     let fields = html! {
         (context.example("ci/*").input(values.text("expect_status")))
+        (send.select(values.text("send"), SEND))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
             (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))

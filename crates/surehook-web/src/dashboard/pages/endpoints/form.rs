@@ -42,7 +42,7 @@ pub(super) async fn add(visit: Visit) -> PageResult {
             }
             @if is_for_pushes { (repository(visit.params(), &scopes)) }
             @if is_for_events { (application()) }
-            (receiver(&blank, secret_hint, !is_for_alerts))
+            (receiver(&blank, secret_hint, is_for_events))
         }))
         @if is_for_pushes { (filters(&blank)) (builds(&blank)) }
         (request(&blank, true))
@@ -80,7 +80,7 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
         input type="hidden" name="original" value=(values.encode());
         (ui::card("Receiver", html! {
             div hidden[is_for_alerts] { (repository(&values, &scopes)) }
-            (receiver(&values, "Leave empty to keep the current one.", true))
+            (receiver(&values, "Leave empty to keep the current one.", is_for_alerts))
         }))
         div hidden[is_for_alerts] { (filters(&values)) (builds(&values)) }
         (request(&values, endpoint.record.format == "template"))

@@ -1,0 +1,92 @@
+//! Reads and changes the webhooks that one event has at one endpoint, for the product's check of builds.
+
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::DeliveryStatus;
+use crate::model::routing::Webhook;
+use crate::model::send_mode::WITHHELD;
+use crate::store::routing::subscription;
+use crate::store::{Database, DatabaseError, Plan, Sql, read_row};
+
+/// The latest delivery of one of an event's webhooks.
+#[derive(Clone, Debug)]
+pub struct EventWebhook {
+    /// Its id.
+    pub delivery_id: Uuid,
+    /// Its status.
+    pub status: DeliveryStatus,
+    /// Whether a worker skipped it because of the endpoint's `send`.
+    pub is_withheld: bool,
+    /// When its last attempt was recorded, if it has ended.
+    pub ended_at: Option<Timestamp>,
+    /// Those of that attempt, as `name: value` lines with lowercase names.
+    pub response_headers: String,
+}
+
+/// Lists the webhooks in the order of their lane.
+pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<Vec<EventWebhook>, DatabaseError> {
+    let sql = "
+        SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
+               coalesce(a.ends = 'skipped' AND a.error = $3, false) AS is_withheld
+          FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
+                  FROM (SELECT delivery_id, status, lane_id, seq, webhook_name, endpoint_id
+                          FROM outbox_status WHERE event_id = $2 OFFSET 0) AS of_event
+                 WHERE endpoint_id = $1
+                 ORDER BY webhook_name, lane_id DESC, seq DESC) AS s
+          LEFT JOIN LATERAL (SELECT created_at, ends, error, response_headers FROM outbox_attempts
+                              WHERE lane_id = s.lane_id AND seq = s.seq AND ends IS NOT NULL
+                              ORDER BY created_at DESC LIMIT 1) AS a ON true
+         ORDER BY s.lane_id, s.seq";
+    let read = |row: &Row| -> Result<EventWebhook, DatabaseError> {
+        let response_headers = String::from_utf8_lossy(row.try_get("response_headers")?).into_owned();
+        Ok(read_row!(row => EventWebhook { delivery_id, status, is_withheld, ended_at; response_headers }))
+    };
+    Plan::Indexed.query(database, sql, &[&endpoint_id, &event_id, &WITHHELD]).await?.iter().map(read).collect()
+}
+
+/// Turns a pending redelivery into an ordinary delivery, which the worker then withholds. Unlike a skip, that works at
+/// any position in the lane. Does nothing while a worker holds the lane, or to the replay of a dead letter. Idempotent.
+pub async fn withdraw(client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH lane AS MATERIALIZED (
+            SELECT lane_id, done_seq FROM outbox_lanes
+             WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_deliveries WHERE delivery_id = ANY ($1)))
+               AND owner IS NULL
+               FOR UPDATE SKIP LOCKED
+        ), withdrawn AS (
+            UPDATE outbox_deliveries AS d SET replay = false
+              FROM lane AS l
+             WHERE d.delivery_id = ANY ($1) AND d.lane_id = l.lane_id AND d.seq > l.done_seq AND d.replay
+               AND NOT EXISTS (SELECT FROM outbox_dlq AS q WHERE q.delivery_id = d.delivery_id)
+            RETURNING d.lane_id, d.seq = l.done_seq + 1 AS is_head
+        )
+        UPDATE outbox_lanes SET ready_at = least(ready_at, clock_timestamp())
+         WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM withdrawn WHERE is_head))";
+    client.execute(sql, &[&delivery_ids]).await.map(drop)
+}
+
+/// Replaces the stored rendering that has this webhook's name, which the endpoints of one format share. Idempotent.
+pub async fn replace_body(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    event_id: Uuid,
+    webhook: &Webhook,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH letter AS (
+            UPDATE outbox_dlq SET body = $5, headers = $6::text::jsonb
+             WHERE delivery_id = ANY (ARRAY(SELECT delivery_id FROM outbox_deliveries WHERE event_id = $2))
+               AND endpoint_id = $1 AND webhook_name = $4
+        )
+        UPDATE outbox_bodies SET body = $5, headers = $6::text::jsonb
+         WHERE event_id = $2 AND format = $3 AND webhook_name = $4";
+    let subscription = subscription(client, endpoint_id).await?;
+    let headers = subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
+    let body = &webhook.body[..];
+    client
+        .execute(sql, &[&endpoint_id, &event_id, &subscription.format, &webhook.name, &body, &headers])
+        .await
+        .map(drop)
+}
