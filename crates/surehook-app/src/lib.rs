@@ -107,8 +107,12 @@ impl App {
 
     /// Notifies workers that something has become due. A failure only delays the work until their next poll.
     async fn wake_workers(&self) {
-        if let Err(error) = notifications::notify(&self.database).await {
-            tracing::debug!(error = &error as &dyn std::error::Error, "cannot notify workers");
-        }
+        wake_workers(&self.database).await;
+    }
+}
+
+async fn wake_workers(database: &Database) {
+    if let Err(error) = notifications::notify(database).await {
+        tracing::debug!(error = &error as &dyn std::error::Error, "cannot notify workers");
     }
 }

@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::dead_letters::{self, DeadLetterQuery};
+use super::expectations::prepare_redelivery;
 use super::jobs::{self, StartedJob};
 use super::{App, AppError, deliveries};
 
@@ -110,7 +111,13 @@ pub async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRe
 /// Queues a published, skipped or failed delivery again.
 pub async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
     let change = async {
-        let outcome = operate::redeliver(&app.database, id, &ReplaySettings::from(&options)).await?;
+        let mut outcome = Replayed::Unknown;
+        for delivery_id in Box::pin(prepare_redelivery(&app.database, id, options.force)).await? {
+            let result = operate::redeliver(&app.database, delivery_id, &ReplaySettings::from(&options)).await?;
+            if delivery_id == id {
+                outcome = result;
+            }
+        }
 
         queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))
     };

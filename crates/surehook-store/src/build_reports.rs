@@ -6,7 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::pull_request::number_in;
 use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
 use surehook_core::model::event::{EVENT_TYPE, PushEvent};
-use surehook_core::model::filter::Demand;
+use surehook_core::model::filter::{Demand, has_skip_marker};
 use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
@@ -107,6 +107,18 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
     let mut history = History::default();
     inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
     Ok(history)
+}
+
+/// Whether an event may combine several pushes, of which a CI server would have built an earlier one.
+pub async fn may_hide_push(database: &Database, event_id: Uuid) -> Result<bool, DatabaseError> {
+    let mut may_hide = false;
+    inspect_pushes(database, &[event_id], |_, _, push| {
+        let mut earlier = push.commits.iter().filter(|commit| commit.id != push.after);
+        let has_unmarked = push.commits_truncated || earlier.any(|commit| !has_skip_marker(&commit.message));
+        may_hide = push.reconstructed && has_unmarked;
+    })
+    .await?;
+    Ok(may_hide)
 }
 
 /// Passes the pushes among these events to `inspect`, each with its id and its time.

@@ -90,6 +90,7 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
             ("delivered_at", Past),
             ("started_at", Past),
             ("progressed_at", Past),
+            ("rescued_at", Past),
             ("counted_from", Past),
             ("forge_read_at", Past),
             ("forge_tried_at", Past),

@@ -19,14 +19,18 @@ pub(super) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(super) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
-const OTHER_CONTEXTS_MAX: i64 = 3;
+const OTHER_CONTEXTS_MAX: i64 = 5;
 
-/// A push or pull request that was delivered to an endpoint with a deadline.
+/// A push or pull request that was delivered to, or withheld from, an endpoint with a deadline.
 #[derive(Clone, Debug)]
 pub struct ExpectedBuild {
     pub endpoint_id: Uuid,
     pub delivery_id: Uuid,
     pub delivered_at: Timestamp,
+    /// Whether one of its webhooks was delivered. Otherwise `delivered_at` is when they were withheld.
+    pub is_sent: bool,
+    /// When its withheld webhooks were queued.
+    pub rescued_at: Option<Timestamp>,
     /// The repository's current name.
     pub repository: String,
     pub interruptions: i32,
@@ -49,13 +53,14 @@ impl ExpectedBuild {
     }
 }
 
-/// A successful delivery of a push.
+/// A delivery of a push that has succeeded or was withheld.
 pub struct Delivered<'a> {
     pub endpoint_id: Uuid,
     pub delivery_id: Uuid,
     pub delivered_at: Timestamp,
     /// Whether it only accompanies the push webhook, as GitHub's `create` does.
     pub is_secondary: bool,
+    pub is_sent: bool,
     pub push: &'a BuildTarget,
 }
 
@@ -68,19 +73,23 @@ pub struct Filter {
 }
 
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
-/// A redelivery reopens a dismissed build.
+/// A redelivery reopens a dismissed build, unless it was withdrawn.
 pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO expected_builds AS b (endpoint_id, event_id, delivery_id, repository_id, ref, after_sha, commit_sha, sequence, pushed_at, delivered_at)
-        SELECT $1::uuid, $2::uuid, $3::uuid, repository_id, $5::bytea, $6::text, $7::text, $8::bigint, $9::timestamptz, $10::timestamptz
+        INSERT INTO expected_builds AS b (endpoint_id, event_id, delivery_id, repository_id, ref, after_sha, commit_sha, sequence, pushed_at, delivered_at, is_sent)
+        SELECT $1::uuid, $2::uuid, $3::uuid, repository_id, $5::bytea, $6::text, $7::text, $8::bigint, $9::timestamptz, $10::timestamptz, $12::boolean
           FROM repositories WHERE repository_id = $4
             ON CONFLICT (event_id, endpoint_id) DO UPDATE
            SET delivery_id = excluded.delivery_id, delivered_at = excluded.delivered_at,
                state = CASE b.state WHEN 'dismissed' THEN 'expected' ELSE b.state END,
                counted_from = CASE b.state WHEN 'missing' THEN b.counted_from ELSE excluded.counted_from END
          WHERE b.state <> 'finished' AND b.delivered_at <= excluded.delivered_at
-           AND (b.delivery_id, b.delivered_at) <> (excluded.delivery_id, excluded.delivered_at) AND NOT $11::boolean";
-    let Delivered { endpoint_id, delivery_id, delivered_at, is_secondary, push } = new;
+           AND (b.delivery_id, b.delivered_at) <> (excluded.delivery_id, excluded.delivered_at) AND NOT $11::boolean
+           AND (excluded.is_sent OR b.delivery_id <> excluded.delivery_id)";
+    // A status can finish the build before the response is recorded.
+    let mark_sent =
+        "UPDATE expected_builds SET is_sent = true WHERE event_id = $1 AND endpoint_id = $2 AND NOT is_sent";
+    let Delivered { endpoint_id, delivery_id, delivered_at, is_secondary, is_sent, push } = new;
     let BuildTarget { event_id, repository_id, ref_name, after_sha, commit_sha, sequence, pushed_at } = *push;
     let name = ref_name.as_bytes();
     let params: Params<'_> = &[
@@ -95,8 +104,28 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
         pushed_at,
         delivered_at,
         is_secondary,
+        is_sent,
     ];
-    database.session().await?.execute(sql, params).await.map(drop)
+    let session = database.session().await?;
+    session.execute(sql, params).await?;
+    if *is_sent {
+        session.execute(mark_sent, &[event_id, endpoint_id]).await?;
+    }
+    Ok(())
+}
+
+/// Dismisses a build that has not started, because the CI server has answered that it will not build. Idempotent.
+pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = format!(
+        "WITH declined AS (
+             UPDATE expected_builds AS b SET state = 'dismissed'
+              WHERE event_id = $1 AND endpoint_id = $2 AND {IS_OPEN} AND started_at IS NULL
+             RETURNING event_id, endpoint_id
+         )
+         INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, 'declined' FROM declined
+             ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason"
+    );
+    database.session().await?.execute(&sql, &[&event_id, &endpoint_id]).await.map(drop)
 }
 
 /// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
@@ -121,7 +150,7 @@ pub async fn to_examine(
          )
          SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, r.name AS repository,
+                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
                 EXISTS (SELECT FROM remotes AS m
                          WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
            FROM expected_builds AS b
@@ -162,7 +191,8 @@ pub async fn save(
 ) -> Result<(), DatabaseError> {
     let sql = "
         WITH saved AS (
-            UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7
+            UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7,
+                   was_missed = was_missed OR 'missing' IN (state, $4::text)
              WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
         ), reopened AS (
             DELETE FROM build_endings WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)
@@ -204,7 +234,7 @@ pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<Expecte
     let sql = "
         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, r.name AS repository,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
                EXISTS (SELECT FROM remotes AS m
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
@@ -213,12 +243,21 @@ pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<Expecte
     database.session().await?.query(sql, &[&event_id]).await?.iter().map(from_row).collect()
 }
 
+/// The build that one endpoint expects of a push.
+pub async fn find(
+    database: &Database,
+    endpoint_id: Uuid,
+    event_id: Uuid,
+) -> Result<Option<ExpectedBuild>, DatabaseError> {
+    Ok(of_event(database, event_id).await?.into_iter().find(|build| build.endpoint_id == endpoint_id))
+}
+
 /// Lists builds, most recently delivered first.
 pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     let sql = "
         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, r.name AS repository,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
                EXISTS (SELECT FROM remotes AS m
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
@@ -238,10 +277,10 @@ pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec
     Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
 }
 
-/// A few of the contexts that were reported for a push's commit after the push.
+/// A few of the contexts of a push's commit. A forge's statuses can be older than the poll that found the push.
 pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 AND created_at >= $3 ORDER BY 1 LIMIT $4";
-    let params: Params<'_> = &[&push.repository_id, &push.commit_sha, &push.pushed_at, &OTHER_CONTEXTS_MAX];
+    let sql = "SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3";
+    let params: Params<'_> = &[&push.repository_id, &push.commit_sha, &OTHER_CONTEXTS_MAX];
     database.session().await?.query(sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
@@ -253,7 +292,7 @@ pub async fn dismiss(
 ) -> Result<(i64, i64), DatabaseError> {
     let sql = "
         WITH dismissed AS (
-            UPDATE expected_builds SET state = 'dismissed'
+            UPDATE expected_builds SET state = 'dismissed', was_missed = true
              WHERE endpoint_id = $1 AND state = 'missing' AND ($2::uuid IS NULL OR event_id = $2) RETURNING event_id
         )
         SELECT (SELECT count(*) FROM dismissed), count(*) FROM expected_builds
@@ -277,7 +316,9 @@ pub(super) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let push =
         read_row!(row => BuildTarget { event_id, repository_id, after_sha, commit_sha, sequence, pushed_at; ref_name });
     let expectation = read_row!(row => Expectation { started_at, counted_from; state });
-    Ok(
-        read_row!(row => ExpectedBuild { endpoint_id, delivery_id, delivered_at, repository, interruptions, is_on_forge, forge_read_at, forge_error; push, expectation }),
-    )
+    Ok(read_row!(row => ExpectedBuild {
+        endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
+        forge_read_at, forge_error;
+        push, expectation
+    }))
 }

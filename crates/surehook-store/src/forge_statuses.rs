@@ -81,7 +81,7 @@ pub async fn due(
     let sql = format!(
         "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, r.name AS repository,
+                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
                 true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
                 {IS_UNDECIDED} AS is_deciding
            FROM {ON_FORGES}

@@ -19,6 +19,7 @@ pub mod build_checks;
 pub mod build_demands;
 pub mod build_queues;
 pub mod build_reports;
+pub mod build_rescues;
 pub mod build_times;
 pub mod capacity;
 pub mod clock;
@@ -130,6 +131,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0116_alert_upgrades",
     "m0117_forge_reports",
     "m0118_app_setup",
+    "m0120_build_rescues",
     "m0123_owner_erasure",
 ];
 

@@ -48,6 +48,7 @@ pub(super) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         endpoint: endpoint(detail.endpoint),
         windows: Vec::new(),
         now: backlog(&detail.now),
+        builds: None,
         warnings: Vec::new(),
     }
 }

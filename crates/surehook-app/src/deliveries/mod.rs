@@ -17,6 +17,7 @@ use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 pub use views::{AttemptView, DeliveryDetail, DeliveryView, has_delivered};
+pub(crate) use views::{has_withheld, is_withheld};
 
 use super::pushes::{Pushes, parse_commit};
 use super::time::{self, TimeSpec};

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::event_webhooks::WITHHELD;
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -33,7 +34,9 @@ row_view! {
         pub status: DeliveryStatus,
         /// Attempts made, including those of replays.
         pub attempts: i32,
-        pub last_error: Option<String>,
+        /// The last failure, or why it was skipped.
+        pub last_error: Option<String> =
+            delivery.last_error.filter(|error| delivery.status == DeliveryStatus::Skipped || error != WITHHELD),
         pub created_at: Timestamp,
         pub published_at: Option<Timestamp>,
         /// Set only if the delivery is first in its lane and not in flight.
@@ -123,4 +126,14 @@ pub struct DeliveryDetail {
 /// Whether this attempt delivered its webhook.
 pub fn has_delivered(attempt: &Attempt) -> bool {
     attempt.ends.as_deref() == Some(DeliveryStatus::Published.into())
+}
+
+/// Whether this attempt skipped its webhook because of the endpoint's `send`.
+pub(crate) fn has_withheld(attempt: &Attempt) -> bool {
+    attempt.error.as_deref() == Some(WITHHELD)
+}
+
+/// Whether the delivery's last attempt did so.
+pub(crate) fn is_withheld(delivery: &Delivery) -> bool {
+    delivery.status == DeliveryStatus::Skipped && delivery.last_error.as_deref() == Some(WITHHELD)
 }

@@ -16,6 +16,7 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
+use surehook_store::build_rescues::{self, BuildCounts};
 use surehook_store::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -85,6 +86,9 @@ pub struct EndpointDetail {
     /// One entry per worker that has used the endpoint recently.
     pub windows: Vec<ConcurrencyView>,
     pub now: BacklogView,
+    /// Null without `expect_status`.
+    #[serde(default)]
+    pub builds: Option<BuildCounts>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Warning>,
@@ -259,12 +263,18 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let mut patterns = routing.filter.warnings();
     patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
+    patterns.extend(super::sending::context_warning(&endpoint));
+    let builds = match endpoint.settings.expect_status {
+        Some(_) => Some(build_rescues::counts(session, id).await?),
+        None => None,
+    };
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
     let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
     Ok(EndpointDetail {
         endpoint,
         windows: windows.into_iter().map(Into::into).collect(),
+        builds,
         now: BacklogView::new(backlog, alerts),
         warnings: invalid.map(Warning::from).into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
     })

@@ -6,24 +6,28 @@ use std::collections::HashSet;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::deliveries::has_delivered;
+use crate::deliveries::{has_delivered, has_withheld};
 use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::build::rescue::RescueDecision;
 use surehook_core::model::build::{BuildTarget, ExpectationState, QueueEntry};
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_outbox::internal::feed_cursor_at;
+use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
+use surehook_outbox::internal::{event_webhooks, feed_cursor_at};
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::{self, BuildCheck};
 use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
-use surehook_store::{build_queues, build_reports, status_reads};
+use surehook_store::{build_queues, build_reports, build_rescues, status_reads};
 use uuid::Uuid;
 
 use super::heads::read_heads;
 use super::queues::Queues;
+use super::rescue::Rescues;
 use super::{expected_pull_requests, seen_by};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
+/// Woodpecker's answer if a pipeline's conditions, a skip marker or a missing pipeline file leave nothing to build.
+const DECLINING_HEADER: &str = "pipeline-filtered: true";
 const ATTEMPTS_PER_PAGE: i64 = 200;
 /// After this long, the rest of a backlog of attempts is left to the next run.
 const READ_TIME_MAX: Duration = Duration::from_secs(20);
@@ -91,6 +95,7 @@ impl Checker {
         let period = (since, check.alive_at);
         let builds = expected_builds::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
         let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
+        Box::pin(self.review_rescues(&deadlines, &check)).await?;
         // Only now are the queues up to date, with the progress of the builds ahead.
         let queues = Queues::read(&self.database, &deadlines, &Vec::from_iter(&overdue), check.alive_at).await?;
         self.requested_reads.clear();
@@ -150,9 +155,35 @@ impl Checker {
                 delivery_id: attempt.delivery_id,
                 delivered_at: attempt.recorded_at,
                 is_secondary: attempt.webhook_name == "create",
+                is_sent: has_delivered(&attempt.attempt),
                 push: &update.target,
             };
             expected_builds::expect(&self.database, &delivered).await?;
+            if delivered.is_sent && self.is_declined(attempt).await? {
+                expected_builds::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
+            }
+            self.keep_alive(check).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the CI server has answered one of the event's webhooks that it builds nothing. For a tag, that is `create`.
+    async fn is_declined(&self, attempt: &RecordedAttempt) -> Result<bool, DatabaseError> {
+        let webhooks = event_webhooks::list(&self.database, attempt.endpoint_id, attempt.event_id).await?;
+        let has_header = webhooks
+            .iter()
+            .flat_map(|webhook| webhook.response_headers.lines())
+            .any(|line| line.eq_ignore_ascii_case(DECLINING_HEADER));
+        Ok(has_header && !build_reports::may_hide_push(&self.database, attempt.event_id).await?)
+    }
+
+    async fn review_rescues(&mut self, deadlines: &[BuildDeadline], check: &BuildCheck) -> Result<(), DatabaseError> {
+        for (endpoint_id, event_id) in build_rescues::unsent(&self.database, self.storage_id).await? {
+            if let Some(build) = expected_builds::find(&self.database, endpoint_id, event_id).await? {
+                let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == endpoint_id);
+                let mode = deadline.map_or(SendMode::Never, |deadline| deadline.send);
+                Rescues { database: &self.database, check }.review(&build, mode).await?;
+            }
             self.keep_alive(check).await?;
         }
         Ok(())
@@ -201,6 +232,12 @@ impl Checker {
                 self.request_reads(&decision.unread).await?;
                 next = decision.next;
             }
+            if queues.is_some() && build.expectation.becomes_missing(next) {
+                let rescues = Rescues { database: &self.database, check };
+                if Box::pin(rescues.attempt(build, deadline, coverage)).await? != RescueDecision::Miss {
+                    next = build.expectation;
+                }
+            }
             if queues.is_none() && build.expectation.becomes_missing(next) {
                 overdue.push(build.clone());
             } else if next != build.expectation {
@@ -240,9 +277,9 @@ impl Checker {
     }
 }
 
-/// Whether the attempt delivered a webhook while its endpoint had a deadline. `known` had one before the attempt.
+/// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. `known` had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, deadlines: &[BuildDeadline], known: &[Uuid]) -> bool {
-    has_delivered(&attempt.attempt)
+    (has_delivered(&attempt.attempt) || has_withheld(&attempt.attempt))
         && deadlines.iter().any(|deadline| {
             deadline.endpoint_id == attempt.endpoint_id
                 && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))

@@ -5,7 +5,9 @@ mod forge;
 mod heads;
 mod queues;
 mod reader;
+mod redelivery;
 mod relayed;
+mod rescue;
 mod view;
 
 use jiff::Timestamp;
@@ -25,6 +27,7 @@ use uuid::Uuid;
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
 pub(crate) use self::forge::{ExtraRead, refresh};
+pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, builds_of};
 use super::time::{self, TimeSpec};
@@ -46,14 +49,17 @@ pub struct BuildQuery {
 }
 
 row_view! {
-    /// A push or pull request that was delivered to an endpoint with `expect_status`.
+    /// A push or pull request of which an endpoint with `expect_status` expects a build.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct ExpectedBuildView from (build: ExpectedBuild, endpoint_name: String, ending: Option<Ending>, place: QueuePlace) {
+    pub struct ExpectedBuildView from (build: ExpectedBuild, deadline: Option<&BuildDeadline>, ending: Option<Ending>, place: QueuePlace) {
         pub endpoint_id: Uuid,
-        pub endpoint_name: String = endpoint_name,
+        pub endpoint_name: String = deadline.map(|deadline| deadline.name.clone()).unwrap_or_default(),
         pub event_id: Uuid = build.push.event_id,
         /// Redeliver this to request the build again.
         pub delivery_id: Uuid,
+        /// False if the endpoint has no URL.
+        #[serde(default = "default_true")]
+        pub can_redeliver: bool = deadline.is_some_and(|deadline| deadline.has_url),
         pub repository: String,
         /// For a pull request, `refs/pull/N/head` or `refs/merge-requests/N/head`.
         #[serde(rename = "ref")]
@@ -68,7 +74,14 @@ row_view! {
         #[serde(default)]
         pub builds_ahead: usize = place.builds_ahead,
         pub pushed_at: Timestamp = build.push.pushed_at,
+        /// When its webhook was delivered. Without `is_sent`, when it was withheld.
         pub delivered_at: Timestamp,
+        /// Whether surehook has delivered its webhook.
+        #[serde(default = "default_true")]
+        pub is_sent: bool,
+        /// When `if-missing` queued its webhook.
+        #[serde(default)]
+        pub rescued_at: Option<Timestamp>,
         /// When the first status that covers the push arrived.
         pub started_at: Option<Timestamp> = build.expectation.started_at,
         /// Why surehook dismissed the build, for people. Null in other states, and if an operator dismissed it.
@@ -126,9 +139,13 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     let places = queues::places(&app.database, &deadlines, &builds).await?;
     Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
-        let name = endpoint.map(|endpoint| endpoint.name.clone()).unwrap_or_default();
         let key = (build.push.event_id, build.endpoint_id);
-        ExpectedBuildView::new(build, name, endings.get(&key).copied(), places.get(&key).copied().unwrap_or_default())
+        ExpectedBuildView::new(
+            build,
+            endpoint,
+            endings.get(&key).copied(),
+            places.get(&key).copied().unwrap_or_default(),
+        )
     }))
 }
 
@@ -143,6 +160,11 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
     };
     app.audited("build.dismiss", &request.endpoint, json!({ "event_id": request.event_id }), change).await
+}
+
+/// For the fields that an older server omits.
+fn default_true() -> bool {
+    true
 }
 
 /// The facts as the endpoint with this deadline sees them.

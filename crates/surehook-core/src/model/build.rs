@@ -3,12 +3,14 @@
 //! The store gathers the facts as [`Reports`]. `attribution` and `rivals` decide which statuses belong to an update, and
 //! `checks` which of those are current. `coverage` adds later updates and the end of the ref. [`Expectation::advance`] applies
 //! the deadlines, and [`Queue::decide`] postpones them while the CI server works on earlier builds.
+//! `rescue` decides whether a withheld webhook is sent first.
 
 mod attribution;
 mod checks;
 mod coverage;
 pub mod pull_request;
 mod queue;
+pub mod rescue;
 mod rivals;
 #[cfg(test)]
 mod tests;
@@ -56,6 +58,8 @@ pub enum Ending {
     SkipRequested,
     /// The endpoint's filter for refs or paths leaves it out.
     Filtered,
+    /// The CI server answered the webhook with `Pipeline-Filtered: true`.
+    Declined,
 }
 
 impl Ending {
@@ -70,6 +74,7 @@ impl Ending {
             Self::OutOfScope => "the repository is no longer in the endpoint's scopes",
             Self::SkipRequested => "the change asks to skip CI",
             Self::Filtered => "the change does not pass the endpoint's filters",
+            Self::Declined => "the CI server answered that its own filters skip the change",
         }
     }
 }

@@ -17,7 +17,7 @@ const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status h
 /// Expected builds.
 #[derive(Debug, Subcommand)]
 pub enum BuildCommand {
-    /// List the pushes and pull requests that were delivered to endpoints with --expect-status, newest first
+    /// List the pushes and pull requests of the endpoints with --expect-status, newest first
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
         To request a build again, run: surehook delivery redeliver DELIVERY")]
     List {
@@ -77,6 +77,11 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
 }
 
 fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
+    let delivered = match (build.is_sent, build.rescued_at) {
+        (false, _) => "not sent".to_owned(),
+        (true, None) => when(build.delivered_at, now),
+        (true, Some(_)) => format!("{} (rescue)", when(build.delivered_at, now)),
+    };
     vec![
         ("DELIVERY", format!("{:.8}", build.delivery_id.to_string())),
         ("EVENT", format!("{:.8}", build.event_id.to_string())),
@@ -85,7 +90,7 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("REF", cell(&build.subject(), 40)),
         ("COMMIT", format!("{:.8}", build.commit)),
         ("STATE", build.word().to_owned()),
-        ("DELIVERED", when(build.delivered_at, now)),
+        ("DELIVERED", delivered),
         ("STARTED", when_or(build.started_at, now, "-")),
     ]
 }

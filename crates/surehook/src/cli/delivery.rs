@@ -106,7 +106,8 @@ pub enum DeliveryCommand {
     #[command(after_help = "Examples:\n  \
         surehook delivery redeliver 0d9bd7e6\n  \
         surehook delivery redeliver 0d9bd7e6 --new-id\n\n\
-        The original body is queued behind pending deliveries and signed with the endpoint's current secret.")]
+        The original body is queued behind pending deliveries and signed with the endpoint's current secret. \
+        The push of a missing build gets the repository's current name, except in the native format.")]
     Redeliver {
         /// Delivery id (X-Webhook-Id), or a unique prefix
         #[arg(value_name = "ID", value_parser = parse_id)]

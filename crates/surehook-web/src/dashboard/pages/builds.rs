@@ -1,4 +1,4 @@
-//! Lists the builds that endpoints expect, and dismisses missing ones.
+//! Lists the builds that endpoints expect, and redelivers or dismisses missing ones.
 
 use maud::{Markup, html};
 use surehook_app::expectations::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
@@ -71,6 +71,7 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
         ExpectationState::Finished | ExpectationState::Dismissed => Tone::Neutral,
     };
     let endpoint = ("endpoint", build.endpoint_name.as_str());
+    let delivery = links::delivery(build.delivery_id);
     let event = build.event_id.to_string();
     html! {
         tr {
@@ -84,11 +85,18 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
                 @if build.is_queued { small { "behind " (count(build.builds_ahead, "earlier build", "earlier builds")) } }
                 @if let Some(reason) = &build.reason { small { (reason) } }
             }
-            td { a href=(links::delivery(build.delivery_id)) { (ui::time(build.delivered_at)) } }
+            td {
+                a href=(delivery) { @if build.is_sent { (ui::time(build.delivered_at)) } @else { "Not sent" } }
+                @if !build.is_sent { small { "Pushed " (ui::time(build.pushed_at)) } }
+                @else if build.rescued_at.is_some() { small { "Rescue" } }
+            }
             td { (ui::time_or(build.started_at, "No status")) }
             td {
                 @if build.state == ExpectationState::Missing {
-                    div.row { (visit.button(&links::with_query("builds/dismiss", [endpoint, ("event", event.as_str())]), "Dismiss")) }
+                    div.row {
+                        @if build.can_redeliver { (visit.button(&format!("{delivery}/redeliver"), "Redeliver")) }
+                        (visit.button(&links::with_query("builds/dismiss", [endpoint, ("event", event.as_str())]), "Dismiss"))
+                    }
                 }
             }
         }

@@ -39,7 +39,7 @@ pub(super) fn list(endpoints: &[EndpointView], is_filtered: bool, mask: Mask, ou
                 ("DEAD LETTERS", endpoint.dead_letters.to_string()),
                 ("RECEIVES", cell(&endpoint.scope(), 120) + filtered),
                 ("FORMAT", record.format.clone()),
-                ("URL", cell(&record.url, 60)),
+                ("URL", if record.url.is_empty() { "-".into() } else { cell(&record.url, 60) }),
                 ("LAST SUCCESS", when_or(record.last_success_at, endpoint.as_of, "never")),
                 ("LAST ERROR", cell(endpoint.last_error.as_deref().unwrap_or("-"), 80)),
             ];
@@ -77,7 +77,7 @@ pub(super) fn added(
         if let Some(secret) = supplied_secret {
             parts.push(secret_source.sentence().into());
             parts.extend(standard_form_advice(format, secret).map(String::from));
-        } else if receiver_needs_secret(format) {
+        } else if receiver_needs_secret(format) && !endpoint.record.url.is_empty() {
             parts.push(secret_source.sentence().into());
             parts.extend(generated_secret(saved));
         }
@@ -168,11 +168,12 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
     ]
 }
 
-fn backlog_rows(EndpointDetail { endpoint, now: backlog, windows, .. }: &EndpointDetail) -> Rows {
+fn backlog_rows(EndpointDetail { endpoint, now: backlog, windows, builds, .. }: &EndpointDetail) -> Rows {
     let name = &endpoint.record.name;
     let now = endpoint.as_of;
     let oldest = backlog.oldest_pending_at.map(|at| format!(" (oldest queued {})", when(at, now))).unwrap_or_default();
     let mut rows = vec![
+        ("builds", builds.map(|counts| counts.to_string()).unwrap_or_default()),
         ("pending", format!("{}{oldest}", backlog.pending)),
         ("next retry", when_or(backlog.next_try_at, now, "")),
     ];

@@ -21,7 +21,8 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         settings: fields::changes(form)?,
     };
     let mut saved = endpoints::create(app, request).await?;
-    if !endpoints::receiver_needs_secret(&saved.detail.endpoint.record.format) {
+    let record = &saved.detail.endpoint.record;
+    if record.url.is_empty() || !endpoints::receiver_needs_secret(&record.format) {
         saved.secret = None;
     }
     Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))

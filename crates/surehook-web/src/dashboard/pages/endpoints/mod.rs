@@ -74,7 +74,7 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let EndpointDetail { endpoint, now, warnings, .. } =
+    let EndpointDetail { endpoint, now, builds, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);
     let id = endpoint.record.endpoint_id.to_string();
@@ -95,6 +95,13 @@ async fn show(visit: Visit) -> PageResult {
         (delay)
         (problems(&endpoint))
         (ui::warnings(&ui::spelled(&warnings)))
+        @if let Some(counts) = builds {
+            @let list = links::with_query("builds", [("endpoint", endpoint.record.name.as_str())]);
+            (ui::card("Builds", html! {
+                p { a href=(list) { (counts.to_string()) } }
+                small { "Within the retention period. A build is rescued if it starts after surehook sends its lost webhook." }
+            }))
+        }
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
         @if latest.is_empty() {
@@ -202,7 +209,7 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     let verb = if is_paused { "resume" } else { "pause" };
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
-        (visit.button(&format!("{path}/test"), "Send test"))
+        @if !endpoint.record.url.is_empty() { (visit.button(&format!("{path}/test"), "Send test")) }
         @if endpoint.record.disabled_at.is_some() { (visit.button(&format!("{path}/catch-up"), "Catch up")) }
         (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }
@@ -223,6 +230,7 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Paths", chips(&filter.paths)),
         ("[skip ci]", html! { @if filter.skip_ci { "Honored" } }),
         ("Deletions", html! { @if filter.skip_deletions { "Skipped" } }),
+        ("Send webhooks", html! { @if record.options.expect_status.is_some() { (record.options.send) } }),
         ("Expected status", chips(record.options.expect_status.as_slice())),
         (
             "Pull requests that need a build",

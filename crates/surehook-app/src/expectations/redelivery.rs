@@ -1,0 +1,74 @@
+//! Prepares a redelivery so that it starts the expected build.
+
+use jiff::Timestamp;
+use surehook_capture::routing::preview;
+use surehook_core::model::build::ExpectationState;
+use surehook_core::model::build::rescue::Successor;
+use surehook_outbox::internal::bodies::find_event;
+use surehook_outbox::internal::event_webhooks;
+use surehook_outbox::model::routing::Decision;
+use surehook_outbox::store::operate::{self, DeliveryStatus};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::build_checks;
+use surehook_store::expected_builds::{self, ExpectedBuild};
+use uuid::Uuid;
+
+use super::rescue::successor;
+use crate::AppError;
+use crate::endpoints::sending::lacks_url;
+
+/// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
+/// together, because some CI servers build a tag only for `create`.
+pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid, force: bool) -> Result<Vec<Uuid>, AppError> {
+    let delivery = operate::show_delivery(database, id).await?;
+    let Some(delivery) = delivery.filter(|delivery| delivery.status != DeliveryStatus::Pending) else {
+        return Ok(vec![id]);
+    };
+    if delivery.webhook_url.is_empty() {
+        return Err(lacks_url(&delivery.endpoint_name));
+    }
+    let Some(build) = expected_builds::find(database, delivery.endpoint_id, delivery.event_id).await? else {
+        return Ok(vec![id]);
+    };
+    // The outbox compares only with webhooks that were sent.
+    let read_until = build_checks::checked_at(database).await?.unwrap_or(Timestamp::MAX);
+    let was_withheld = !build.is_sent || build.rescued_at.is_some();
+    if was_withheld && !force && successor(database, &build, read_until).await? != Successor::None {
+        let name = &build.push.ref_name;
+        return Err(AppError::conflict(format!("{name} has a newer commit, whose build this webhook could cancel."))
+            .hint(format!(
+                "Redeliver the newest one. To send this one anyway, run: surehook delivery redeliver {id} --force"
+            )));
+    }
+    if build.expectation.state == ExpectationState::Missing || !build.is_sent {
+        use_current_name(database, &build).await?;
+    }
+    let mut webhooks = event_webhooks::list(database, delivery.endpoint_id, delivery.event_id).await?;
+    webhooks.retain(|webhook| webhook.is_withheld);
+    let withheld = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
+    Ok(if withheld.contains(&id) { withheld } else { vec![id] })
+}
+
+/// The name that the repository had at the time of the build's event, if it has been renamed since.
+pub(crate) async fn former_name(database: &Database, build: &ExpectedBuild) -> Result<Option<String>, DatabaseError> {
+    let name = find_event(database, build.push.event_id).await?.map(|event| event.aggregate_name);
+    Ok(name.filter(|name| !name.eq_ignore_ascii_case(&build.repository)))
+}
+
+/// Renders the webhooks of a push again after a rename, because the CI server knows only the new name. The native
+/// payload and a forge's event for a pull request are not renderings, and stay as they are.
+pub(super) async fn use_current_name(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    if build.push.is_pull_request() || former_name(database, build).await?.is_none() {
+        return Ok(());
+    }
+    let event_id = build.push.event_id;
+    let decision = Box::pin(preview::decide(database, build.endpoint_id, event_id)).await?;
+    let Some(Decision::Send(webhooks)) = decision else { return Ok(()) };
+    let session = database.session().await?;
+    for webhook in &webhooks {
+        if webhook.error().is_none() {
+            event_webhooks::replace_body(&session, build.endpoint_id, event_id, webhook).await?;
+        }
+    }
+    Ok(())
+}
