@@ -2,12 +2,14 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::state::StateWord as _;
 use surehook_outbox::internal::admission;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::progress::{self, EndpointProgress, ProgressState};
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, not_found, view};
 use crate::diagnosis::{self, Action, Diagnosis};
 use crate::{App, AppError, Page, PageRequest, paging};
@@ -43,11 +45,32 @@ pub struct DeliveryExplanation {
     pub as_of: Timestamp,
     /// The transaction that has locked the lane of a pending delivery.
     pub blocked_by: Option<LockHolder>,
+    /// The build that the endpoint expects of it. The diagnosis includes it.
+    #[serde(default)]
+    pub build: Option<DeliveryBuild>,
     pub diagnosis: Diagnosis,
     /// The diagnosis as sentences.
     pub explanation: Vec<String>,
     /// The diagnosis's actions as shell commands.
     pub next: Vec<String>,
+}
+
+/// The build of a webhook that was delivered or withheld.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct DeliveryBuild {
+    pub state: ProgressState,
+    /// The state and its reason, for people.
+    pub summary: String,
+}
+
+impl DeliveryBuild {
+    fn new(line: &EndpointProgress) -> Self {
+        let summary = match line.state {
+            ProgressState::Delivered => format!("There is {}.", line.detail),
+            _ => format!("Build {}: {}.", line.word(), line.detail.trim_end_matches('.')),
+        };
+        Self { state: line.state, summary }
+    }
 }
 
 /// The state of a lane. `owner` is a worker's id, and `node` its host.
@@ -119,7 +142,16 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
         DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
         _ => None,
     };
-    let diagnosis = diagnosis::of_delivery(app, &facts, blocker.as_ref()).await?;
+    let mut diagnosis = diagnosis::of_delivery(app, &facts, blocker.as_ref()).await?;
+    let line = Box::pin(progress::build_of_delivery(app, &facts.delivery)).await?;
+    let build = line.as_ref().map(DeliveryBuild::new);
+    if let Some((line, build)) = line.zip(build.as_ref()) {
+        diagnosis.summary += &format!(" {}", build.summary);
+        diagnosis.notes.extend(line.notes);
+        if build.state == ProgressState::Missing && !facts.delivery.webhook_url.is_empty() {
+            diagnosis.notes.push(format!("After you have corrected the cause, run: surehook delivery redeliver {id}"));
+        }
+    }
     Ok(DeliveryExplanation {
         delivery: view(app, facts.delivery).await?,
         endpoint_state: facts.endpoint_state,
@@ -136,6 +168,7 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
         blocked_by: blocker.map(Into::into),
         explanation: diagnosis.statements().into_iter().map(|(_, text)| text).collect(),
         next: diagnosis.actions.iter().map(Action::command).collect(),
+        build,
         diagnosis,
     })
 }

@@ -17,6 +17,7 @@ use surehook_outbox::store::workers;
 use utoipa::ToSchema;
 use waiting::Waiting;
 
+use super::deliveries::is_withheld;
 use super::wording::{count, when};
 use super::{App, AppError, dead_letters, endpoints};
 
@@ -84,6 +85,9 @@ pub(super) async fn of_delivery(
             // A timeout still matters after a success, because it explains a duplicate.
             cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
             format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
+        }
+        DeliveryStatus::Skipped if is_withheld(delivery) => {
+            "Not sent, because the CI server gets this event from the forge.".into()
         }
         DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
         DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),

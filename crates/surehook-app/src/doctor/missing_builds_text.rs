@@ -1,11 +1,12 @@
-//! The text of an alert about missing builds: the repositories, the newest build, and the likely causes.
+//! The text about missing builds, for alerts and explanations: the repositories, the newest build, and the likely causes.
 
 use std::collections::BTreeSet;
 
 use surehook_core::model::build::ContextGlob;
 use surehook_core::model::build::pull_request::number_in;
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
 use surehook_store::expected_builds::{self, ExpectedBuild};
 use surehook_store::missing_builds::Misses;
@@ -13,6 +14,7 @@ use surehook_store::missing_builds::Misses;
 use super::without_ci;
 use crate::AppError;
 use crate::deliveries::has_delivered;
+use crate::expectations::former_name;
 use crate::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 
@@ -37,7 +39,8 @@ pub(super) async fn describe(
         let builds = expected_builds::of_event(database, newest.newest_event_id).await?;
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
             let total = misses.iter().map(|group| group.builds).sum();
-            report = format!("{}{}", unreported(deadline, build, total), causes(database, deadline, build).await?);
+            let sentences = explain_missing_build(database, deadline, build, true).await?;
+            report = format!("{}. {}", unreported(deadline, build, total), sentences.join(". "));
         }
     }
     let repositories = BTreeSet::from_iter(misses.iter().map(|group| group.repository.as_str()));
@@ -89,33 +92,82 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
     )
 }
 
-async fn causes(database: &Database, deadline: &BuildDeadline, build: &ExpectedBuild) -> Result<String, AppError> {
-    let mut details = String::new();
-    let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
-    if let Some((status, body)) = attempt.and_then(|attempt| Some((attempt.status_code?, attempt.response_body))) {
-        details += &match excerpt(&body.unwrap_or_default()).as_str() {
-            "" => format!(". It answered the webhook with HTTP {status}"),
-            text => format!(". It answered the webhook with HTTP {status}: \"{text}\""),
+/// Sentences without final periods about a missing build: what became of its webhook, and the likely causes. Only an
+/// administrator gets the response's body, errors and the endpoint's scopes.
+pub(crate) async fn explain_missing_build(
+    database: &Database,
+    deadline: &BuildDeadline,
+    build: &ExpectedBuild,
+    is_for_admin: bool,
+) -> Result<Vec<String>, AppError> {
+    let mut sentences = Vec::from_iter(webhook_outcome(database, deadline, build, is_for_admin).await?);
+    if let Some(former) = former_name(database, build).await?.filter(|_| deadline.has_url) {
+        let advice = if build.push.is_pull_request() || deadline.format == NATIVE {
+            "A redelivery keeps the old name, so push another commit or start the build in the CI server"
+        } else {
+            "A redelivery has the new name"
         };
+        sentences.push(format!("The repository was named {former} then. {advice}"));
     }
-    if let Some(advice) = without_ci::advice(database, build).await? {
-        details += &format!(". {advice}");
+    if is_for_admin {
+        sentences.extend(without_ci::advice(database, build).await?);
     }
-    details += ". Likely causes: ";
-    if build.expectation.started_at.is_some() {
-        details += "the build hangs, or the CI server lost it";
-    } else {
-        let contexts = expected_builds::contexts(database, &build.push).await?;
-        details += &why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts);
-    }
+    let mut causes = likely_causes(database, deadline, build).await?;
     if build.interruptions > 0 {
         let interrupted = if build.is_on_forge { "surehook or the forge" } else { "surehook" };
-        details += &format!("; {interrupted} was interrupted meanwhile, and the CI server may not retry a status");
+        causes += &format!("; {interrupted} was interrupted meanwhile, and the CI server may not retry a status");
     }
-    if let Some(error) = &build.forge_error {
-        details += &format!("; the last read of the forge's statuses and check runs was incomplete: {error}");
+    if let Some(error) = build.forge_error.as_ref().filter(|_| is_for_admin) {
+        causes += &format!("; the last read of the forge's statuses and check runs was incomplete: {error}");
     }
-    Ok(details)
+    sentences.push(format!("Likely causes: {causes}"));
+    Ok(sentences)
+}
+
+async fn webhook_outcome(
+    database: &Database,
+    deadline: &BuildDeadline,
+    build: &ExpectedBuild,
+    quotes_body: bool,
+) -> Result<Option<String>, AppError> {
+    if !build.is_sent {
+        let outcome = match deadline.send {
+            _ if build.rescued_at.is_some() => "surehook tried to send the webhook, but it was not delivered",
+            SendMode::Never => "surehook sent no webhook, because the endpoint only alerts",
+            _ if build.expectation.started_at.is_some() => "surehook sent no webhook, because the build had started",
+            SendMode::IfMissing | SendMode::Always => {
+                "surehook sent no webhook, as it could repeat a build or cancel a newer one"
+            }
+        };
+        return Ok(Some(outcome.to_owned()));
+    }
+    let attempt = operate::attempts(database, build.delivery_id).await?.into_iter().rev().find(has_delivered);
+    let Some((status, body)) = attempt.and_then(|attempt| Some((attempt.status_code?, attempt.response_body))) else {
+        return Ok(None);
+    };
+    let sent = if build.rescued_at.is_some() { ", which surehook sent after the first deadline," } else { "" };
+    let answer = format!("The CI server answered the webhook{sent} with HTTP {status}");
+    Ok(Some(match excerpt(&body.filter(|_| quotes_body).unwrap_or_default()).as_str() {
+        "" => answer,
+        text => format!("{answer}: \"{text}\""),
+    }))
+}
+
+async fn likely_causes(
+    database: &Database,
+    deadline: &BuildDeadline,
+    build: &ExpectedBuild,
+) -> Result<String, AppError> {
+    if build.expectation.started_at.is_some() {
+        return Ok("the build hangs, or the CI server lost it or has no runner for it".into());
+    }
+    let contexts = expected_builds::contexts(database, &build.push).await?;
+    if !build.is_sent && contexts.is_empty() {
+        return Ok(
+            "the forge's webhook was lost, no job matches the change, or the CI server cannot report statuses".into()
+        );
+    }
+    Ok(why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts))
 }
 
 /// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.

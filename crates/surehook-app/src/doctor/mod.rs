@@ -16,7 +16,7 @@ mod jobs;
 mod kinds_table;
 mod locks;
 mod missing_builds;
-mod missing_builds_text;
+pub(crate) mod missing_builds_text;
 pub mod monitor;
 mod overdue;
 mod owners;

@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
 use super::{queues, seen_by};
+use crate::doctor::missing_builds_text::explain_missing_build;
 use crate::{App, AppError};
 
 /// The most later pushes with statuses that are read.
@@ -30,6 +31,8 @@ pub(crate) enum BuildState {
     Missing,
     /// By an operator.
     Dismissed,
+    /// The CI server answered that it builds nothing.
+    Declined,
     /// Its ref or pull request ended before a result.
     Ended(Ending),
 }
@@ -51,6 +54,8 @@ pub(crate) struct BuildView {
     pub(crate) builds_ahead: usize,
     /// It has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub(crate) assumed_for: Option<String>,
+    /// For a missing build, sentences about the response and the likely causes.
+    pub(crate) notes: Vec<String>,
 }
 
 /// The builds of a push or pull request at endpoints that received it. An endpoint that neither expects nor has a status has no entry.
@@ -72,11 +77,13 @@ pub(crate) async fn builds_of(
     let all = build_reports::reports(database, &[push], Some(LATER_MAX)).await?;
     let deadlines = deadlines.iter().filter(|deadline| all.exemption(event_id, deadline.endpoint_id).is_none());
     let deadlines: HashMap<_, _> = deadlines.map(|deadline| (deadline.endpoint_id, deadline)).collect();
-    let stored: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build.expectation)).collect();
+    let builds: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build)).collect();
+    let endings = expected_builds::endings(database, &[event_id]).await?;
     let mut containing: Option<HashSet<String>> = None;
     for &(endpoint_id, published_at) in published_at {
         let deadline = deadlines.get(&endpoint_id).copied();
-        let stored = stored.get(&endpoint_id).copied().filter(|_| deadline.is_some());
+        let expected = builds.get(&endpoint_id).copied().zip(deadline);
+        let stored = expected.map(|(build, _)| build.expectation);
         let reports = match deadline {
             Some(deadline) => seen_by(all.clone(), deadline),
             // An endpoint that expects no build shows any status, so its exemption must not end the build.
@@ -89,7 +96,14 @@ pub(crate) async fn builds_of(
         }
         let relevant = reports.clone().limited_to(containing.as_ref().unwrap_or(&HashSet::new()));
         let place = places.get(&(event_id, endpoint_id)).copied().unwrap_or_default();
-        let view = describe(push, relevant.coverage(push), any, stored, deadline, place);
+        let mut view = describe(push, relevant.coverage(push), any, stored, deadline, place);
+        if view.state == BuildState::Dismissed && endings.get(&(event_id, endpoint_id)) == Some(&Ending::Declined) {
+            view.state = BuildState::Declined;
+        }
+        if let Some((build, deadline)) = expected.filter(|_| view.state == BuildState::Missing) {
+            let sentences = Box::pin(explain_missing_build(database, deadline, build, app.actor.is_admin)).await?;
+            view.notes = sentences.into_iter().map(|sentence| sentence + ".").collect();
+        }
         let is_shown = match stored.map(|stored| stored.state) {
             // There was nothing new to build.
             _ if any.is_optional && matches!(view.state, BuildState::Dismissed | BuildState::Ended(_)) => false,
@@ -151,6 +165,7 @@ fn describe(
         is_queued: place.is_queued && state == BuildState::Expected,
         builds_ahead: if is_open { place.builds_ahead } else { 0 },
         assumed_for: any.assumed_for.map(String::from),
+        notes: Vec::new(),
     }
 }
 

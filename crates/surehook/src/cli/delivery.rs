@@ -203,10 +203,11 @@ fn next_attempt(delivery: &DeliveryView, now: Timestamp) -> String {
 }
 
 fn heading(delivery: &DeliveryView, mask: Mask) -> Vec<(&'static str, String)> {
+    let url = if delivery.webhook_url.is_empty() { "no URL".into() } else { mask.url(&delivery.webhook_url) };
     vec![
         ("delivery", delivery.delivery_id.to_string()),
         ("source", source_text(delivery.source(), &delivery.push)),
-        ("endpoint", format!("{} ({})", delivery.endpoint_name, mask.url(&delivery.webhook_url))),
+        ("endpoint", format!("{} ({url})", delivery.endpoint_name)),
     ]
 }
 

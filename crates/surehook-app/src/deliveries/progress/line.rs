@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
-use surehook_core::model::build::ExpectationState;
+use surehook_core::model::build::{Ending, ExpectationState};
 use surehook_core::model::state::StateWord;
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::deliveries::DeliveryStatus;
+use crate::deliveries::{DeliveryStatus, is_withheld};
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;
@@ -19,6 +19,8 @@ use crate::wording::{count, status_line, when};
 
 /// The detail of a skipped delivery. JSON gives it the state of a dead letter, so only this text separates the two.
 const SKIPPED: &str = "skipped by an operator";
+/// The detail of a withheld delivery without a build. It shares its state with a cancelled one.
+const LEFT_TO_FORGE: &str = "webhook left to the forge";
 
 /// The state of a push at one endpoint.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -41,6 +43,9 @@ pub struct EndpointProgress {
     /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
     #[serde(default)]
     pub builds_ahead: usize,
+    /// For a missing build, sentences about the CI server's response and the likely causes.
+    #[serde(default)]
+    pub notes: Vec<String>,
     /// Its ref or pull request ended before a result, so it does not decide the result of the commit's other pushes.
     #[serde(skip)]
     pub(super) has_ended: bool,
@@ -55,7 +60,7 @@ pub struct EndpointProgress {
 pub enum ProgressState {
     /// The endpoint's settings exclude the push.
     Filtered,
-    /// The endpoint was added or changed after the push, or was removed.
+    /// The endpoint was added or changed after the push, or was removed, or withheld a webhook that needs no build.
     NotSent,
     Queued,
     Paused,
@@ -66,14 +71,14 @@ pub enum ProgressState {
     Undelivered,
     /// No build has reported, and none is required to.
     Delivered,
-    /// It was delivered, and a build is required to report.
+    /// It was delivered or withheld, and a build is required to report.
     Waiting,
     Running,
     Passed,
     Failed,
     /// It has no result. A later push that does not contain its commit has one, or its ref or pull request has ended.
     Superseded,
-    /// It was delivered, but the build did not report in time.
+    /// It was delivered or withheld, but the build did not report in time.
     Missing,
 }
 
@@ -93,7 +98,9 @@ impl StateWord for EndpointProgress {
         match self.state {
             ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
-            ProgressState::NotSent if self.delivery_id.is_some() => DeliveryStatus::Cancelled.word(),
+            ProgressState::NotSent if self.delivery_id.is_some() && !self.is_withheld() => {
+                DeliveryStatus::Cancelled.word()
+            }
             ProgressState::NotSent => "not sent",
             // As in the list of builds.
             ProgressState::Waiting if self.is_queued => ProgressState::Queued.into(),
@@ -114,6 +121,15 @@ impl EndpointProgress {
                 ProgressResult::Pending
             }
         }
+    }
+
+    /// Whether [`Self::add_build`] applies.
+    pub(super) fn can_have_build(&self) -> bool {
+        self.state == ProgressState::Delivered || self.is_withheld()
+    }
+
+    fn is_withheld(&self) -> bool {
+        self.state == ProgressState::NotSent && self.detail == LEFT_TO_FORGE
     }
 
     pub(super) fn is_delivered(&self) -> bool {
@@ -137,6 +153,7 @@ impl EndpointProgress {
             target_url: None,
             is_queued: false,
             builds_ahead: 0,
+            notes: Vec::new(),
             has_ended: false,
         }
     }
@@ -154,6 +171,7 @@ impl EndpointProgress {
                 let attempts = count(delivery.attempts, "attempt", "attempts");
                 (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
             }
+            DeliveryStatus::Skipped if is_withheld(delivery) => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
             DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
             DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
         };
@@ -167,12 +185,14 @@ impl EndpointProgress {
             target_url: None,
             is_queued: false,
             builds_ahead: 0,
+            notes: Vec::new(),
             has_ended: false,
         }
     }
 
-    /// Continues the line of a delivered webhook with its build.
+    /// Continues the line of a delivered or withheld webhook with its build.
     pub(super) fn add_build(&mut self, build: &BuildView, now: Timestamp) {
+        let webhook = if self.is_withheld() { LEFT_TO_FORGE } else { "webhook delivered" };
         let context = build.expected_context.as_deref().unwrap_or("*");
         let deadline = build.due_at.map(|at| format!("; deadline {}", when(at, now))).unwrap_or_default();
         let reported = build.status.as_ref().map(|status| {
@@ -188,6 +208,9 @@ impl EndpointProgress {
                 let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
                 (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
             }
+            (BuildState::Declined, _) => {
+                (ProgressState::Delivered, format!("no build; {}", Ending::Declined.describe()))
+            }
             (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
             (BuildState::Running, Some(text)) if build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
@@ -197,19 +220,23 @@ impl EndpointProgress {
             (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
                 (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
             }
+            (BuildState::Missing | BuildState::Dismissed, None) if self.is_withheld() => {
+                (ProgressState::Missing, format!("the CI reported no status for {context} in time"))
+            }
             (BuildState::Missing | BuildState::Dismissed, None) => (
                 ProgressState::Missing,
                 format!("the CI accepted the webhook, but reported no status for {context} in time"),
             ),
             _ if build.is_queued => {
                 let ahead = count(build.builds_ahead, "earlier build", "earlier builds");
-                (ProgressState::Waiting, format!("webhook delivered; behind {ahead} in the CI{deadline}"))
+                (ProgressState::Waiting, format!("{webhook}; behind {ahead} in the CI{deadline}"))
             }
-            _ => (ProgressState::Waiting, format!("webhook delivered; no status for {context} yet{deadline}")),
+            _ => (ProgressState::Waiting, format!("{webhook}; no status for {context} yet{deadline}")),
         };
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
+        self.notes.clone_from(&build.notes);
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
         self.has_ended = matches!(build.state, BuildState::Ended(_));

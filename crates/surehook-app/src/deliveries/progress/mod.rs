@@ -1,6 +1,6 @@
 //! Answers "where is my build?": for a push, one line per endpoint that it concerns.
 //!
-//! Repository tokens can read all of this, so nothing here quotes an endpoint's URL, an error or a response.
+//! Repository tokens can read this, so it quotes no URL of an endpoint, and errors and responses only for administrators.
 
 mod line;
 
@@ -13,9 +13,9 @@ use surehook_capture::routing;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::audience::{self, EndpointMatch};
 use surehook_outbox::store::history::{self, EventSelection};
-use surehook_outbox::store::operate::Event;
-use surehook_store::pull_request_changes;
+use surehook_outbox::store::operate::{Delivery, Event};
 use surehook_store::push_search::{self, PushFilter};
+use surehook_store::{expected_builds, pull_request_changes};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -190,6 +190,18 @@ pub(crate) async fn of_delivery(app: &App, delivery_id: Uuid) -> Result<Endpoint
     }
 }
 
+/// Describes the build that a delivery's endpoint expects of it. `None` unless it was delivered or withheld.
+pub(super) async fn build_of_delivery(app: &App, delivery: &Delivery) -> Result<Option<EndpointProgress>, AppError> {
+    if expected_builds::find(&app.database, delivery.endpoint_id, delivery.event_id).await?.is_none() {
+        return Ok(None);
+    }
+    let mut line = of_delivery(app, delivery.delivery_id).await?;
+    let builds = builds_of(app, delivery.event_id, &[(delivery.endpoint_id, delivery.published_at)]).await?;
+    let Some(build) = builds.get(&delivery.endpoint_id).filter(|_| line.can_have_build()) else { return Ok(None) };
+    line.add_build(build, time::now(app).await?);
+    Ok(Some(line))
+}
+
 /// Failures come first, and endpoints without a delivery last.
 async fn lines(app: &App, event: &Event) -> Result<Vec<EndpointProgress>, AppError> {
     let mut endpoints = audience::endpoint_matches(&app.database.session().await?, event).await?;
@@ -224,7 +236,7 @@ async fn add_builds(
     let status_id = |build: &BuildView| build.status.as_ref().map(|status| status.status_id);
     let expected: HashSet<_> =
         builds.values().filter(|build| build.expected_context.is_some()).map(status_id).collect();
-    for line in lines.iter_mut().filter(|line| line.state == ProgressState::Delivered) {
+    for line in lines.iter_mut().filter(|line| line.can_have_build()) {
         let Some(build) = builds.get(&line.endpoint_id) else { continue };
         let is_own = build.expected_context.is_some()
             || (!expected.contains(&status_id(build))

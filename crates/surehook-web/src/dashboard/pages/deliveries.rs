@@ -1,6 +1,7 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
 use maud::{Markup, Render as _, html};
+use surehook_app::deliveries::progress::ProgressState;
 use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use surehook_app::endpoints::probe::TestRequest;
 use surehook_app::mask::Mask;
@@ -8,7 +9,7 @@ use surehook_app::replay::{self, ReplayOptions};
 use surehook_app::{self as app, AppError, ErrorKind, Page};
 use surehook_core::model::state::StateWord as _;
 
-use super::ui::{self, Field};
+use super::ui::{self, Field, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, action, dead_letters, diagnosis, links, page, status, timeline};
 
 const STATUSES: [DeliveryStatus; 5] = [
@@ -105,9 +106,8 @@ async fn show(visit: Visit) -> PageResult {
     let id = visit.id()?;
     let Ok(app) = visit.admin() else {
         let detail = visit.caller().delivery(id).await?;
-        return Ok(
-            screen(&detail.delivery).show_live(history(&visit, &detail.delivery, &detail.attempt_list, None).await?)
-        );
+        return Ok(screen(&detail.delivery, None)
+            .show_live(history(&visit, &detail.delivery, &detail.attempt_list, None).await?));
     };
     let explanation = match deliveries::explain(app, id).await {
         Err(error) if error.kind == ErrorKind::NotFound => {
@@ -119,20 +119,24 @@ async fn show(visit: Visit) -> PageResult {
     let request = deliveries::request(app, delivery).await?;
     let history = history(&visit, delivery, &explanation.attempts, request).await?;
     let actions = html! {
-        @if matches!(delivery.status, DeliveryStatus::Published | DeliveryStatus::Skipped) {
+        @if matches!(delivery.status, DeliveryStatus::Published | DeliveryStatus::Skipped) && !delivery.webhook_url.is_empty() {
             (visit.button(&format!("{}/redeliver", links::delivery(id)), "Redeliver"))
         }
     };
-    Ok(screen(delivery).actions(actions).show_live(html! {
-        (diagnosis::panel(&visit, status::of_delivery(delivery).0, &explanation.diagnosis))
+    let build = explanation.build.as_ref().map(|build| build.state);
+    let tone = build.map_or(status::of_delivery(delivery).0, status::progress_tone);
+    Ok(screen(delivery, build).actions(actions).show_live(html! {
+        (diagnosis::panel(&visit, tone, &explanation.diagnosis))
         (history)
     }))
 }
 
-fn screen(delivery: &DeliveryView) -> Screen {
-    Screen::new(format!("Delivery to {}", delivery.endpoint_name))
-        .parent("deliveries", "Deliveries")
-        .subtitle(html! { (status::delivery_badge(delivery)) (status::origin(delivery.source(), &delivery.push)) })
+fn screen(delivery: &DeliveryView, build: Option<ProgressState>) -> Screen {
+    Screen::new(format!("Delivery to {}", delivery.endpoint_name)).parent("deliveries", "Deliveries").subtitle(html! {
+        (status::delivery_badge(delivery))
+        @if build == Some(ProgressState::Missing) { (ui::badge(Tone::Bad, "Build missing")) }
+        (status::origin(delivery.source(), &delivery.push))
+    })
 }
 
 async fn history(

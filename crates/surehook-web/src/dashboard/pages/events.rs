@@ -127,6 +127,7 @@ fn progress_table(lines: &[EndpointProgress]) -> Markup {
                         (ui::badge(tone, ui::label(line.word())))
                     }
                     small { bdi { (line.detail) } }
+                    @for note in &line.notes { small { bdi { (note) } } }
                 };
                 @let link = html! {
                     @if let Some(url) = &line.target_url { a.button href=(url) rel="noreferrer" { "Open build" } }

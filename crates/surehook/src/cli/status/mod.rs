@@ -176,7 +176,13 @@ fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
     for line in &push.endpoints {
         table.add_row(cells(line));
     }
-    format!("{text}\n{}", trimmed(&table))
+    text += &format!("\n{}", trimmed(&table));
+    for line in &push.endpoints {
+        for note in &line.notes {
+            text += &format!("\n{}: {}", line.endpoint, cell(note, LINE_CHARS_MAX));
+        }
+    }
+    text
 }
 
 fn cells(line: &EndpointProgress) -> [String; 3] {
