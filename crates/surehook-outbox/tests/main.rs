@@ -20,6 +20,7 @@ mod idle;
 mod job_turns;
 mod jobs;
 mod large_bodies;
+mod limits;
 mod lost_responses;
 mod notifications;
 mod operate;

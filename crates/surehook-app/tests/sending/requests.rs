@@ -20,10 +20,33 @@ async fn accepted_statuses_count_as_delivered() {
     enqueue(&app, "ci", "1").await;
     enqueue(&app, "ci", "2").await;
     let _worker = app.start_worker();
-    assert_eq!(outcomes(&app, "ci").await, ["success", "strike", "success"]);
+    assert_eq!(outcomes(&app, "ci").await, ["success", "busy", "success"]);
     set_endpoint(&app, "ci", json!({ "accept_statuses": [] })).await;
     enqueue(&app, "ci", "3").await;
     assert_eq!(outcomes(&app, "ci").await[3..], ["strike", "success"]);
+}
+
+#[tokio::test]
+async fn a_404_is_transient_only_from_a_url_that_has_worked() {
+    let app = TestApp::new().await;
+    let responses = [404, 200, 404, 404, 200, 404, 404].map(MockResponse::status);
+    let receiver = Receiver::with_responses(responses, MockResponse::status(200)).await;
+    add(&app, "ci", &receiver.url("/"), json!({ "max_attempts": 1, "retry_max_delay_ms": FAST_RETRY_MS })).await;
+    let mut expected = Vec::new();
+    for (change, attempts) in [
+        (json!({ "not_found": "auto" }), &["strike"][..]),
+        (json!({ "not_found": "auto" }), &["success"]),
+        (json!({ "url": receiver.url("/") }), &["busy", "busy", "success"]),
+        (json!({ "not_found": "reject" }), &["strike"]),
+        (json!({ "not_found": "auto", "url": receiver.url("/mistyped") }), &["strike"]),
+    ] {
+        set_endpoint(&app, "ci", change.clone()).await;
+        enqueue(&app, "ci", "{}").await;
+        expected.extend_from_slice(attempts);
+        let worker = app.start_worker();
+        assert_eq!(outcomes(&app, "ci").await, expected, "{change}");
+        worker.stop().await;
+    }
 }
 
 #[tokio::test]

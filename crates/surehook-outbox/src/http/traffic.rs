@@ -132,3 +132,28 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Observed<S> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_large_response_without_a_permit_keeps_only_its_status() {
+        let permits = Arc::new(Semaphore::new(1));
+        let read = async |bytes: usize| {
+            let response = format!("HTTP/1.1 200 OK\r\nA: {}", "b".repeat(bytes));
+            let traffic = Traffic::new(Some(Arc::clone(&permits)));
+            let mut observed = Observed { stream: response.as_bytes(), traffic: traffic.clone() };
+            (observed.read_to_end(&mut Vec::new()).await.is_ok(), traffic)
+        };
+        let (is_read, first) = read(400_000).await;
+        assert!(is_read);
+        let (is_read, second) = read(400_000).await;
+        assert_eq!((is_read, second.status()), (false, Some(StatusCode::OK)));
+        assert!(read(20_000).await.0);
+        drop(first);
+        assert!(read(400_000).await.0);
+    }
+}
