@@ -86,7 +86,12 @@ def latency(programs: Programs) -> list[str]:
         return " / ".join(f"{value:.{digits}f}" for value in values)
 
     title = "From `COMMIT` to arrival at 200 events/s, p50 / p99 / max"
-    return [row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2))]
+    own_ms, river_ms = (medians[name]["postgresql_cpu_us"] / 1000 for name in ("surehook", "river"))
+    cost = "PostgreSQL CPU for each of those events"
+    return [
+        row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2)),
+        row(cost, f"{own_ms:.2f} ms", f"River {river_ms:.2f}", f"{own_ms / river_ms:.2f}"),
+    ]
 
 
 def scoped(programs: Programs) -> list[str]:

@@ -34,6 +34,9 @@ pub(crate) struct Options {
     /// The surehook binary.
     #[arg(long, value_name = "FILE", default_value = "surehook")]
     pub(crate) binary: PathBuf,
+    /// Another surehook binary, for the contender surehook-baseline.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) baseline: Option<PathBuf>,
     /// The contenders to run. The first is compared with the others [default: depends on the scenario]
     #[arg(long, value_delimiter = ',', value_name = "NAME,…", value_parser = known)]
     pub(crate) only: Vec<String>,

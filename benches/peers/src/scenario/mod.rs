@@ -43,6 +43,7 @@ pub(crate) struct Bench {
     server: Server,
     sink: Sink,
     binary: PathBuf,
+    baseline: Option<PathBuf>,
 }
 
 /// The result of one run.
@@ -89,7 +90,11 @@ impl Bench {
             endpoints: ENDPOINTS,
             timeout_ms,
         };
-        Contender::new(name, &setup, &self.binary)
+        let binary = match name {
+            "surehook-baseline" => self.baseline.as_ref().context("surehook-baseline needs --baseline")?,
+            _ => &self.binary,
+        };
+        Contender::new(name, &setup, binary)
     }
 
     /// Creates a database with a contender's schema and endpoints.
@@ -158,7 +163,12 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let has_peers = !matches!(options.scenario, Scenario::FanOut | Scenario::Scoped | Scenario::Waiting);
     ensure!(has_peers || names.iter().all(|name| child::is_surehook(name)), "only surehook runs this scenario");
     let server = Server::start(&options.settings, options.statements).await?;
-    let mut bench = Bench { server, sink: Sink::start(ENDPOINTS).await?, binary: options.binary.clone() };
+    let mut bench = Bench {
+        server,
+        sink: Sink::start(ENDPOINTS).await?,
+        binary: options.binary.clone(),
+        baseline: options.baseline.clone(),
+    };
     let conditions = conditions(&bench, options).await?;
     let mut rows: Vec<Row> = names.iter().map(|name| Row { contender: name.clone(), ..Row::default() }).collect();
     for round in 1..=options.rounds {
