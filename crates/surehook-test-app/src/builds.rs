@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use surehook_app::PageRequest;
 use surehook_app::expectations::{self, Checker, read_forges};
 use surehook_core::config::file::RetentionConfig;
+use surehook_outbox::DatabaseError;
 
 use crate::{TestApp, request, view};
 
@@ -38,6 +39,11 @@ impl DeadlineCheck<'_> {
     /// Waits for the deliveries, and checks as if this many hours had passed since. Returns the states, oldest first.
     pub async fn states_after(&mut self, hours: u32) -> String {
         self.test.drained().await;
+        self.states_without_waiting(hours).await
+    }
+
+    /// Like [`Self::states_after`], while deliveries may be pending.
+    pub async fn states_without_waiting(&mut self, hours: u32) -> String {
         self.run_once().await;
         let earlier = ["counted_from", "forge_read_at", "forge_tried_at"]
             .map(|time| format!("{time} = {time} - interval '{hours} hours'"));
@@ -50,9 +56,14 @@ impl DeadlineCheck<'_> {
         Vec::from_iter(builds.iter().rev().map(|build| build["state"].as_str().expect("a state"))).join(" ")
     }
 
-    async fn run_once(&mut self) {
+    /// Runs one check, which may fail.
+    pub async fn try_once(&mut self) -> Result<(), DatabaseError> {
         self.keep_alive().await;
-        self.checker.run_once().await.expect("the check succeeds");
+        self.checker.run_once().await
+    }
+
+    async fn run_once(&mut self) {
+        self.try_once().await.expect("the check succeeds");
         self.keep_alive().await;
     }
 

@@ -3,6 +3,7 @@
 
 mod browser;
 mod build_queues;
+mod build_rescues;
 mod builds;
 mod erasure;
 mod failing_owners;

@@ -200,3 +200,18 @@ fn a_manifest_with_very_many_tables_is_parsed() {
     let error = surehook_app::manifest::references(&format!("{manifest}[remotes.r0]")).err().unwrap();
     assert_eq!(error.to_string(), format!("line {}: remote r0: The name is already used at line 1.", tables + 1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_can_lose_its_url_but_its_secret_goes_to_no_other_server() {
+    let mut site = Site::new().await;
+    site.add_file("secret", "hidden-token");
+    let without_url =
+        "[endpoints.ci]\nrepositories = ['*']\nformat = 'gitlab'\nexpect_status = '*'\nallow_private = true\n";
+    let sending = format!("{without_url}url = 'http://127.0.0.1:9/'\nsend = 'if-missing'\n");
+    site.apply(&format!("{sending}secret = {{ file = 'secret' }}"), json!({})).await;
+    assert_eq!(site.exported_tables().await["endpoints"]["ci"]["send"], "if-missing");
+    site.apply(without_url, json!({})).await;
+    site.apply(&site.export().await, json!({})).await;
+    assert_eq!(site.app.count("SELECT count(*) FROM endpoints WHERE url = '' AND send = 'never'").await, 1);
+    assert!(site.failure(&sending, json!({})).await.contains("never sent to another server"));
+}

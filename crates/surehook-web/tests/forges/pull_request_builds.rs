@@ -5,7 +5,7 @@ use serde_json::json;
 use surehook_app::deliveries::progress::ProgressResult::{Failure, Success};
 use surehook_app::endpoints;
 use surehook_test_app::{ForgeSite, request};
-use surehook_testkit::forge::{Dialect, PullRequest};
+use surehook_testkit::forge::{Dialect, Fault, PullRequest};
 use surehook_testkit::receiver::Receiver;
 
 use super::build_results::{APP, prepare};
@@ -142,4 +142,31 @@ async fn a_close_that_arrives_after_the_reopening_does_not_end_it() {
     }
     assert_eq!(check.states_after(2).await, "dismissed missing");
     assert_eq!(test.builds(json!({})).await[0]["ref"], "refs/pull/1/head");
+}
+
+#[tokio::test]
+async fn the_newest_head_is_rescued_once_its_statuses_can_be_read() {
+    let receiver = Receiver::accepting().await;
+    let options = json!({ "format": "gitlab", "event_types": ["pull_request"], "send": "if-missing" });
+    let (site, added) = prepare(Dialect::Gitlab, &receiver, options).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let listener = test.listen().await;
+    site.set_hook(&listener, &added);
+    for (action, number, head) in [("open", 1, 1), ("update", 1, 11), ("open", 2, 2), ("close", 2, 2)] {
+        send(&site, action, number, head).await;
+    }
+    site.mock.fail(Fault::Unavailable);
+    assert_eq!(check.states_after(2).await, "expected expected dismissed");
+    assert_eq!(test.count("SELECT count(*) FROM outbox_status WHERE status <> 'skipped'").await, 0);
+
+    site.mock.recover();
+    // The first read restarts the deadlines.
+    check.states_after(2).await;
+    assert_eq!(check.states_after(2).await, "expected expected dismissed");
+    test.drained().await;
+    let requests = receiver.requests();
+    assert_eq!(requests.len(), 1);
+    assert!(requests[0].text().contains(&sha(11)));
 }

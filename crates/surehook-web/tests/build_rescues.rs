@@ -1,0 +1,220 @@
+//! The option `send`, a CI server that declines a build, and the way from a missing build to its redelivery.
+
+use serde_json::{Value, json};
+use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::replay::{self, ReplayOptions};
+use surehook_app::{AppError, deliveries, endpoints, repositories};
+use surehook_test_app::{TestApp, request, view};
+use surehook_testkit::receiver::{MockResponse, Receiver, Request};
+use uuid::Uuid;
+
+use crate::browser::Browser;
+use crate::builds::{assert_status, deliver, deliver_commit, prepare};
+use crate::problems::assert_reported;
+use crate::statuses::StatusClient;
+
+const APP: &str = "team/app";
+const IS_RETRYING: &str = "EXISTS (SELECT FROM outbox_lanes WHERE attempts > 0 AND owner IS NULL)";
+
+fn body(request: &Request) -> Value {
+    serde_json::from_str(request.text()).unwrap()
+}
+
+/// The commit of each request, or `create`.
+fn received(receiver: &Receiver) -> Vec<String> {
+    receiver.requests().iter().map(|request| body(request)["after"].as_str().unwrap_or("create").to_owned()).collect()
+}
+
+async fn set(test: &TestApp, changes: Value) -> Result<Value, AppError> {
+    endpoints::update(&test.app, "ci", request(changes)).await.map(view)
+}
+
+async fn delivery_of(test: &TestApp, sha: &str) -> Uuid {
+    let builds = test.builds(json!({})).await;
+    request(builds.iter().find(|build| build["commit"] == sha).unwrap()["delivery_id"].clone())
+}
+
+async fn redeliver(test: &TestApp, sha: &str, new_id: bool) -> Result<(), AppError> {
+    replay::redeliver(&test.app, delivery_of(test, sha).await, ReplayOptions { force: false, new_id }).await?;
+    test.drained().await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() {
+    let receiver = Receiver::accepting().await;
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+
+    let built = deliver_commit(&test, &checkout, "main", "1").await;
+    ci.report(APP, &built, "success", "ci/test").await;
+    deliver_commit(&test, &checkout, "main", "2").await;
+    let newest = deliver_commit(&test, &checkout, "main", "3").await;
+    assert_eq!(check.states_after(0).await, "finished expected expected");
+    assert_status(&test, &built, Success, "ci passed").await;
+    assert_status(&test, &newest, Pending, "left to the forge").await;
+    assert_eq!(test.count("SELECT count(*) FROM outbox_status WHERE status = 'skipped' AND attempts = 0").await, 3);
+
+    // A failure between the decision and its commit leaves no trace.
+    test.execute("ALTER TABLE outbox_deliveries ADD CONSTRAINT refuses CHECK (NOT replay)").await;
+    test.execute("UPDATE expected_builds SET counted_from = counted_from - interval '2 hours'").await;
+    assert!(check.try_once().await.is_err());
+    test.execute("ALTER TABLE outbox_deliveries DROP CONSTRAINT refuses").await;
+    assert_eq!(check.states_after(2).await, "finished expected expected");
+    let mut check = test.start_deadline_check().await;
+    test.drained().await;
+    ci.report(APP, &newest, "success", "ci/test").await;
+    assert_eq!(check.states_after(2).await, "finished finished finished");
+
+    let ignored = deliver_commit(&test, &checkout, "main", "4").await;
+    assert_eq!(check.states_after(2).await, "finished finished finished expected");
+    assert_eq!(check.states_after(2).await, "finished finished finished missing");
+    assert!(assert_reported(&test, "build_missing").await.to_string().contains("after the first deadline"));
+    assert_eq!(received(&receiver), [newest, ignored]);
+    let shown = view(endpoints::show(&test.app, "ci").await.unwrap());
+    assert_eq!(shown["builds"], json!({ "seen": 3, "rescued": 1, "missed": 1 }));
+}
+
+#[tokio::test]
+async fn a_retrying_rescue_does_not_alert_and_is_withdrawn_when_it_is_overtaken() {
+    let receiver = Receiver::with_responses([], MockResponse::with_header(503, "Retry-After", "300")).await;
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    let late = deliver_commit(&test, &checkout, "a", "1").await;
+    deliver_commit(&test, &checkout, "b", "2").await;
+    check.states_after(2).await;
+    test.until(IS_RETRYING).await;
+    assert_eq!(check.states_without_waiting(2).await, "expected expected");
+
+    // The rescue of `b` is not the first in its lane.
+    let newer = checkout.commit("file", "3").await;
+    test.push(&checkout, "HEAD:refs/heads/b").await;
+    check.states_without_waiting(0).await;
+    receiver.respond_to_all(MockResponse::status(200));
+    ci.report(APP, &late, "success", "ci/test").await;
+    check.states_without_waiting(0).await;
+    assert_eq!(check.states_after(2).await, "finished expected expected");
+    test.drained().await;
+    assert_eq!(received(&receiver), [late, newer]);
+}
+
+#[tokio::test]
+async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
+    let receiver = Receiver::accepting().await;
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "url": null })).await;
+    let older = deliver_commit(&test, &checkout, "main", "1").await;
+    let lost = deliver_commit(&test, &checkout, "main", "2").await;
+    assert_eq!(check.states_after(2).await, "missing missing");
+    assert_status(&test, &lost, Failure, "ci missing the CI reported no status").await;
+    assert!(redeliver(&test, &lost, false).await.unwrap_err().to_string().contains("has no URL"));
+    for invalid in [
+        json!({ "send": "if-missing" }),
+        json!({ "expect_status": "none" }),
+        json!({ "event_types": ["surehook.alert"] }),
+    ] {
+        assert!(set(&test, invalid.clone()).await.is_err(), "{invalid}");
+    }
+    test.execute("INSERT INTO outbox_workers (worker_id, node, version) VALUES (gen_random_uuid(), 'old', '0.5.0')")
+        .await;
+    let if_missing = json!({ "url": receiver.url("/"), "send": "if-missing" });
+    assert!(set(&test, if_missing.clone()).await.unwrap_err().to_string().contains("old runs a release"));
+    test.execute("DELETE FROM outbox_workers WHERE node = 'old'").await;
+
+    set(&test, if_missing).await.unwrap();
+    assert_eq!(check.states_after(2).await, "missing missing");
+    assert!(redeliver(&test, &older, false).await.unwrap_err().to_string().contains("newer commit"));
+    redeliver(&test, &lost, true).await.unwrap();
+    let withheld = deliver_commit(&test, &checkout, "topic", "3").await;
+    set(&test, json!({ "send": "always" })).await.unwrap();
+    check.states_after(2).await;
+    let sent = deliver_commit(&test, &checkout, "other", "4").await;
+    assert_eq!(received(&receiver), [lost, withheld, sent]);
+}
+
+#[tokio::test]
+async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
+    let filtered = || MockResponse::with_header(204, "Pipeline-Filtered", "true");
+    let receiver = Receiver::with_responses([filtered(), MockResponse::status(200)], filtered()).await;
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let options = json!({ "send": "if-missing", "format": "gitea", "event_types": ["push", "create"] });
+    let checkout = prepare(&test, APP, &receiver, options).await;
+    let tagged = checkout.commit("file", "1").await;
+    deliver(&test, &checkout, "HEAD:refs/tags/v1").await;
+    assert_eq!(check.states_after(2).await, "expected");
+    assert_eq!(check.states_after(2).await, "dismissed");
+    assert_eq!(received(&receiver), ["create", &tagged]);
+    assert_status(&test, &tagged, Success, "its own filters").await;
+
+    // The answer to the newer push says nothing about the older one, which is sent next.
+    set(&test, json!({ "event_types": ["push"] })).await.unwrap();
+    let older = deliver_commit(&test, &checkout, "main", "2").await;
+    let newer = deliver_commit(&test, &checkout, "main", "3").await;
+    check.states_after(2).await;
+    check.states_after(0).await;
+    assert_eq!(check.states_after(0).await, "dismissed dismissed dismissed");
+    assert_eq!(received(&receiver)[2..], [newer, older]);
+
+    set(&test, json!({ "send": "always" })).await.unwrap();
+    checkout.commit("file", "4").await;
+    deliver_commit(&test, &checkout, "main", "5").await;
+    test.execute(
+        r#"UPDATE outbox_events SET payload = convert_to(
+               replace(convert_from(payload, 'UTF8'), '"reconstructed":false', '"reconstructed":true'), 'UTF8')"#,
+    )
+    .await;
+    receiver.respond_to_all(MockResponse::status(204));
+    deliver_commit(&test, &checkout, "disabled", "6").await;
+    assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed missing missing");
+}
+
+#[tokio::test]
+async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
+    let receiver = Receiver::accepting().await;
+    let test = TestApp::new().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "format": "github", "event_types": ["push"] })).await;
+    let saved = set(&test, json!({ "expect_status": "success" })).await.unwrap();
+    assert!(saved["warnings"].to_string().contains("not its state"), "{saved}");
+    let sha = deliver_commit(&test, &checkout, "main", "1").await;
+    StatusClient::new(&test, json!({ "status": ["*"] })).await.report(APP, &sha, "success", "ci/test").await;
+    // A forge's status can be older than the poll that finds its push.
+    test.execute("UPDATE commit_statuses SET created_at = created_at - interval '1 minute'").await;
+    test.execute("UPDATE outbox_attempts SET response_body = 'unknown project'").await;
+    assert_eq!(check.states_after(2).await, "missing");
+    repositories::rename(&test.app, APP, "team/shop").await.unwrap();
+
+    let id = delivery_of(&test, &sha).await;
+    let explained = view(deliveries::explain(&test.app, id).await.unwrap());
+    assert_eq!(explained["build"]["state"], "missing");
+    let browser = Browser::sign_in(&test).await;
+    let status_for = async |rights: Value| {
+        let path = format!("/api/v1/commits/{sha}");
+        test.call(&test.token(rights).await, "GET", &path, None).await.json().to_string()
+    };
+    let page = browser.page(&format!("/-/deliveries/{id}")).await;
+    for text in [explained["explanation"].to_string(), page, status_for(json!({ "is_admin": true })).await] {
+        for part in ["HTTP 200", "unknown project", "contexts (ci/test)", "was named team/app"] {
+            assert!(text.contains(part), "{part}: {text}");
+        }
+    }
+    let for_reader = status_for(json!({ "read": ["*"] })).await;
+    assert!(for_reader.contains("HTTP 200") && !for_reader.contains("unknown project"), "{for_reader}");
+
+    assert!(browser.page("/-/builds").await.contains(&format!("{id}/redeliver")));
+    redeliver(&test, &sha, false).await.unwrap();
+    let requests = receiver.requests();
+    assert_eq!(body(&requests[1])["repository"]["full_name"], "team/shop");
+    assert!(!requests[1].text().contains(APP), "{}", requests[1].text());
+}
