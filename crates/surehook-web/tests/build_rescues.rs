@@ -193,14 +193,14 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     test.execute("UPDATE commit_statuses SET created_at = created_at - interval '1 minute'").await;
     test.execute("UPDATE outbox_attempts SET response_body = 'unknown project'").await;
     assert_eq!(check.states_after(2).await, "missing");
-    repositories::rename(&test.app, APP, "team/shop").await.unwrap();
+    repositories::lifecycle::rename(&test.app, APP, "team/shop").await.unwrap();
 
     let id = delivery_of(&test, &sha).await;
     let explained = view(deliveries::explain(&test.app, id).await.unwrap());
     assert_eq!(explained["build"]["state"], "missing");
     let browser = Browser::sign_in(&test).await;
     let status_for = async |rights: Value| {
-        let path = format!("/api/v1/commits/{sha}");
+        let path = format!("/api/v1/commits/{sha}/progress");
         test.call(&test.token(rights).await, "GET", &path, None).await.json().to_string()
     };
     let page = browser.page(&format!("/-/deliveries/{id}")).await;
