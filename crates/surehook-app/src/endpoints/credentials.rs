@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
-use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::endpoints::{StoredEndpoint, check_owner};
 use url::Url;
 
 use super::EndpointPatch;
@@ -48,6 +48,7 @@ impl EndpointPatch {
         let url = self.url.as_deref().and_then(|url| Url::parse(url).ok());
         json!({
             "settings": given.map(|(name, _)| name).collect::<Vec<_>>(),
+            "owner": self.owner.as_ref().filter(|owner| check_owner(owner).is_ok()),
             "host": url.as_ref().and_then(Url::host_str),
             "repository": self.repository.clone().or_else(|| self.repositories.as_ref().map(|names| names.join(", "))),
         })

@@ -11,9 +11,7 @@ use surehook_core::message;
 use surehook_core::model::build::ContextGlob;
 use surehook_core::model::filter::{Pattern, PushFilter};
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{
-    CertificateSummary, NewClientIdentity, SettingsChange, check_owner, endpoint_options,
-};
+use surehook_outbox::internal::endpoints::{CertificateSummary, NewClientIdentity, SettingsChange, endpoint_options};
 use utoipa::ToSchema;
 
 use crate::{App, AppError, time};
