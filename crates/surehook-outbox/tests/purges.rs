@@ -1,6 +1,7 @@
 //! Which payloads a purge erases, what it waits for, and how it continues.
 
 use surehook_outbox::Database;
+use surehook_outbox::internal::job_problems;
 use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
 use surehook_outbox::store::encryption::{IfUnreadable, Rekey};
 use surehook_outbox::store::jobs::JobState;
@@ -18,6 +19,10 @@ const KEPT_PAYLOADS: &str = "SELECT count(*) FROM outbox_events WHERE payload <>
 async fn start(outbox: &Outbox, endpoint_id: Uuid) -> Uuid {
     endpoints::remove(&outbox.database, &endpoint_id.to_string()).await.unwrap();
     purges::start(&outbox.database, endpoint_id).await.unwrap().job_id
+}
+
+async fn start_for_acme(outbox: &Outbox) -> Uuid {
+    purges::start_for_owner(&outbox.database, "acme").await.unwrap().job_id
 }
 
 /// Runs steps until the purge meets a condition.
@@ -133,8 +138,9 @@ async fn a_long_history_is_erased_in_steps_that_survive_a_cancellation_and_a_fai
                aggregate_id, webhook_name, 'native', '{}', 'data', 'max_attempts', 3, lane_id, seq, event_created_at, now(), now()
           FROM outbox_deliveries JOIN outbox_lanes USING (lane_id)";
     execute(&outbox, history).await;
-    let job_id = start(&outbox, endpoint_id).await;
+    execute(&outbox, "UPDATE endpoints SET state = 'removed'").await;
     execute(&outbox, "SELECT outbox_enqueue('Paid', 'acme/unsent', 'data') FROM generate_series(1, 2100)").await;
+    let job_id = start(&outbox, endpoint_id).await;
 
     assert_eq!(run_until(&outbox, job_id, |purge| purge.items_done > 0).await.items_done, 200);
     purges::cancel(&outbox.database, job_id).await.unwrap().unwrap();
@@ -173,6 +179,82 @@ async fn a_purge_waits_for_whatever_could_add_or_send_a_payload() {
     let _worker = outbox.worker();
     assert_eq!(finish(&outbox, job_id).await, [2, 0, 0]);
     assert!(receiver.requests().is_empty());
+}
+
+#[tokio::test]
+async fn a_purge_keeps_the_events_that_are_published_after_it_began() {
+    for is_of_owner in [false, true] {
+        let outbox = Outbox::new().await;
+        let receiver = Receiver::accepting().await;
+        let endpoint_id = outbox.endpoint("acme", &receiver.url("/"), &format!("{OF_ACME}, state = 'removed'")).await;
+        // The published events are still staged when the later ones join them.
+        let produce = "SELECT outbox_enqueue('Paid', 'acme/WHEN', '1'), outbox_publish('Paid', 'acme/WHEN', '2'),
+                              outbox_publish('Paid', 'acme/WHEN', '3', gen_random_uuid())";
+        execute(&outbox, &produce.replace("WHEN", "earlier")).await;
+        let job_id = if is_of_owner { start_for_acme(&outbox).await } else { start(&outbox, endpoint_id).await };
+        execute(&outbox, &produce.replace("WHEN", "later")).await;
+
+        let _worker = outbox.worker();
+        outbox.until("SELECT count(*) = 0 FROM outbox_staged_events").await;
+        assert_eq!(finish(&outbox, job_id).await, [3, 0, 0]);
+        assert_eq!(outbox.count(&format!("{KEPT_PAYLOADS} AND aggregate_id = 'acme/later'")).await, 3);
+    }
+}
+
+#[tokio::test]
+async fn the_last_purge_of_an_owners_endpoints_erases_its_events_and_a_wrong_scope_does_not() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    let url = receiver.url("/");
+    let stranger = outbox.endpoint("globex", &url, "owner = 'globex', aggregate_group = 'acme'").await;
+    let active = outbox.endpoint("active", &url, &format!("{OF_ACME}, event_types = '{{Paid}}'")).await;
+    execute(&outbox, "SELECT outbox_enqueue('Unselected', 'acme/1', 'data')").await;
+    assert_eq!(finish(&outbox, start(&outbox, stranger).await).await, [0, 1, 0]);
+
+    let disabled = outbox.endpoint("off", &url, &format!("{OF_ACME}, state = 'paused', disabled_at = now()")).await;
+    execute(&outbox, "SELECT outbox_enqueue('Paid', 'acme/1', 'data')").await;
+    assert_eq!(finish(&outbox, start(&outbox, active).await).await, [0, 0, 1]);
+    assert_eq!(finish(&outbox, start(&outbox, disabled).await).await, [2, 0, 0]);
+}
+
+#[tokio::test]
+async fn an_owner_without_endpoints_is_erased_and_an_awaited_event_follows() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("team", &receiver.url("/"), "event_types = '{Awaited}', state = 'paused'").await;
+    // A page ends among events of the same time. The last name is too long for an index entry.
+    let history = "
+        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, created_at)
+        SELECT gen_random_uuid(), 'Paid', n, 'acme/' || n, n, 'data', now() FROM generate_series(1, 250) AS n;
+        SELECT outbox_enqueue('Awaited', 'acme/1', 'awaited');
+        SELECT outbox_enqueue(type, 'acme/app', 'kept') FROM unnest('{RepositoryPushed,surehook.relay.gitea.issues}'::text[]) AS type;
+        SELECT outbox_enqueue('Paid', name, 'kept') FROM unnest('{acme,Acme/1,acme-2/1,globex/acme/1}'::text[]) AS name;
+        SELECT outbox_enqueue('Paid', 'acme/1', 'kept', aggregate_name => string_agg(md5(n::text), '') || '/1')
+          FROM generate_series(1, 300) AS n";
+    execute(&outbox, history).await;
+    let job_id = start_for_acme(&outbox).await;
+    until_waiting_for(&outbox, job_id, "endpoint team").await;
+    assert_eq!(outbox.count(KEPT_PAYLOADS).await, 8);
+    for (age, problems) in [("6 days", 0), ("8 days", 1)] {
+        execute(&outbox, &format!("UPDATE outbox_purges SET created_at = now() - interval '{age}'")).await;
+        assert_eq!(job_problems(&outbox.database.session().await.unwrap()).await.unwrap().len(), problems, "{age}");
+    }
+
+    execute(&outbox, "UPDATE outbox_purges SET created_at = now(); UPDATE endpoints SET state = 'active'").await;
+    let _worker = outbox.worker();
+    assert_eq!(finish(&outbox, job_id).await, [251, 0, 0]);
+    assert_eq!(receiver.requests()[0].text(), "awaited");
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_events WHERE payload = 'kept'").await, 7);
+}
+
+#[tokio::test]
+async fn removal_erases_the_path_of_a_slack_url_however_it_looks() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("chat", &receiver.url("/services/T1/B2/secret"), "format = 'slack'").await;
+    endpoints::remove(&outbox.database, "chat").await.unwrap();
+    let stored: String = outbox.sql.query_one("SELECT url FROM endpoints", &[]).await.unwrap().get(0);
+    assert_eq!(stored, receiver.url("/***"));
 }
 
 /// Releases up to 0.4.0 remove an endpoint with this statement, and change the key in the same way.

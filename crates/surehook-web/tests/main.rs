@@ -12,6 +12,7 @@ mod git_http;
 mod health;
 mod history;
 mod owned_endpoints;
+mod owner_erasure;
 mod owner_tokens;
 mod pages;
 mod problems;

@@ -174,6 +174,43 @@ async fn a_scope_that_can_match_other_customers_causes_a_warning() {
 }
 
 #[tokio::test]
+async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
+    let app = Application::new().await;
+    let added = succeeded(app.add("hook", json!({ "repository": null })).await);
+    assert_eq!((&added["repositories"], &added["warnings"]), (&json!(["acme/*"]), &json!([])));
+    succeeded(app.add("other", json!({ "owner": "globex", "repository": null })).await);
+    let cases: [(&[&str], &str, bool); 9] = [
+        (&["acme/*"], "globex/*", false),
+        (&["tenants/7/*"], "tenants/70/*", false),
+        (&["tenants/*/7/*"], "tenants/*/8/*", false),
+        (&["tenants/*", "!tenants/8/*"], "tenants/8/*", false),
+        (&["tenants/7*"], "tenants/70/*", true),
+        (&["tenants/{7,8}/*"], "tenants/[89]/*", true),
+        (&["acme/*", "news/*"], "news/*", true),
+        (&["*"], "globex/*", true),
+        (&["globex/*"], "globex/*", true),
+    ];
+    for (own, other, overlaps) in cases {
+        succeeded(app.set("other", json!({ "repository": other })).await);
+        for saved in [app.set("hook", json!({ "repositories": own })).await, app.set("other", json!({})).await] {
+            let warnings = succeeded(saved)["warnings"].to_string();
+            assert_eq!(warnings.contains("overlap"), overlaps, "{own:?} and {other}: {warnings}");
+        }
+    }
+    let report = json!(surehook_app::doctor::check(&app.test.app).await).to_string();
+    assert!(report.contains("endpoint hook of acme overlaps globex/* of globex"), "{report}");
+}
+
+/// openapi-typescript makes a property with a default required.
+#[tokio::test]
+async fn no_property_of_the_openapi_document_has_a_default() {
+    let test = test_app().await;
+    let document = test.call("", "GET", "/api/v1/openapi.json", None).await.json();
+    let schemas = document["components"]["schemas"].to_string();
+    assert!(!schemas.contains(r#""default":"#) && schemas.contains("Default: `false`."));
+}
+
+#[tokio::test]
 async fn options_are_taken_and_documented_under_the_names_of_their_flags() {
     let app = Application::new().await;
     let added = succeeded(app.add("hook", json!({ "max_transient_failures": 1500, "max_age": "2d" })).await);

@@ -3,4 +3,5 @@
 mod fixture;
 mod interruption;
 mod order;
+mod owners;
 mod selection;

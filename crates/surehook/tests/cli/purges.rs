@@ -21,3 +21,19 @@ async fn a_purge_says_what_it_erases_and_runs_without_a_worker() {
     let shown = world.text(&["job", "show", &first[..8]]);
     assert!(shown.contains("purge") && shown.contains("erased") && !shown.contains("rate limit"), "{shown}");
 }
+
+#[tokio::test]
+async fn a_customer_is_added_recovered_and_erased_with_one_command_each() {
+    let world = world().await;
+    let receiver = surehook_testkit::receiver::Receiver::accepting().await;
+    let added =
+        world.json(&["endpoint", "add", "hook", "--owner=acme", "--url", &receiver.url("/"), "--allow-private"]);
+    assert_eq!(added["aggregate_group"], "acme");
+    assert!(world.text(&["endpoint", "resume", "hook", "--catch-up"]).contains("Queued 0 dead letters"));
+
+    for incomplete in [&["--purge"][..], &["--owner=acme"], &["hook", "--owner=acme", "--purge"]] {
+        assert_eq!(world.fails(&[&["endpoint", "remove"], incomplete].concat()).0, 2, "{incomplete:?}");
+    }
+    assert!(world.text(&["endpoint", "remove", "--owner=acme", "--purge"]).contains("Removed 1 endpoint"));
+    assert!(world.text(&["job", "list", "--purges"]).contains("all of acme"));
+}
