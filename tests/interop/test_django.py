@@ -186,6 +186,7 @@ def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
     guide = "docs/guides/customers.md"
     _, set_up, register, show_log, enable, erase = blocks(guide, "sh")
     [publish], [documented_notice] = blocks(guide, "sql"), map(json.loads, blocks(guide, "json"))
+    assert [block.count('api "$') for block in (register, enable, erase)] == [1, 1, 1]
     customer_port = free_port()
 
     with recorder() as (notices_url, notices):
@@ -199,15 +200,15 @@ def test_the_calls_in_the_guide_run_unchanged(site: Site) -> None:
         assert documented_notice | {"message": notices[0].payload["message"]} == {
             field: notices[0].payload[field] for field in documented_notice
         }
-        sql(site.variables["DATABASE_URL"], publish.replace("17", "18"))
+        sql(site.variables["DATABASE_URL"], publish.replace(": 17", ": 18"))
         site.wait_for_fan_out()
 
         with recorder(customer_port) as (_, requests):
             assert site.shell(enable).split()[0] == "active"
             wait_for("both deliveries", lambda: site.shell(show_log).count('"status":"published"') == 2)
-        assert orders(requests) == [17, 18]
+        assert [request.payload["order"] for request in requests] == [17, 18]
 
-        purge = json.JSONDecoder().raw_decode(site.shell(erase))[0]
+        purge = json.loads(site.shell(erase))
         state = f'api "$admin" GET jobs/{purge["job_id"]} | jq -r .state'
         wait_for("the purge", lambda: site.shell(state) == "done")
         assert site.as_surehook("SELECT count(*), count(payload) FROM outbox_published_events") == "2|0"

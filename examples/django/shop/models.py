@@ -8,9 +8,6 @@ class Customer(AbstractBaseUser):
     email = models.EmailField(unique=True)
     # An owner token, which reads only this customer's endpoints and log.
     token = models.TextField(default="")
-    token_id = models.UUIDField(null=True)
-    # Set while an endpoint is being enabled, until its backfill has started.
-    backfill_since = models.DateTimeField(null=True)
 
     objects = BaseUserManager["Customer"]()
     USERNAME_FIELD = "email"

@@ -1,10 +1,8 @@
 """Manages a customer's endpoint, which has the name of its owner. Each function may be repeated after a failure."""
 
-from http import HTTPStatus
 from typing import Any
 
 from django.conf import settings
-from django.utils.dateparse import parse_datetime
 
 from . import api
 from .models import Customer
@@ -26,15 +24,13 @@ def deliveries(customer: Customer) -> list[dict[str, Any]]:
 def set_url(customer: Customer, url: str) -> str | None:
     """Creates or changes the endpoint. Returns the signing secret of a new one, which cannot be read later."""
     if not customer.token:
-        created = api.call_as_admin("POST", "tokens", {"owner": customer.owner})
-        customer.token, customer.token_id = created["token"], created["token_id"]
-        customer.save(update_fields=["token", "token_id"])
+        customer.token = api.call_as_admin("POST", "tokens", {"owner": customer.owner})["token"]
+        customer.save(update_fields=["token"])
     if endpoint(customer):
         api.call_as_admin("PATCH", f"endpoints/{customer.owner}", {"url": url})
         return None
     options = {
         "owner": customer.owner,
-        "repository": f"{customer.owner}/*",
         "url": url,
         "allow_private": settings.SUREHOOK_ALLOW_PRIVATE,
     }
@@ -45,26 +41,9 @@ def enable(customer: Customer) -> None:
     """Enables a disabled endpoint, and sends the events that it has missed. An operator's pause stays."""
     current = endpoint(customer)
     if current and current["disabled_at"]:
-        # Resuming clears disabled_at, and the backfill still needs it if its first request fails.
-        customer.backfill_since = customer.backfill_since or parse_datetime(current["disabled_at"])
-        customer.save(update_fields=["backfill_since"])
-        api.call_as_admin("POST", f"endpoints/{customer.owner}/resume", {})
-    if customer.backfill_since:
-        since = customer.backfill_since.isoformat()
-        api.call_as_admin("POST", f"endpoints/{customer.owner}/backfill", {"since": since})
-        api.call_as_admin("POST", "dead-letters/replay", {"filter": {"endpoint": customer.owner}})
-        customer.backfill_since = None
-        customer.save(update_fields=["backfill_since"])
+        api.call_as_admin("POST", f"endpoints/{customer.owner}/resume", {"catch_up": True})
 
 
 def erase(customer: Customer) -> None:
-    """Revokes the customer's token, and starts the job that erases the endpoint's data."""
-    if not customer.token:
-        return
-    try:
-        api.call_as_admin("DELETE", f"endpoints/{customer.owner}?purge=true")
-    except api.ApiError as error:
-        # The token exists without an endpoint if the customer's URL was rejected.
-        if (error.status, error.code) != (HTTPStatus.NOT_FOUND, "unknown_name"):
-            raise
-    api.call_as_admin("DELETE", f"tokens/{customer.token_id}")
+    """Revokes the customer's token, and starts the job that erases the endpoint, its log and all payloads."""
+    api.call_as_admin("DELETE", f"owners/{customer.owner}")

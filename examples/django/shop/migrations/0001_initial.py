@@ -17,8 +17,6 @@ class Migration(migrations.Migration):
                 ("last_login", models.DateTimeField(blank=True, null=True, verbose_name="last login")),
                 ("email", models.EmailField(max_length=254, unique=True)),
                 ("token", models.TextField(default="")),
-                ("token_id", models.UUIDField(null=True)),
-                ("backfill_since", models.DateTimeField(null=True)),
             ],
             options={
                 "abstract": False,

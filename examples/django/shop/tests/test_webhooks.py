@@ -1,6 +1,6 @@
 """Replaces the API, to test failures and states that are hard to cause."""
 
-from unittest.mock import call, patch
+from unittest.mock import patch
 
 from django.test import TestCase
 
@@ -16,18 +16,10 @@ class WebhookTests(TestCase):
         self.endpoint = self.enterContext(patch("shop.webhooks.endpoint"))
         self.admin = self.enterContext(patch("shop.api.call_as_admin"))
 
-    def test_a_failed_backfill_can_be_repeated_after_the_resume(self) -> None:
-        self.endpoint.side_effect = [{"disabled_at": DISABLED_AT}, {"disabled_at": None}, {"disabled_at": None}]
-        self.admin.side_effect = [{}, ApiError(503, "other", "The server is busy."), {}, {}]
-        with self.assertRaises(ApiError), self.assertLogs("django.request"):
-            self.client.post("/enable")
+    def test_a_disabled_endpoint_catches_up(self) -> None:
+        self.endpoint.return_value = {"state": "paused", "disabled_at": DISABLED_AT}
         self.client.post("/enable")
-        self.client.post("/enable")
-
-        backfill = call("POST", "endpoints/customer-42/backfill", {"since": DISABLED_AT})
-        resume = call("POST", "endpoints/customer-42/resume", {})
-        replay = call("POST", "dead-letters/replay", {"filter": {"endpoint": "customer-42"}})
-        self.assertEqual(self.admin.mock_calls, [resume, backfill, backfill, replay])
+        self.admin.assert_called_once_with("POST", "endpoints/customer-42/resume", {"catch_up": True})
 
     def test_a_customer_cannot_end_the_pause_of_an_operator(self) -> None:
         self.endpoint.return_value = {"state": "paused", "disabled_at": None}
