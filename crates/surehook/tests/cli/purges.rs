@@ -32,7 +32,8 @@ async fn a_customer_is_added_recovered_and_erased_with_one_command_each() {
     assert!(world.text(&["endpoint", "resume", "hook", "--catch-up"]).contains("Queued 0 dead letters"));
 
     for incomplete in [&["--purge"][..], &["--owner=acme"], &["hook", "--owner=acme", "--purge"]] {
-        assert_eq!(world.fails(&[&["endpoint", "remove"], incomplete].concat()).0, 2, "{incomplete:?}");
+        let output = world.run(&[&["endpoint", "remove"], incomplete].concat());
+        assert_eq!(output.status.code(), Some(2), "{incomplete:?}");
     }
     assert!(world.text(&["endpoint", "remove", "--owner=acme", "--purge"]).contains("Removed 1 endpoint"));
     assert!(world.text(&["job", "list", "--purges"]).contains("all of acme"));
