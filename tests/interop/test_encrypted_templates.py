@@ -68,7 +68,7 @@ def documented_endpoints(origin):
 
 def test_the_recipes_leave_no_credential_in_a_dump(installation, site):
     keyed, recipes = installation.keyed, list(documented_endpoints(site.origin))
-    assert len(recipes) >= 5
+    assert len(recipes) >= 4
     with installation.running(keyed, "serve"):
         site.create_repository(keyed)
         for number, options in enumerate(recipes):

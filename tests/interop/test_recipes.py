@@ -18,6 +18,8 @@ pytestmark = pytest.mark.recipes
 
 def lines(program):
     page = (Path(__file__).parents[2] / "docs/guides/ci-recipes.md").read_text(encoding="utf-8")
+    # test_recipes_gitea.py runs these.
+    page = re.sub(r"^## (Woodpecker|Actions and GitLab CI)\n.*?(?=^## )", "", page, flags=re.MULTILINE | re.DOTALL)
     script = "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)).replace("\\\n", "")
     return [line for line in script.splitlines() if line.startswith(f"{program} ")]
 
@@ -28,7 +30,9 @@ def test_every_recipe_delivers_a_push(surehook, tmp_path, monkeypatch):
     repository = Repository(surehook, "app")
     clone = Clone(tmp_path / "clone", repository.remote)
     with recorder() as (url, requests):
-        endpoints = []
+        surehook("repo", "set", "team/app", "--forge-id=42")
+        repository.add_endpoint(f"{url}app/", "gitea")
+        endpoints = ["app"]
         for _, *command in map(shlex.split, lines("surehook")):
             if "--url" in command:
                 endpoints.append(command[2])
@@ -38,13 +42,13 @@ def test_every_recipe_delivers_a_push(surehook, tmp_path, monkeypatch):
             surehook(*command)
         clone.commit("Initial commit", "README.md")
         push = clone.push("first push")
-        # Woodpecker also subscribes to the create event.
-        wait_for("the webhooks", lambda: len(requests) > len(endpoints))
+        wait_for("the webhooks", lambda: len(requests) >= len(endpoints))
 
     last = {request.path.split("/")[1]: request for request in requests}
     assert sorted(last) == sorted(endpoints)
-    assert last["woodpecker"].payload["repository"]["id"] == 42
-    assert last["woodpecker"].payload["repository"]["has_pull_requests"] is True
+    # Woodpecker copies these to its own record of the repository.
+    assert last["app"].payload["repository"]["id"] == 42
+    assert last["app"].payload["repository"]["has_pull_requests"] is True
     # Flux, Tekton and Argo CD use every byte of the file.
     expected = signature(Path("secret.txt").read_text(), last["flux"].body)
     assert last["flux"].headers["x-hub-signature-256"] == f"sha256={expected}"

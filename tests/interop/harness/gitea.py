@@ -63,11 +63,12 @@ class Gitea:
 
 
 @contextmanager
-def start(log: Path, port: int = 0, public_url: str = "") -> Iterator[Gitea]:
+def start(log: Path, port: int = 0, public_url: str = "", extra_settings: str = "") -> Iterator[Gitea]:
     with tempfile.TemporaryDirectory(prefix="surehook-gitea.", dir="/var/tmp") as home:
         port = port or free_port()
         settings = Path(home, "app.ini")
-        settings.write_text(SETTINGS.format(port=port, public_url=public_url or f"http://127.0.0.1:{port}"))
+        public_url = public_url or f"http://127.0.0.1:{port}"
+        settings.write_text(SETTINGS.format(port=port, public_url=public_url) + extra_settings)
         options: dict[str, Any] = {"cwd": home, "env": environment(HOME=home, GITEA_WORK_DIR=home)}
         if os.geteuid() == 0:
             # Gitea must run as an unprivileged user.
