@@ -114,7 +114,8 @@ def test_forges_guide_follows_an_organization(reader):
         for name in ("acme/app", "acme/old-site"):
             forge("create", name)
         (reader.clone.directory / "token.txt").write_text(forge.token)
-        reader.follow("forges.md", end=2, forge_url=forge.url)
+        (reader.clone.directory / "secret.txt").write_text("0123456789abcdef" * 4)
+        reader.follow("forges.md", forge_url=forge.url)
         shown = reader.surehook("forge", "show", "acme")
         assert (shown["status"], shown["repositories"], shown["excluded"]) == ("healthy", 1, 1)
         # A commit that precedes the first fetch, in the second of the listing, would count as history.

@@ -122,7 +122,7 @@ def test_the_table_offers_every_quick_start():
 
 
 @pytest.mark.organization
-def test_a_push_to_a_forge_is_built(trial, tmp_path):
+def test_a_missing_build_on_a_forge_is_found(trial: Trial, tmp_path: Path) -> None:
     with gitea.start(tmp_path / "gitea.log") as forge:
         forge.post("orgs", {"username": "acme"})
         forge.post("orgs/acme/repos", {"name": "app", "private": True, "default_branch": "main"})
@@ -131,9 +131,20 @@ def test_a_push_to_a_forge_is_built(trial, tmp_path):
         existing.commit("Initial commit", "README.md")
         existing.git("push", remote, "main")
         token = read_only_token(forge)
-        trial.replacements["https://git.example.com/acme/app.git"] = remote
-        trial.replacements["https://git.example.com"] = f"http://127.0.0.1:{forge.port}"
-        output = trial.follow("On a forge", before=f"echo {token} > token.txt\n", after=WAIT_FOR_BUILD)
+        url = f"http://127.0.0.1:{forge.port}"
+        existing.commit("Retry failed payments", "payments.c")
+        commit = existing.git("rev-parse", "HEAD")
+        # The team's ordinary work: a push, and the status of its CI. The reader has only the read-only token.
+        work = f"""
+git -C {existing.directory} push --quiet {remote} main
+curl -fsS -o /dev/null -H 'Authorization: token {forge.token}' -H 'Content-Type: application/json' \\
+  -d '{{"state": "success", "context": "ci/test"}}' {url}/api/v1/repos/acme/app/statuses/{commit}
+"""
+        trial.replacements["surehook repo fetch"] = f"{work}surehook repo fetch"
+        trial.replacements["https://git.example.com"] = url
+        trial.replacements["--expect-within 30s"] = "--expect-within 1s"
+        output = trial.follow("On a forge", before=f"echo {token} > token.txt\n")
+        assert existing.git("ls-remote", "--refs", remote).split() == [commit, "refs/heads/main"]
     # This Gitea has no TLS.
     assert [line for line in complaints(output) if "unencrypted" not in line] == []
 

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import tempfile
 import threading
 from collections import Counter
 from collections.abc import Iterator
@@ -55,9 +56,17 @@ class Buildbot:
         return int(max(request["claimed_at"] - request["submitted_at"] for request in claimed))
 
     @contextmanager
+    def master(self) -> Iterator["Buildbot"]:
+        log = self.directory / "twistd.log"
+        log.write_text("")
+        command = [installed("buildbot") / "bin/buildbot", "start", "--nodaemon", self.directory]
+        with server(command, self.port, self.directory / "log", env=self.environment):
+            wait_for("Buildbot to start", lambda: "BuildMaster is running" in log.read_text())
+            yield self
+
+    @contextmanager
     def workers(self) -> Iterator[subprocess.Popen[bytes]]:
-        directory = self.directory / "workers"
-        directory.mkdir()
+        directory = Path(tempfile.mkdtemp(prefix="workers.", dir=self.directory))
         command = [installed("buildbot") / "bin/twistd", "--nodaemon", "--python", RECEIVERS / "buildbot/workers.tac"]
         with server(command, None, directory / "log", env=self.environment, cwd=directory) as process:
             wait_for("the workers", lambda: all(worker["connected_to"] for worker in self.list("workers")), 0.5)
@@ -82,18 +91,18 @@ def start(directory: Path, forge: Gitea, settings: str, secret: str) -> Iterator
     (directory / "master.cfg").write_text((RECEIVERS / "buildbot/organization.cfg").read_text() + settings)
     (directory / "secret").write_text(secret)
     (directory / "duration").write_text("0")
-    with server([program, "start", "--nodaemon", directory], port, directory / "log", env=variables):
-        wait_for("Buildbot to start", lambda: "BuildMaster is running" in (directory / "twistd.log").read_text())
-        yield Buildbot(directory, port, variables)
+    with Buildbot(directory, port, variables).master() as running:
+        yield running
 
 
 @contextmanager
-def proxy(buildbot: Buildbot, refusals: dict[str, HTTPStatus]) -> Iterator[str]:
-    """Yields the URL of a proxy. It refuses the webhooks of each repository in `refusals` with that status."""
+def proxy(buildbot: Buildbot, refusals: dict[str, HTTPStatus], received: list[bytes]) -> Iterator[str]:
+    """Yields the URL of a proxy that records each body. It refuses each repository in `refusals` with that status."""
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
+            received.append(body)
             if status := refusals.get(json.loads(body)["repository"]["full_name"]):
                 self.respond(status, status.phrase.encode())
                 return

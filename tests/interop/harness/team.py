@@ -20,7 +20,8 @@ from .web import Request, call, recorder
 
 GUIDE = (Path(__file__).parents[3] / "docs/guides/gitea-buildbot.md").read_text(encoding="utf-8")
 # The shell blocks. One that is added to the guide fails here until a test runs it.
-SERVE, CREATE_SECRET, CONNECT, CREATE_TOKEN, PUSH_AND_WAIT, SKIP_WORK = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+BLOCKS = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
+SERVE, CREATE_SECRET, CONNECT, CREATE_TOKEN, PUSH_AND_WAIT, SEND_ALWAYS, SKIP_WORK = BLOCKS
 [BUILDBOT_SETTINGS] = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
 CI_ENDPOINTS = ["ci", "ci-pull-requests"]
 # The guide's deadlines and the default interval, shortened.
@@ -60,6 +61,7 @@ class Team:
 
     buildbot: buildbot.Buildbot
     workers: subprocess.Popen[bytes]
+    server: subprocess.Popen[bytes]
     messages: list[Request]
     hook_path: str
 
@@ -70,7 +72,10 @@ class Team:
         self.running = running
         self.surehook = Surehook([Path(os.environ["SUREHOOK_BINARY"]).absolute(), "--data", data], free_port())
         self.process = ExitStack()
+        self.buildbot_processes = running.enter_context(ExitStack())
         self.starts = 0
+        # The bodies that surehook has sent to the proxy in front of Buildbot.
+        self.sent: list[bytes] = []
         # The repositories whose webhooks the proxy in front of Buildbot refuses.
         self.refusals: dict[str, HTTPStatus] = {}
         self.addresses = {
@@ -135,7 +140,8 @@ class Team:
         log = self.directory / f"surehook-{self.starts}.log"
         port = self.surehook.port
         command = ["sh", "-c", f"exec {self.with_addresses(SERVE)}"]
-        self.process.enter_context(server(command, port, log, env=self.environment(SUREHOOK_DATA=str(self.data))))
+        variables = self.environment(SUREHOOK_DATA=str(self.data))
+        self.server = self.process.enter_context(server(command, port, log, env=variables))
         wait_for("surehook to start", lambda: f"http://127.0.0.1:{port}" in log.read_text())
 
     @contextmanager
@@ -150,10 +156,18 @@ class Team:
         self.run_as_operator(CREATE_SECRET)
         secret = (self.directory / "secret.txt").read_text()
         settings = self.with_addresses(settings).replace("CI_TOKEN", self.ci.create_token("ci", ["write:repository"]))
-        enter = self.running.enter_context
+        enter = self.buildbot_processes.enter_context
         self.buildbot = enter(buildbot.start(self.directory / "master", self.forge, settings, secret))
         self.workers = enter(self.buildbot.workers())
-        self.addresses["https://buildbot.example.com"] = enter(buildbot.proxy(self.buildbot, self.refusals))
+        proxy = buildbot.proxy(self.buildbot, self.refusals, self.sent)
+        self.addresses["https://buildbot.example.com"] = self.running.enter_context(proxy)
+
+    @contextmanager
+    def buildbot_stopped(self) -> Iterator[None]:
+        self.buildbot_processes.close()
+        yield
+        self.buildbot_processes.enter_context(self.buildbot.master())
+        self.workers = self.buildbot_processes.enter_context(self.buildbot.workers())
 
     def start_direct_buildbot(self, settings: str) -> buildbot.Buildbot:
         """Starts a Buildbot that gets Gitea's own webhook. It only queues its builds, and reports nothing."""
@@ -186,7 +200,7 @@ class Team:
 
 @contextmanager
 def start(
-    directory: Path, repositories: list[str], settings: str = BUILDBOT_SETTINGS
+    directory: Path, repositories: list[str], settings: str = BUILDBOT_SETTINGS, keeps_own_webhook: bool = False
 ) -> Iterator[tuple[Team, dict[str, Clone]]]:
     """The repositories have one commit each, which was pushed before surehook and Buildbot were set up."""
     with (
@@ -205,4 +219,9 @@ def start(
             team.serve()
             team.start_buildbot(settings)
             team.connect()
+            if keeps_own_webhook:
+                secret = (directory / "secret.txt").read_text()
+                team.add_webhook(f"{team.buildbot.url}/change_hook/gitea", secret, ["push", "pull_request"])
+            else:
+                team.run_as_operator(SEND_ALWAYS)
             yield team, clones
