@@ -81,7 +81,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "20270103_erasure",
     "20270103_application_tests",
     "m0119_send_mode",
-    "m0121_not_found",
+    "m0121_worker",
     "m0122_owner_events",
 ];
 
