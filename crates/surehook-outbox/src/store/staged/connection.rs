@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client, Row, Statement};
 use tokio_util::sync::CancellationToken;
 
-use super::FAN_OUT;
+use super::{FAN_OUT, FAN_OUT_SINGLE};
 use crate::crash::{self, point};
 use crate::store::session::Params;
 use crate::store::{Database, DatabaseError, guarantees, plans};
@@ -21,7 +21,8 @@ const TRY_LOCK: &str = "SELECT CASE WHEN current_setting('max_prepared_transacti
                                     ELSE pg_try_advisory_lock(1936223001, 'outbox_staged_events'::regclass::integer) END";
 const UNLOCK: &str = "SELECT pg_advisory_unlock(1936223001, 'outbox_staged_events'::regclass::integer)";
 
-/// Runs the steps of a batch without events, so that PostgreSQL compiles and plans them before the first event.
+/// Runs the steps of a batch and rolls them back, so that PostgreSQL plans them and opens the current partitions
+/// before the first event.
 const WARM_UP: &str = "
     BEGIN;
     SET LOCAL lock_timeout = '100ms';
@@ -29,8 +30,13 @@ const WARM_UP: &str = "
     SELECT outbox_match_events('{}', '{}', '{}', '{}', '{}', NULL, NULL, NULL, NULL);
     SELECT outbox_make_lanes('{}', '{}', '{}');
     SELECT outbox_extend_lanes('{}', '{}', '{}', '{}', NULL, NULL, NULL);
-    SELECT outbox_insert_events('{}', '{}', '{}', '{}', '{}', '{}', NULL, NULL, now());
-    SELECT outbox_insert_deliveries('{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', '{}', now())";
+    SELECT outbox_limit_batch(1), outbox_fit_staged('{}');
+    SELECT outbox_insert_events(ARRAY[gen_random_uuid()], '{warm-up}', '{warm-up}', '{}', '{}', '{0}', NULL, NULL, now());
+    SELECT outbox_insert_deliveries(ARRAY[gen_random_uuid()], '{warm-up}', '{}', '{1}', '{warm-up}', ARRAY[gen_random_uuid()],
+                                    '{1}', '{1}', '{0}', '{0}', now());
+    INSERT INTO outbox_staged_events (staged_id, event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
+    OVERRIDING SYSTEM VALUE VALUES (-pg_backend_pid(), gen_random_uuid(), 'warm-up', 'warm-up', '', '', '');
+    SELECT outbox_fan_out_single(-pg_backend_pid(), NULL, '{}', '{}', '{}')";
 
 /// A connection's part in the wake-up protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +53,7 @@ pub(crate) enum Role {
 pub(crate) struct Connection {
     client: Client,
     fan_out: Statement,
+    fan_out_single: Statement,
     try_lock: Statement,
     role: Role,
     notified: Arc<Notify>,
@@ -79,6 +86,7 @@ impl Connection {
         client.batch_execute("ROLLBACK").await?;
         Ok(Self {
             fan_out: client.prepare(FAN_OUT).await?,
+            fan_out_single: client.prepare(FAN_OUT_SINGLE).await?,
             try_lock: client.prepare(TRY_LOCK).await?,
             client,
             role: Role::Standby,
@@ -143,12 +151,20 @@ impl Connection {
     }
 
     pub(super) async fn fan_out(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+        self.run_batch(&self.fan_out, params).await
+    }
+
+    pub(super) async fn fan_out_single(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+        self.run_batch(&self.fan_out_single, params).await
+    }
+
+    async fn run_batch(&self, statement: &Statement, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
         if !crash::is_watched() {
-            return Ok(self.client.query(&self.fan_out, params).await?);
+            return Ok(self.client.query(statement, params).await?);
         }
         // Tests stop the process between the statement and its commit. After an error, COMMIT rolls back.
         self.client.batch_execute("BEGIN").await?;
-        let rows = self.client.query(&self.fan_out, params).await;
+        let rows = self.client.query(statement, params).await;
         if rows.iter().flatten().any(|row| row.get::<_, i32>("events") > 0) {
             point("fan_out.written");
         }

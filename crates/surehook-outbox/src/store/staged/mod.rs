@@ -29,6 +29,16 @@ const FAN_OUT: &str = "
       FROM outbox_fan_out_staged(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
                                  $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
 
+/// Returns the same columns, or no row if the staged events need [`FAN_OUT`].
+const FAN_OUT_SINGLE: &str = "
+    SELECT 'done' AS outcome, 1 AS events, last_id, false AS has_unclaimed, false AS needs_router,
+           lane_id, endpoint_id, epoch, last_seq - 1 AS done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
+           pg_postmaster_start_time() AS server
+      FROM outbox_fan_out_single(CASE WHEN pg_postmaster_start_time() = $6::timestamptz THEN $1::bigint ELSE 0 END,
+                                 $2, $3, $4, $5)
+     WHERE last_id IS NOT NULL";
+
 /// Events per batch. The SQL function also limits bytes and deliveries.
 pub(crate) const BATCH_EVENTS_MAX: i32 = 2_000;
 /// Ordering keys per batch of a backlog, as in `outbox_share_batch`.
@@ -53,8 +63,8 @@ impl Via<'_> {
 /// Which staged events a batch may take, by ordering key.
 #[derive(Clone, Copy)]
 pub(crate) enum Selection<'a> {
-    /// The keys are sorted.
-    Except { keys: &'a [String], floor: &'a Floor },
+    /// The keys are sorted. With `expects_single`, the cheaper statement for one event and endpoint is tried first.
+    Except { keys: &'a [String], floor: &'a Floor, expects_single: bool },
     /// The keys share the batch equally. Events after `until_id` are left.
     Only { keys: &'a [String], until_id: i64, events_max: i32 },
 }
@@ -121,9 +131,21 @@ pub(crate) async fn fan_out(
         Selection::Only { keys, until_id, events_max } => (Some(keys), None, until_id, events_max),
     };
     let (from_id, server) = match selection {
-        Selection::Except { keys, floor } => (floor.id(keys), floor.server()),
+        Selection::Except { keys, floor, .. } => (floor.id(keys), floor.server()),
         Selection::Only { .. } => (0, None),
     };
+    let endpoints = column(offer.targets, |(target, _)| target.endpoint_id);
+    let versions = column(offer.targets, |(_, version)| *version);
+    let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1)));
+    if let (Via::Dedicated(connection), Selection::Except { keys: [], expects_single: true, .. }) = (via, selection)
+        && offer.lanes_max > 0
+    {
+        let rows =
+            connection.fan_out_single(&[&from_id, &offer.worker, &endpoints, &versions, &leases_ms, &server]).await?;
+        if !rows.is_empty() {
+            return read_batch(&rows, offer);
+        }
+    }
     let params: Params<'_> = &[
         &from_id,
         &until_id,
@@ -134,15 +156,19 @@ pub(crate) async fn fan_out(
         &milliseconds(lock_timeout).max(1),
         &offer.worker,
         &i32::try_from(offer.lanes_max).unwrap_or(i32::MAX),
-        &column(offer.targets, |(target, _)| target.endpoint_id),
-        &column(offer.targets, |(_, version)| *version),
-        &column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1))),
+        &endpoints,
+        &versions,
+        &leases_ms,
         &server,
     ];
     let rows = match via {
         Via::Dedicated(connection) => connection.fan_out(params).await?,
         Via::Pool(session) => session.query(FAN_OUT, params).await?,
     };
+    read_batch(&rows, offer)
+}
+
+fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
     let first =
         rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_staged returned no row".into()))?;
     Ok(Batch {

@@ -47,6 +47,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
         last_event_at: now,
         waited: Duration::MAX,
         busy_batches: 0,
+        claimed_each_event: true,
     };
     // A soft stop lets the current batch finish, because it may claim lanes.
     tokio::select! {
@@ -70,6 +71,8 @@ struct FanOut<'a> {
     /// The length of the last wait.
     waited: Duration,
     busy_batches: u32,
+    /// Whether each event of the last batch had one lane, which the batch claimed.
+    claimed_each_event: bool,
 }
 
 impl FanOut<'_> {
@@ -161,7 +164,7 @@ impl FanOut<'_> {
         Ok(pause)
     }
 
-    async fn batch(&self) -> Result<Batch, DatabaseError> {
+    async fn batch(&mut self) -> Result<Batch, DatabaseError> {
         let shared = self.shared;
         let session;
         let via = if let Some(connection) = &self.connection {
@@ -175,7 +178,8 @@ impl FanOut<'_> {
         let offer = open.as_ref().map(Open::offer).unwrap_or_default();
         let _claiming = shared.orphans.claiming.lock().await;
         let claimed_at = Instant::now();
-        let selection = Selection::Except { keys: &skipped, floor: &self.floor };
+        let expects_single = self.claimed_each_event && self.role() == Role::Listening;
+        let selection = Selection::Except { keys: &skipped, floor: &self.floor, expects_single };
         let result = staged::fan_out(via, selection, LOCK_TIMEOUT, offer).await;
         if result.is_err() && open.is_some() {
             shared.orphans.scan_all();
@@ -183,6 +187,7 @@ impl FanOut<'_> {
         let mut batch = result?;
         if batch.events > 0 {
             point("fan_out.committed");
+            self.claimed_each_event = !batch.has_unclaimed && i32::try_from(batch.claimed.len()) == Ok(batch.events);
         }
         if let Some(open) = open {
             open.hold(std::mem::take(&mut batch.claimed), claimed_at).committed();
