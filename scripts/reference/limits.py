@@ -300,6 +300,9 @@ def memory() -> Rows:
     medium = constant(f"{ADMISSION}:MEDIUM_SLOTS") * constant(f"{ADMISSION}:MEDIUM_BYTES_MAX")
     bodies = f"{size(f'{MEMORY}:SMALL_DELIVERIES')}, for bodies up to {size(f'{MEMORY}:SMALL_DELIVERY_BYTES_MAX')}"
     response = seconds("web/large_bodies.rs:SEND_TIME_GUARANTEED")
+    connections = f"{PROCESS_MIB * 1024**2 // constant(f'{MEMORY}:BYTES_PER_CONNECTION')} with {PROCESS_MIB} MiB"
+    small_response = size("outbox/http/traffic.rs:SMALL_RESPONSE_BYTES_MAX")
+    large_heads = f"{constant('outbox/http/pool.rs:LARGE_HEADS_MAX')} over {small_response}"
     refused = f"Others wait, and get 503 after {seconds(f'{MEMORY}:WAIT_MAX')}"
     return [
         ("Memory for inbound hooks", size(f"{MEMORY}:HOOKS"), refused),
@@ -310,4 +313,8 @@ def memory() -> Rows:
         ("Memory for larger deliveries", size(f"{MEMORY}:LARGE_DELIVERIES"), "Others wait"),
         ("Memory for backfills", size(f"{MEMORY}:ROUTING"), "Others wait"),
         ("Large endpoint settings", share(f"{MEMORY}:SETTINGS_FRACTION"), "The endpoints take turns"),
+        ("Unrecorded results", size("outbox/worker/unrecorded.rs:BYTES_MAX"), "Sending pauses"),
+        ("Active lanes", f"{connections}, and as many in reserve", "Others wait"),
+        ("Idle connections to receivers", connections, "The one idle longest is closed"),
+        ("Concurrent large response heads", large_heads, "Only the status is used"),
     ]

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from harness.crowd import CrowdReceiver, listening
 from harness.largest import Site
-from harness.limits import LIMITS
+from harness.limits import LIMITS, covers
 from harness.processes import wait_for
 
 pytestmark = pytest.mark.capacity
@@ -77,7 +77,8 @@ def assert_each_arrives_once(site: Site, healthy: Sequence[CrowdReceiver], event
     site.assert_alive("the push")
 
 
-def test_thousands_of_receivers_get_a_backlog(site: Site) -> None:
+@covers("Active lanes")
+def test_thousands_of_receivers_get_a_backlog(site: Site, limit: int) -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(site.certificate, site.certificate.with_suffix(".key"))
     receivers = [
@@ -89,6 +90,8 @@ def test_thousands_of_receivers_get_a_backlog(site: Site) -> None:
         healthy = [receiver for receiver in receivers if receiver.response not in HANGING]
         assert_each_arrives_once(site, healthy, events_each=20)
         print(f"at most {crowd.connections_max} connections")
+        # The receivers notice a closed connection late, so they can count one beside its replacement.
+        assert crowd.connections_max <= 2 * (2 * limit + LIMITS["Idle connections to receivers"])
 
 
 def test_one_fast_receiver_responds_to_a_backlog_with_pages(site: Site) -> None:

@@ -25,6 +25,18 @@ UNIT_TESTS = {
         "surehook-capture/src/capture/evidence/tests.rs",
         "many_refs_that_no_push_created_are_held",
     ),
+    "Unrecorded results": (
+        "surehook-outbox/src/worker/unrecorded.rs",
+        "lanes_with_unrecorded_results_leave_room_for_others",
+    ),
+    "Idle connections to receivers": (
+        "surehook-outbox/src/http/idle.rs",
+        "idle_connections_of_all_origins_have_one_limit",
+    ),
+    "Concurrent large response heads": (
+        "surehook-outbox/src/http/traffic.rs",
+        "a_large_response_without_a_permit_keeps_only_its_status",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),
