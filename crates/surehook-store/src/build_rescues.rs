@@ -1,5 +1,6 @@
 //! Reads and records the rescues of builds whose webhooks were withheld, and counts an endpoint's builds.
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::build::rescue::Successor;
 use surehook_outbox::internal::read_row;
@@ -40,6 +41,10 @@ pub struct RescueFacts {
     pub is_unreadable: bool,
     /// A build of its commit was rescued for another ref, which explains the commit's statuses.
     pub is_commit_rescued: bool,
+    /// When the mirror last matched its upstream. `None` unless the repository is followed.
+    pub fetched_at: Option<Timestamp>,
+    /// No poll of it is requested or being retried.
+    pub can_request_poll: bool,
 }
 
 pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts, DatabaseError> {
@@ -54,15 +59,17 @@ pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts,
 
 pub async fn facts(database: &Database, build: &ExpectedBuild) -> Result<RescueFacts, DatabaseError> {
     let sql = "
-        SELECT forge_problem IS NOT NULL AS is_unreadable,
+        SELECT forge_problem IS NOT NULL AS is_unreadable, m.last_success_at AS fetched_at,
+               coalesce(m.signals = 0 AND m.failures = 0, false) AS can_request_poll,
                EXISTS (SELECT FROM expected_builds AS o
                         WHERE o.repository_id = b.repository_id AND o.endpoint_id = b.endpoint_id
                           AND o.started_at IS NOT NULL AND greatest(o.started_at, o.delivered_at) >= b.pushed_at
                           AND o.commit_sha = b.commit_sha AND o.rescued_at IS NOT NULL) AS is_commit_rescued
-          FROM expected_builds AS b WHERE event_id = $1 AND endpoint_id = $2";
+          FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
+         WHERE event_id = $1 AND endpoint_id = $2";
     let row = database.session().await?.query_opt(sql, &[&build.push.event_id, &build.endpoint_id]).await?;
     let Some(row) = row else { return Ok(RescueFacts::default()) };
-    Ok(read_row!(row => RescueFacts { is_unreadable, is_commit_rescued }))
+    Ok(read_row!(row => RescueFacts { is_unreadable, is_commit_rescued, fetched_at, can_request_poll }))
 }
 
 /// The events that have updated the build's ref since, newest first. One has `None` if the endpoint expects no build of

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::internal::admission;
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::operate::{self, Blocker, DeliveryStatus, LaneStatus};
+use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -148,8 +148,8 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
     if let Some((line, build)) = line.zip(build.as_ref()) {
         diagnosis.summary += &format!(" {}", build.summary);
         diagnosis.notes.extend(line.notes);
-        if build.state == ProgressState::Missing && !facts.delivery.webhook_url.is_empty() {
-            diagnosis.notes.push(format!("After you have corrected the cause, run: surehook delivery redeliver {id}"));
+        if build.state == ProgressState::Missing {
+            diagnosis.notes.push(step_for_missing_build(&facts.delivery));
         }
     }
     Ok(DeliveryExplanation {
@@ -171,4 +171,14 @@ pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppErro
         build,
         diagnosis,
     })
+}
+
+fn step_for_missing_build(delivery: &Delivery) -> String {
+    let Delivery { delivery_id, endpoint_name, event_id, .. } = delivery;
+    if delivery.webhook_url.is_empty() {
+        let dismiss = format!("surehook build dismiss --endpoint {endpoint_name} --event {event_id}");
+        format!("Start the build in the CI server, or run: {dismiss}")
+    } else {
+        format!("After you have corrected the cause, run: surehook delivery redeliver {delivery_id}")
+    }
 }

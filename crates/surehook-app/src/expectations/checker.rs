@@ -234,7 +234,9 @@ impl Checker {
             }
             if queues.is_some() && build.expectation.becomes_missing(next) {
                 let rescues = Rescues { database: &self.database, check };
-                if Box::pin(rescues.attempt(build, deadline, coverage)).await? != RescueDecision::Miss {
+                if Box::pin(rescues.attempt(build, deadline, coverage, next.due_at(limits))).await?
+                    != RescueDecision::Miss
+                {
                     next = build.expectation;
                 }
             }

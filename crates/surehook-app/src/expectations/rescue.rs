@@ -10,6 +10,7 @@ use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::BuildCheck;
 use surehook_store::build_rescues;
 use surehook_store::expected_builds::ExpectedBuild;
+use surehook_store::remotes::polls;
 
 use super::redelivery::use_current_name;
 
@@ -26,6 +27,7 @@ impl Rescues<'_> {
         build: &ExpectedBuild,
         deadline: &BuildDeadline,
         coverage: Coverage<'_>,
+        due_at: Option<Timestamp>,
     ) -> Result<RescueDecision, DatabaseError> {
         // With `always`, the webhook was withheld before the option changed.
         let may_send = deadline.send != SendMode::Never && !build.is_sent;
@@ -35,11 +37,16 @@ impl Rescues<'_> {
         }
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
         let facts = build_rescues::facts(self.database, build).await?;
+        let awaits_poll = facts.fetched_at.is_some() && facts.fetched_at < due_at;
+        if awaits_poll && facts.can_request_poll {
+            polls::request(&self.database.session().await?, build.push.repository_id).await?;
+        }
         let is_tag = build.push.ref_name.starts_with("refs/tags/");
         let overdue = OverdueBuild {
             webhooks: state_of(&webhooks, self.check.checked_at),
             successor: successor(self.database, build, self.check.checked_at).await?,
             is_unreadable: facts.is_unreadable,
+            awaits_poll,
             may_be_released: is_tag && coverage.assumed_for.is_some() && !facts.is_commit_rescued,
             age: self.check.alive_at.duration_since(build.delivered_at),
             within_s: deadline.within_s,

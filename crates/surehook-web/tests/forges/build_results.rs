@@ -338,3 +338,24 @@ async fn a_token_that_is_replaced_within_a_minute_opens_no_alert() {
     site.test.sync_forge("acme", json!({})).await.unwrap_err();
     assert_reported(&site.test, "forge_rejected").await;
 }
+
+#[tokio::test]
+async fn a_rescue_waits_for_a_poll_that_could_find_a_newer_push() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({ "send": "if-missing" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    push(&site, "main").await;
+    let unfetched = site.mock.commit(APP, "main");
+    test.execute("UPDATE remotes SET last_success_at = now() - interval '2 hours', signals = 0").await;
+    assert_eq!(check.states_after(2).await, "expected");
+    assert_eq!(test.count("SELECT signals FROM remotes").await, 1);
+
+    deliver(&site).await;
+    assert_eq!(check.states_after(2).await, "expected expected");
+    test.drained().await;
+    let requests = receiver.requests();
+    assert_eq!(requests.len(), 1);
+    assert!(requests[0].text().contains(&unfetched));
+}

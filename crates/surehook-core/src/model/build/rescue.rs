@@ -48,6 +48,8 @@ pub struct OverdueBuild {
     pub successor: Successor,
     /// The last read of its statuses failed.
     pub is_unreadable: bool,
+    /// Its repository has not been fetched since the deadline, so a newer push may be unknown.
+    pub awaits_poll: bool,
     /// It is a tag, and a build of its commit is only assumed to be another ref's. A rescue could release it twice.
     pub may_be_released: bool,
     /// The time since its webhooks were withheld.
@@ -70,7 +72,7 @@ impl OverdueBuild {
         if self.webhooks == WebhookState::Unsettled {
             return RescueDecision::Wait;
         }
-        if self.successor == Successor::Awaited || self.is_unreadable {
+        if self.successor == Successor::Awaited || self.is_unreadable || self.awaits_poll {
             // Otherwise a ref that gets a push within every deadline would never alert.
             let wait_max = QUEUE_WAIT_MAX + SignedDuration::from_secs(WAITED_DEADLINES_MAX * i64::from(self.within_s));
             return if self.age < wait_max { RescueDecision::Wait } else { RescueDecision::Miss };
@@ -94,6 +96,7 @@ mod tests {
             webhooks: WebhookState::Withheld,
             successor: Successor::None,
             is_unreadable: false,
+            awaits_poll: false,
             may_be_released: false,
             age: SignedDuration::from_mins(5),
             within_s: 300,
