@@ -27,16 +27,14 @@ pub(super) async fn run(client: Client<'_>, name: &str, out: Out) -> Result<(), 
 pub(super) async fn erase_owner(client: Client<'_>, owner: &str, out: Out) -> Result<(), CliError> {
     let erased = client.erase_owner(owner).await?;
     erased.warnings.iter().map(String::as_str).for_each(warn);
-    if erased.purge.workers == 0 {
-        warn("No worker is running. The purge waits until one starts.");
-    }
+    let condition = if erased.purge.workers == 0 { " once a worker runs" } else { "" };
     let endpoints = count(erased.endpoints, "endpoint", "endpoints");
     let tokens = count(erased.tokens, "token", "tokens");
     let job_id = erased.purge.job.job_id;
     out.one(&erased, || {
         format!(
             "Removed {endpoints} and revoked {tokens} of {owner}.\n\
-             A job erases the log and the payloads. Check it with: surehook job show {job_id}"
+             A job erases the log and the payloads{condition}. Check it with: surehook job show {job_id}"
         )
     })
 }
