@@ -40,7 +40,9 @@ impl<'a> Explanations<'a> {
     }
 
     pub(super) fn explain(&self, failing: &FailingMember<'_>) -> bool {
-        let (effect, subject, id) = (failing.kind, failing.subject, failing.member.id.as_str());
+        let effect = failing.kind;
+        let subject = failing.subject;
+        let id = failing.member.id.as_str();
         let mut causes = effect.explained_by().iter().copied().filter(|cause| !are_stages(*cause, effect));
         causes.any(|cause| {
             let is_cause =

@@ -20,7 +20,8 @@ pub(super) struct FailingMember<'a> {
 pub(super) fn list(facts: Facts<'_>) -> Vec<FailingMember<'_>> {
     let mut failing = Vec::new();
     for open in facts.problems.iter().filter(|open| open.problem.kind.severity().is_some()) {
-        let (kind, subject) = (open.problem.kind, open.problem.subject.as_str());
+        let kind = open.problem.kind;
+        let subject = open.problem.subject.as_str();
         let scope = facts.scopes.scope(kind, subject);
         let is_muted = facts.mute.iter().any(|muted| muted == kind.name());
         for member in open.problem.completed_members() {

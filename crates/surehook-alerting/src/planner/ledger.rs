@@ -67,25 +67,24 @@ impl Ledger {
         self.pages.push(page);
     }
 
-    /// The members that no open page reports, or that have become much worse than their page says.
+    /// The members that no open page reports, and all members of a page on which one has become much worse.
     pub(super) fn unreported<'a, 'b>(&self, failing: &'a [FailingMember<'b>]) -> Vec<&'a FailingMember<'b>> {
-        let pages = Vec::from_iter(failing.iter().map(|member| self.page_of(member)));
-        // The stages of a failure can count the same deliveries, so each kind has its own total.
-        let mut totals: HashMap<(Option<usize>, Kind), u64> = HashMap::new();
-        for (failing, page) in failing.iter().zip(&pages) {
-            *totals.entry((*page, failing.kind)).or_default() += failing.member.failures;
+        let mut outdated: HashSet<(usize, Kind)> = HashSet::new();
+        for failing in failing {
+            let entry =
+                self.entry_of(failing).filter(|(_, named)| is_much_worse(failing.member.failures, named.failures));
+            outdated.extend(entry.map(|(page, _)| (page, failing.kind)));
         }
-        let unreported = failing.iter().zip(pages).filter(|(member, page)| match page {
-            Some(position) => is_much_worse(totals[&(*page, member.kind)], self.pages[*position].failures()),
-            None => !self.has_similar(member),
-        });
-        unreported.map(|(member, _)| member).collect()
+        Vec::from_iter(failing.iter().filter(|failing| match self.entry_of(failing) {
+            Some((page, _)) => outdated.contains(&(page, failing.kind)),
+            None => !self.has_similar(failing),
+        }))
     }
 
-    /// The position of the open page that reports this failure. Of several, it is the one that counted the most.
-    pub(super) fn page_of(&self, failing: &FailingMember<'_>) -> Option<usize> {
+    /// The entry that reports this failure, with the position of its open page. Of several, it has the highest count.
+    pub(super) fn entry_of(&self, failing: &FailingMember<'_>) -> Option<(usize, &NamedMember)> {
         let reporting = self.with_same_failure(failing).filter(|(_, named)| failing.is(named));
-        reporting.map(|((page, _), _)| page).max_by_key(|page| self.pages[*page].failures())
+        reporting.map(|((page, _), named)| (page, named)).max_by_key(|(page, named)| (named.failures, *page))
     }
 
     /// Whether a recent page reports the member at another endpoint of the host, or for a more important ref. One repair

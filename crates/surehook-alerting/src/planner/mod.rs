@@ -1,7 +1,7 @@
 //! Decides which pages open and resolve, for the outbox and for the watchdog. Pure.
 //!
 //! 1. A failing member gets a page, unless the message of an open page has named it, or another problem explains it.
-//! 2. It gets another if it fails again after a success, or if the failures that its page counted have grown tenfold.
+//! 2. It gets another if it fails again after a success, or if its failures have grown tenfold since that page.
 //! 3. Members with one kind, cause and scope share a page. While that is open, further pages for them are spaced.
 //! 4. A page resolves when all that its message named has recovered. A member that flaps must first stay quiet.
 
@@ -84,7 +84,7 @@ fn open_pages(ledger: &Ledger, due: &[&FailingMember<'_>], facts: Facts<'_>) -> 
     let mut opened = Ledger::new(facts.now);
     for mut group in groups(due) {
         // A page that has just opened for another stage of the failure may have named them.
-        group.retain(|failing| opened.page_of(failing).is_none() && !opened.has_similar(failing));
+        group.retain(|failing| opened.entry_of(failing).is_none() && !opened.has_similar(failing));
         let Some(lead) = text::lead(&group) else { continue };
         let certain = group.iter().filter(|failing| !failing.member.is_tentative);
         let failed_at = certain.map(|failing| failing.failed_at()).fold(facts.now, Timestamp::min);

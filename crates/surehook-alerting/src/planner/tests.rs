@@ -350,9 +350,9 @@ fn a_member_that_keeps_failing_between_successes_is_sent_three_times() {
 fn ten_times_the_failures_of_any_kind_are_sent_again() {
     for kind in alerting_kinds() {
         let mut store = Store::default();
-        for (minute, (failures, pages)) in (0..).zip([(1, 1), (18, 0), (19, 1), (198, 0), (199, 1), (199, 0)]) {
+        for (minute, (failures, pages)) in (0..).zip([(1, 1), (9, 0), (10, 1), (99, 0), (100, 1), (100, 0)]) {
             let api = Member { failures, ..member("api", TOO_LARGE, 0) };
-            let web = Member { failures: 1, ..member("web", TOO_LARGE, 0) };
+            let web = Member { failures: 50, ..member("web", TOO_LARGE, 0) };
             assert_eq!(store.check(&[open(kind, "ci", &[api, web])], minute * 60).len(), pages, "{kind:?} {failures}");
         }
     }

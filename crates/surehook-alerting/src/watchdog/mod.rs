@@ -240,7 +240,8 @@ impl Watchdog {
             problems.push(problem(Kind::WorkerStuck, &details));
         }
         if vitals.oldest_pending_age_s >= f64::from(config.oldest_pending_s) {
-            let (pending, minutes) = (vitals.pending, vitals.oldest_pending_age_s / 60.0);
+            let pending = vitals.pending;
+            let minutes = vitals.oldest_pending_age_s / 60.0;
             let details = format!("the oldest of {pending} pending deliveries has waited for {minutes:.0} minutes");
             problems.push(problem(Kind::OldestPending, &details));
         }

@@ -47,8 +47,10 @@ pub(super) fn key_of(page: &Page) -> Key {
 
 /// The message of a page whose text is unknown, which is enough for a resolve.
 pub(super) fn blank_message((kind, subject, number): &Key, opened_at: Timestamp) -> PageMessage {
-    let (kind, subject) = (kind.name().to_owned(), subject.clone());
-    let (name, details) = (String::new(), "resolved".to_owned());
+    let kind = kind.name().to_owned();
+    let subject = subject.clone();
+    let name = String::new();
+    let details = "resolved".to_owned();
     let alert = Alert { alert_id: Uuid::new_v4(), kind, subject, name, details, opened_at, resolved_at: None };
     PageMessage::new(alert, *number)
 }
