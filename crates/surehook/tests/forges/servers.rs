@@ -76,7 +76,7 @@ async fn a_write_of_another_process_wakes_the_server_that_has_the_mirror() {
 
     site.mock.commit("acme/app", "main");
     world.sql.batch_execute("UPDATE remotes SET next_poll_at = now()").await.unwrap();
-    world.until_push_events(2).await;
+    world.until("a poll to find the push", "SELECT count(*) FROM forge_awaited_refs").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

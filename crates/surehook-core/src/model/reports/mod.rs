@@ -19,6 +19,9 @@ use self::updates::ReportedUpdate;
 
 type ValuesByRef = BTreeMap<Vec<u8>, ObjectId>;
 
+/// Changes of other refs postpone the start of a wait by at most this many waits.
+const SLOW_PUSH_WAITS: i32 = 4;
+
 /// The event of a report. A creation or a deletion can have two reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, strum::EnumString, strum::IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -143,11 +146,14 @@ impl ReportAudit<'_> {
         let mut plan = ReplayPlan::default();
         let no_evidence = RefEvidence::default();
         let mut routes = Vec::new();
-        for name in self.names() {
+        let names = self.names();
+        let last_change_at = names.iter().filter_map(|name| self.unreported_since(name)).max();
+        for name in names {
             let evidence = self.evidence.get(name).unwrap_or(&no_evidence);
             let (late, updates) = updates::read(self, name, evidence);
             plan.late.extend(late);
-            routes.push(Route::find(self, name, updates, evidence.awaited));
+            let awaited = evidence.awaited.map(|awaited| self.postponed(awaited, last_change_at));
+            routes.push(Route::find(self, name, updates, awaited));
         }
         // Events keep the forge's order, so nothing overtakes a report that is waiting.
         let first_waiting = routes.iter().filter_map(Route::first_waiting_report).min().unwrap_or(i64::MAX);
@@ -165,6 +171,22 @@ impl ReportAudit<'_> {
         let all = self.mirrored.keys().chain(self.listed.keys());
         let changed = all.filter(|name| self.mirrored.get(*name) != self.listed.get(*name));
         changed.chain(self.evidence.keys()).map(Vec::as_slice).collect()
+    }
+
+    /// When a fetch found the change of a ref that still lacks its report.
+    fn unreported_since(&self, name: &[u8]) -> Option<Timestamp> {
+        match self.evidence.get(name) {
+            Some(RefEvidence { awaited: Some(awaited), .. }) => Some(awaited.found_at),
+            Some(evidence) if !evidence.reports.is_empty() => None,
+            _ => (self.mirrored_value(name) != self.listed_value(name)).then_some(self.listed_at),
+        }
+    }
+
+    /// A push of many refs changes them one by one, and the forge reports none before the last has changed.
+    fn postponed(&self, awaited: AwaitedValue, last_change_at: Option<Timestamp>) -> AwaitedValue {
+        let latest_start = awaited.found_at + self.wait * SLOW_PUSH_WAITS;
+        let start = last_change_at.unwrap_or(awaited.found_at).min(latest_start);
+        AwaitedValue { awaited_since: awaited.awaited_since.max(start), ..awaited }
     }
 
     fn mirrored_value(&self, name: &[u8]) -> ObjectId {

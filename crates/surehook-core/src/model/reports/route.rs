@@ -106,7 +106,7 @@ impl<'a> Route<'a> {
         for (index, (update, is_used)) in self.updates.iter().zip(&self.is_used).enumerate() {
             match self.audit.end_of_wait(update.received_at) {
                 _ if !is_used && blocked.is_empty() && self.has_passed(index) => {
-                    plan.discarded.extend(&update.report_ids)
+                    plan.discarded.extend(&update.report_ids);
                 }
                 Some(end) if !is_used || !blocked.is_empty() => ends.push(end),
                 None if self.may_be_in_circle(update) => ends.extend(self.audit.end_of_wait(self.audit.listed_at)),

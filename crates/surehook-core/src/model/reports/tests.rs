@@ -8,6 +8,7 @@
 //! | `ab!` | The report arrives while the next fetch runs |
 //! | `=b` | A poll fetches `b` |
 //! | `...` | The wait passes, and a poll fetches the same values |
+//! | `_` | The wait passes without a poll |
 //! | `t:WORD` | The same for a tag |
 //!
 //! The events are written like pushes, with `~` if they are reconstructed, and `*` if they have two reports.
@@ -68,6 +69,10 @@ impl Script {
             let (name, word) = word.strip_prefix("t:").map_or((BRANCH, word), |word| (TAG, word));
             match word.as_bytes() {
                 b"..." => script.now += WAIT,
+                b"_" => {
+                    script.now += WAIT;
+                    continue;
+                }
                 [b'=', value] => set(&mut script.listed, name, id(*value)),
                 report => {
                     script.receive(name, report);
@@ -202,6 +207,9 @@ fn only_a_gap_is_reconstructed_and_only_after_the_wait() {
         ("a lost deletion", "0b =b ...", "a0~ 0b"),
         ("a lost push before a deletion", "=b - =0 ...", "ab~ b0"),
         ("a ref that keeps changing", "=b =c =d ...", "ab~"),
+        ("a slow push of two refs", "=b _ t:=b =b ab t:ab =b", "ab t:ab"),
+        ("a slow push is lost", "=b _ t:=b ...", "ab~ t:ab~"),
+        ("another ref changes much later", "=b _ _ _ _ _ t:=b", "ab~"),
         ("a ref is missing for a moment", "=0 =a ...", ""),
         ("an overwritten commit", "ax xc =c ...", "ac~"),
     ];

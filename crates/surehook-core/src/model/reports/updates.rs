@@ -135,7 +135,7 @@ fn novelty(
         update.after.is_some_and(|after| audit.denotes(after, event.after))
             && update.before.is_none_or(|before| audit.denotes(before, event.before))
     };
-    // The event of a deletion or a moved tag can have passed over this update, although it is no gap.
+    // The event of a deletion or a moved tag can have skipped this update, although it is no gap.
     let is_left_behind = update.before.is_some_and(|before| {
         captured.iter().any(|event| event.before == before) && captured.last().is_some_and(|last| last.after != before)
     });
