@@ -2858,6 +2858,9 @@ END $function$;
 --  47. crates/surehook-store/migrations/20270103_github_apps.sql
 --  48. crates/surehook-store/migrations/20270103_pull_reads.sql
 --  49. crates/surehook-store/migrations/20270103_site_headers.sql
+--  50. crates/surehook-store/migrations/m0116_alert_upgrades.sql
+--  51. crates/surehook-store/migrations/m0117_forge_reports.sql
+--  52. crates/surehook-store/migrations/m0118_app_setup.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -2867,8 +2870,24 @@ CREATE TABLE alert_checks (
     due_at timestamp with time zone NOT NULL,
     -- The end of the time to catch up after the latest outage. NULL if there was none.
     caught_up_at timestamp with time zone,
+    -- The input of the trigger that fills alert_monitors. The default is for 0.5.0, which does not know this column.
+    release text NOT NULL DEFAULT '0.5.0'::text,
     CONSTRAINT alert_checks_pkey PRIMARY KEY (singleton),
     CONSTRAINT alert_checks_singleton_check CHECK (singleton)
+);
+CREATE TRIGGER alert_checks_record_monitor BEFORE INSERT ON alert_checks FOR EACH ROW
+    EXECUTE FUNCTION surehook_record_alert_monitor();
+
+-- The releases that have checked for alerts. Of those that still do, only the oldest decides.
+CREATE TABLE alert_monitors (
+    -- MAJOR.MINOR.PATCH.
+    release text NOT NULL,
+    -- The time of a recent check.
+    checked_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When its next check is expected.
+    due_at timestamp with time zone NOT NULL,
+    CONSTRAINT alert_monitors_pkey PRIMARY KEY (release),
+    CONSTRAINT alert_monitors_release_check CHECK (release ~ '^[0-9]+[.][0-9]+[.][0-9]+$'::text)
 );
 
 -- The outbox and every watchdog count from here, so they give one incident the same key, and the next one another.
@@ -2942,9 +2961,8 @@ CREATE TABLE alerts (
     opened_at timestamp with time zone NOT NULL DEFAULT now(),
     -- When the alert was resolved. NULL while it is open.
     resolved_at timestamp with time zone,
-    -- The last state that a release before 0.5.0 has sent. muted: such a release must not send it, because alert_pages
-    -- decides.
-    told text,
+    -- The last state that a release before 0.5.0 has sent. muted: alert_pages has the state.
+    told text DEFAULT 'muted'::text,
     -- The subject's name, or empty if it has none.
     name text NOT NULL DEFAULT ''::text,
     -- When the problem was last detected.
@@ -2958,6 +2976,8 @@ CREATE TABLE alerts (
     members jsonb NOT NULL DEFAULT '[]'::jsonb,
     -- The problem is ending or uncertain. It sends no page, and keeps its pages open.
     is_tentative boolean NOT NULL DEFAULT false,
+    -- A release up to 0.4.0 opened it, so retention does not delete it.
+    is_permanent boolean NOT NULL DEFAULT false,
     CONSTRAINT alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT alerts_check CHECK (resolved_at >= opened_at),
     CONSTRAINT alerts_kind_check CHECK (kind ~ '^[a-z][a-z_]*$'::text),
@@ -2968,9 +2988,6 @@ CREATE TABLE alerts (
 CREATE INDEX alerts_resolved ON alerts (resolved_at) WHERE resolved_at IS NOT NULL;
 CREATE INDEX alerts_untold ON alerts (opened_at) WHERE told IS NULL OR told = 'open'::text AND resolved_at IS NOT NULL;
 CREATE UNIQUE INDEX alerts_open_key ON alerts (kind, subject) WHERE resolved_at IS NULL;
-CREATE TRIGGER alerts_skip_further_build_alert BEFORE INSERT ON alerts FOR EACH ROW
-    WHEN (new.kind = 'build_missing'::text AND strpos(new.subject, ':'::text) > 0)
-    EXECUTE FUNCTION surehook_skip_further_build_alert();
 
 -- Administrative actions. Each new entry deletes some expired ones.
 CREATE TABLE audit_log (
@@ -2998,13 +3015,13 @@ CREATE TABLE audit_log (
 );
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
 
--- Only a running process of release 0.4.0 uses it.
+-- Unused since release 0.5.0.
 CREATE TABLE build_alerts (
     -- The alert.
     alert_id uuid NOT NULL,
     -- When the first of its builds became missing.
     missed_at timestamp with time zone NOT NULL,
-    -- Unused. Release 0.4.0 still reads it.
+    -- Unused.
     shared_at timestamp with time zone,
     CONSTRAINT build_alerts_pkey PRIMARY KEY (alert_id),
     CONSTRAINT build_alerts_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE
@@ -3187,9 +3204,30 @@ CREATE TABLE forge_access (
     -- Whether GitHub has sent a webhook of the organization, the only kind that can be recovered, with the current
     -- secret. NULL: unknown.
     has_organization_hook boolean,
+    -- The installation and webhook of the GitHub App, as a listing last read them. NULL: none has.
+    app_setup jsonb,
     CONSTRAINT forge_access_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forge_access_connection_id_fkey FOREIGN KEY (connection_id)
-        REFERENCES forges(connection_id) ON DELETE CASCADE
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_access_app_setup_check CHECK (jsonb_typeof(app_setup) = 'object'::text)
+);
+
+-- A fetched value of a ref that waits for its report.
+CREATE TABLE forge_awaited_refs (
+    -- The mirror.
+    repository_id uuid NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- The object id. Empty for a deletion.
+    value bytea NOT NULL,
+    -- The start of the fetch that found it.
+    found_at timestamp with time zone NOT NULL,
+    -- The start of the wait. The report of a value that was found no later renews it.
+    awaited_since timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT forge_awaited_refs_pkey PRIMARY KEY (repository_id, ref),
+    CONSTRAINT forge_awaited_refs_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES repositories(repository_id) ON DELETE CASCADE,
+    CONSTRAINT forge_awaited_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[0, 20, 32]))
 );
 
 -- The request budget of each forge connection, which all servers share. Every request updates its row.
@@ -3220,6 +3258,34 @@ CREATE TABLE forge_budgets (
     CONSTRAINT forge_budgets_requests_per_hour_check CHECK (requests_per_hour > 0),
     CONSTRAINT forge_budgets_sweep_s_check CHECK (sweep_s > 0)
 ) WITH (fillfactor=50);
+
+-- The ref updates of the last hour, by which late and repeated reports are recognized.
+CREATE TABLE forge_captured_updates (
+    -- The mirror.
+    repository_id uuid NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- The number of the update within its ref.
+    seq bigint NOT NULL,
+    -- Its event.
+    event_id uuid NOT NULL,
+    -- The previous object id. Empty for a creation.
+    old_value bytea NOT NULL,
+    -- The new object id. Empty for a deletion.
+    new_value bytea NOT NULL,
+    -- It had no verified report, so it can stand for several updates.
+    is_gap boolean NOT NULL,
+    -- The kinds of its reports that have arrived.
+    kinds text[] NOT NULL,
+    -- When its event was recorded.
+    captured_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT forge_captured_updates_pkey PRIMARY KEY (repository_id, ref, seq),
+    CONSTRAINT forge_captured_updates_repository_id_fkey FOREIGN KEY (repository_id)
+        REFERENCES repositories(repository_id) ON DELETE CASCADE,
+    CONSTRAINT forge_captured_updates_new_value_check CHECK (octet_length(new_value) = ANY (ARRAY[0, 20, 32])),
+    CONSTRAINT forge_captured_updates_old_value_check CHECK (octet_length(old_value) = ANY (ARRAY[0, 20, 32]))
+);
+CREATE INDEX forge_captured_updates_by_age ON forge_captured_updates (captured_at);
 
 -- The schedule and position of the comparison of each connection's pull requests.
 CREATE TABLE forge_comparisons (
@@ -3304,9 +3370,12 @@ CREATE TABLE forge_identities (
     created_at timestamp with time zone,
     -- The public clone URL, for payloads. Polls use remotes.url.
     clone_url text,
+    -- The visibility and other facts for rendered bodies, from the latest listing or push webhook.
+    facts jsonb NOT NULL DEFAULT '{}'::jsonb,
     CONSTRAINT forge_identities_pkey PRIMARY KEY (repository_id),
     CONSTRAINT forge_identities_repository_id_fkey FOREIGN KEY (repository_id)
-        REFERENCES remotes(repository_id) ON DELETE CASCADE
+        REFERENCES remotes(repository_id) ON DELETE CASCADE,
+    CONSTRAINT forge_identities_facts_check CHECK (jsonb_typeof(facts) = 'object'::text)
 );
 
 -- Which changes the webhook of each connection is expected to report.
@@ -3394,8 +3463,7 @@ CREATE TABLE forge_pull_requests (
         'unsent'::text]))
 );
 
--- The account that a signed webhook names for a ref update. A row is deleted by the capture of that update, or after a
--- day.
+-- Replaced by forge_reports. Only release 0.5.0 uses it.
 CREATE TABLE forge_pushers (
     -- The connection.
     connection_id uuid NOT NULL,
@@ -3456,6 +3524,55 @@ CREATE TABLE forge_recovery (
     CONSTRAINT forge_recovery_check1 CHECK ((gap_since IS NULL) = (gap_found_at IS NULL)),
     CONSTRAINT forge_recovery_check2 CHECK ((failures = 0) = (last_error IS NULL))
 ) WITH (fillfactor=70);
+
+-- A signed push, create or delete webhook. It stays for the retention period, for backfills.
+CREATE TABLE forge_reports (
+    -- Increases in the order of arrival.
+    report_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge. It may have no mirror yet.
+    upstream_id bigint NOT NULL,
+    -- The full name of the ref.
+    ref bytea NOT NULL,
+    -- The event. A tag push of GitLab is a push.
+    kind text NOT NULL,
+    -- The previous object id. Empty for a creation. NULL: the webhook lacks it.
+    old_value bytea,
+    -- The new object id. Empty for a deletion. NULL: the webhook lacks it.
+    new_value bytea,
+    -- The user name of the account.
+    pusher_name text,
+    -- Its id in the forge.
+    pusher_id bigint,
+    -- Its email address.
+    pusher_email text,
+    -- The webhook had the name and creation time of the mirror.
+    is_identified boolean NOT NULL,
+    -- The exact bytes. NULL: they are not passed on.
+    body bytea,
+    -- The commits and addresses in the body.
+    claims jsonb,
+    -- When the webhook arrived.
+    received_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
+    -- The event of its update. A poll sets it before it moves the ref in the mirror.
+    event_id uuid,
+    -- It describes that whole update, and the mirror has every commit that it names.
+    is_verified boolean NOT NULL DEFAULT false,
+    -- That event is not committed yet.
+    is_pending boolean NOT NULL DEFAULT true,
+    CONSTRAINT forge_reports_pkey PRIMARY KEY (report_id),
+    CONSTRAINT forge_reports_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_reports_check CHECK ((body IS NULL) = (claims IS NULL)),
+    CONSTRAINT forge_reports_check1 CHECK (is_pending OR event_id IS NOT NULL),
+    CONSTRAINT forge_reports_kind_check CHECK (kind = ANY (ARRAY['push'::text, 'create'::text, 'delete'::text])),
+    CONSTRAINT forge_reports_new_value_check CHECK (octet_length(new_value) = ANY (ARRAY[0, 20, 32])),
+    CONSTRAINT forge_reports_old_value_check CHECK (octet_length(old_value) = ANY (ARRAY[0, 20, 32]))
+);
+CREATE INDEX forge_reports_by_age ON forge_reports (received_at);
+CREATE INDEX forge_reports_by_event ON forge_reports (event_id) WHERE event_id IS NOT NULL;
+CREATE INDEX forge_reports_pending ON forge_reports (connection_id, upstream_id, report_id) WHERE is_pending;
 
 -- The secrets of forge connections.
 CREATE TABLE forge_secrets (
@@ -3527,6 +3644,34 @@ CREATE TABLE forge_unselected_hooks (
         REFERENCES forges(connection_id) ON DELETE CASCADE,
     CONSTRAINT forge_unselected_hooks_bytes_check CHECK (bytes >= 0)
 );
+
+-- A relayed event that enters the outbox after the pushes that were reported before it.
+CREATE TABLE forge_waiting_events (
+    -- Increases in the order of arrival.
+    waiting_id bigint NOT NULL GENERATED ALWAYS AS IDENTITY,
+    -- The connection.
+    connection_id uuid NOT NULL,
+    -- The id of the repository in the forge.
+    upstream_id bigint NOT NULL,
+    -- The last report that it waits for. NULL: it waits only for earlier rows.
+    after_report_id bigint,
+    -- As in outbox_events.
+    event_id uuid NOT NULL,
+    -- As in outbox_events.
+    event_type text NOT NULL,
+    -- As in outbox_events.
+    aggregate_id text NOT NULL,
+    -- As in outbox_events.
+    aggregate_name text NOT NULL,
+    -- As in outbox_events.
+    ordering_key text NOT NULL,
+    -- The body of the webhook.
+    payload bytea NOT NULL,
+    CONSTRAINT forge_waiting_events_pkey PRIMARY KEY (waiting_id),
+    CONSTRAINT forge_waiting_events_connection_id_fkey FOREIGN KEY (connection_id)
+        REFERENCES forges(connection_id) ON DELETE CASCADE
+);
+CREATE INDEX forge_waiting_events_in_order ON forge_waiting_events (connection_id, upstream_id, waiting_id);
 
 -- The forge connections, with the state of their listings and inbound hooks.
 CREATE TABLE forges (
@@ -3601,6 +3746,8 @@ CREATE TABLE forges (
     app_id bigint,
     -- The headers that named the installation in the forge's latest webhook. Webhooks in its format repeat them.
     site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- The source of the body of a push in the forge's own format. forge: its webhook. mirror: it is always rendered.
+    push_body_from text NOT NULL DEFAULT 'forge'::text,
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
     CONSTRAINT forges_app_id_check CHECK (app_id > 0),
@@ -3610,6 +3757,7 @@ CREATE TABLE forges (
     CONSTRAINT forges_interval_s_check CHECK (interval_s > 0),
     CONSTRAINT forges_kind_check CHECK (kind = ANY (ARRAY['github'::text, 'gitea'::text, 'gitlab'::text])),
     CONSTRAINT forges_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text])),
+    CONSTRAINT forges_push_body_from_check CHECK (push_body_from = ANY (ARRAY['forge'::text, 'mirror'::text])),
     CONSTRAINT forges_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
     CONSTRAINT forges_signals_check CHECK (signals >= 0)
 ) WITH (fillfactor=70);
@@ -3640,7 +3788,7 @@ CREATE TABLE manifest_references (
     CONSTRAINT manifest_references_pkey PRIMARY KEY (resource, key)
 );
 
--- Only a running process of release 0.4.0 uses it.
+-- Unused since release 0.5.0.
 CREATE TABLE missing_builds (
     -- The push or pull request.
     event_id uuid NOT NULL,
@@ -4310,6 +4458,18 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Records that a process of a release checks for alerts.
+CREATE OR REPLACE FUNCTION surehook_record_alert_monitor()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    INSERT INTO alert_monitors AS m (release, due_at) VALUES (NEW.release, NEW.due_at)
+        ON CONFLICT (release) DO UPDATE SET checked_at = now(), due_at = excluded.due_at
+     WHERE abs(extract(epoch FROM excluded.due_at - m.due_at)) > 5;
+    RETURN NEW;
+END $function$;
+
 -- The code of a message that a release up to 0.3.0 stored without one. Internal.
 CREATE OR REPLACE FUNCTION surehook_released_reason_code(message text)
  RETURNS text
@@ -4320,7 +4480,7 @@ AS $function$
                 WHEN message = 'the mirror is in use by another fetch, a backup or maintenance' THEN 'mirror_locked' END
 $function$;
 
--- Discards an alert of release 0.4.0 about builds that a later release already reports.
+-- Unused.
 CREATE OR REPLACE FUNCTION surehook_skip_further_build_alert()
  RETURNS trigger
  LANGUAGE plpgsql

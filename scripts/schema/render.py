@@ -31,17 +31,24 @@ HEADER = f"""\
 
 def render(database: Database, components: dict[str, list[Path]]) -> str:
     """Migrates an empty database, and lists each object under the component that created it."""
-    creators: dict[str, str] = {}
-    objects: list[CatalogObject] = []
+    # A migration can read this table. It belongs to no component.
+    database.execute("CREATE TABLE surehook_migrations (component text, name text, applied_at timestamptz)")
+    objects = read_catalog(database)
+    creators = {item["oid"]: "" for item in objects}
     for component, migrations in components.items():
         database.apply(migrations)
-        objects = json.loads(database.apply([Path(__file__).with_name("catalog.sql")]))
+        objects = read_catalog(database)
         creators = {item["oid"]: component for item in objects} | creators
     blocks = [HEADER]
     for component, migrations in components.items():
         blocks.append(heading(component, migrations))
         blocks.extend(describe(item, migrations) for item in objects if creators[item["oid"]] == component)
     return "\n".join(blocks)
+
+
+def read_catalog(database: Database) -> list[CatalogObject]:
+    objects: list[CatalogObject] = json.loads(database.apply([Path(__file__).with_name("catalog.sql")]))
+    return objects
 
 
 def heading(component: str, migrations: list[Path]) -> str:
