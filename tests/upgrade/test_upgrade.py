@@ -23,7 +23,7 @@ from scenario import SERVE
 from scenario_1 import git_url
 
 # Text for people, and values that depend on the current time.
-UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health", "problems"}
+UNSTABLE_FIELDS = {"as_of", "explanation", "next", "what_to_do", "runbook", "health", "problems", "is_queued"}
 UNSTABLE_PATHS = re.compile(
     r"(repo remotes|forge ).*\.(status|is_persistent)|.*\.diagnosis\.(summary|notes|\w+\.message|cause\.fix)"
 )
