@@ -31,15 +31,15 @@ async fn an_old_transaction_is_a_blocker_if_it_locks_the_lane_of_a_repository() 
     let enqueue = "SELECT outbox_enqueue('OrderPaid', 'order', '{}')";
     test.execute(enqueue).await;
     test.execute(crate::pager::CLOCK).await;
-    let list = async || blockers::list(&test.database, &[Blocker::TableLock, Blocker::LaneLock]).await.unwrap();
+    let list = async || blockers::list(&test.database, &[Blocker::TableLock, Blocker::RowLock]).await.unwrap();
 
     let holder = postgres::connect(test.database_url()).await;
     holder.batch_execute(&format!("SET application_name = 'operator'; BEGIN; {enqueue}")).await.unwrap();
     test.execute("CALL test_clock.advance_to(600)").await;
     assert_eq!(list().await, Vec::<String>::new(), "an application's own lane stops no push");
     for (lock, expected) in [
-        ("SELECT FROM outbox_lanes FOR UPDATE", "(operator) has locked rows of outbox_lanes"),
-        ("UPDATE outbox_lanes SET updated_at = now()", "(operator) has locked rows of outbox_lanes"),
+        ("SELECT FROM outbox_lanes FOR UPDATE", "(operator) has locked rows that pushes need"),
+        ("UPDATE outbox_lanes SET updated_at = now()", "(operator) has locked rows that pushes need"),
         ("LOCK TABLE outbox_lanes", "(operator) holds AccessExclusiveLock"),
     ] {
         holder.batch_execute(lock).await.unwrap();

@@ -13,6 +13,7 @@ pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
 pub use crate::store::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
 pub use crate::store::batch::RoutedBatch;
+pub use crate::store::contention::LONG_LOCKED_LANES;
 pub use crate::store::encryption::rekey::finish_encryption;
 pub use crate::store::history::feed::feed_cursor_at;
 pub use crate::store::jobs::problems::job_problems;
@@ -136,9 +137,9 @@ pub mod endpoints {
     pub use crate::model::shared_failure::SharedFailure;
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
-        BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, failing, has_alert_endpoint,
-        has_application_events, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of,
-        with_filters,
+        BuildDeadline, BuildFilter, FailingEndpoint, build_deadlines, build_filters, expecting_builds, failing,
+        has_alert_endpoint, has_application_events, named_event_types, recent_aggregates, retained_settings,
+        url_receives_any, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_failures::{shared_failure, with_owner};
     pub use crate::store::endpoint_lists::{

@@ -1,5 +1,6 @@
 //! Finds what keeps pushes and deliveries waiting in the database. It reads a table only if none is locked.
 
+use surehook_outbox::internal::LONG_LOCKED_LANES;
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// The lock modes are those that conflict with writes. A request that is not granted yet blocks those behind it.
@@ -30,37 +31,15 @@ const ROW_LOCKS: &str = "
      WHERE waiter.datname = current_database() AND waiter.usename = session_user AND waiter.application_name = 'surehook'
      LIMIT 5";
 
-/// A locked lane of a repository fails its captures, but they wait too briefly and too rarely for [`ROW_LOCKS`].
-/// An application may keep its own lanes locked. The start of another role's transaction is not visible.
-const LANE_LOCKS: &str = "
-    WITH holders AS MATERIALIZED (
-        SELECT h.pid, h.transactionid, a.application_name
-          FROM pg_locks AS t
-          JOIN pg_locks AS h ON h.virtualtransaction = t.virtualtransaction AND h.locktype = 'transactionid' AND h.granted
-          LEFT JOIN pg_stat_activity AS a ON a.pid = h.pid
-         WHERE t.relation = 'outbox_lanes'::regclass AND t.mode <> 'AccessShareLock'
-           AND t.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND coalesce(a.xact_start < now() - interval '10 seconds', a.application_name IS DISTINCT FROM 'surehook')
-    )
-    SELECT DISTINCT concat(coalesce('database process ' || h.pid, 'a prepared transaction'),
-                           ' (' || nullif(left(h.application_name, 40), '') || ')',
-                           ' has locked rows of outbox_lanes that pushes need')
-      FROM holders AS h
-      JOIN outbox_lanes AS l ON l.xmax = h.transactionid
-      JOIN repositories AS r ON r.repository_id::text = l.ordering_key
-     WHERE EXISTS (SELECT FROM holders) LIMIT 5";
-
 const MISSING_STANDBY: &str = "
     SELECT 'commits wait for a synchronous standby'
      WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 seconds')";
 
 /// A reason for which statements wait.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Blocker {
     TableLock,
     RowLock,
-    /// Must follow `TableLock`, which would block its query.
-    LaneLock,
     MissingStandby,
 }
 
@@ -69,15 +48,29 @@ pub async fn list(database: &Database, kinds: &[Blocker]) -> Result<Vec<String>,
     let mut tables = super::table_names();
     tables.push("surehook_migrations");
     let session = database.session().await?;
-    let mut rows = Vec::new();
-    for kind in kinds {
-        rows.extend(match kind {
-            Blocker::TableLock => session.query(TABLE_LOCKS, &[&tables]).await?,
-            Blocker::RowLock => session.query(ROW_LOCKS, &[]).await?,
-            Blocker::LaneLock if rows.is_empty() => session.query(LANE_LOCKS, &[]).await?,
-            Blocker::LaneLock => continue,
-            Blocker::MissingStandby => session.query(MISSING_STANDBY, &[]).await?,
-        });
+    let table_locks = session.query(TABLE_LOCKS, &[&tables]).await?;
+    let can_read_tables = table_locks.is_empty();
+    let mut rows = if kinds.contains(&Blocker::TableLock) { table_locks } else { Vec::new() };
+    if kinds.contains(&Blocker::RowLock) {
+        rows.extend(session.query(ROW_LOCKS, &[]).await?);
+        if rows.is_empty() && can_read_tables {
+            rows = session.query(&lane_locks(), &[]).await?;
+        }
+    }
+    if kinds.contains(&Blocker::MissingStandby) {
+        rows.extend(session.query(MISSING_STANDBY, &[]).await?);
     }
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// A locked lane of a repository fails its captures, but they wait too briefly and too rarely for [`ROW_LOCKS`].
+/// An application may keep its own lanes locked.
+fn lane_locks() -> String {
+    format!(
+        "SELECT DISTINCT concat(coalesce('database process ' || l.pid, 'a prepared transaction'),
+                                ' (' || nullif(left(l.application_name, 40), '') || ')',
+                                ' has locked rows that pushes need')
+           FROM ({LONG_LOCKED_LANES}) AS l JOIN repositories AS r ON r.repository_id::text = l.ordering_key
+          LIMIT 5"
+    )
 }

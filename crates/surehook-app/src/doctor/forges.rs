@@ -72,7 +72,8 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     if matches!(forge.last_error_cause, Cause::NotFound | Cause::Http(300..=399)) {
         // In the other order, the endpoints would miss the pushes that have waited.
         details += "; if the organization was renamed, add NAME/* to the scopes of its endpoints";
-        details += &format!(", and then run: surehook forge set {} --org NAME", forge.name);
+        let name = &forge.name;
+        details += &format!(", and then run: surehook forge set {name} --org NAME");
     }
     let failure = problem(kind, forge, &details).with_cause(forge.last_error_cause);
     Some(Problem { is_tentative: !failure_persists, ..failure })

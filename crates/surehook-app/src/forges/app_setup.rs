@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use surehook_capture::payload::relayed::Relayed;
+use surehook_core::model::event::EVENT_TYPE;
 use surehook_forge::{AppNeeds, Client, ReceivedHooks};
+use surehook_outbox::internal::endpoints;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::{Forge, access, app_setup};
 
@@ -35,8 +37,32 @@ pub(super) async fn problems(client: &impl Sql, forge: &ForgeView) -> Result<Vec
     } else {
         ReceivedHooks::Other
     };
-    let events = app_setup::selected_events(client, id, forge.kind).await?;
-    let pull_request_type = Relayed::pull_request(forge.kind).event_type();
-    let expects_builds = app_setup::expects_builds(client, id, &pull_request_type).await?;
+    let events = selected_events(client, forge).await?;
+    let expects_builds = expects_builds(client, forge).await?;
     Ok(setup.problems(&AppNeeds { events, expects_builds, received }))
+}
+
+/// The forge's events that an endpoint names for one of the connection's repositories, other than pushes.
+async fn selected_events(client: &impl Sql, forge: &ForgeView) -> Result<Vec<String>, DatabaseError> {
+    let selectable = Vec::from_iter(Relayed::selectable(forge.kind));
+    let names = Vec::from_iter(selectable.iter().map(|event| event.name));
+    let named = endpoints::named_event_types(client, forge.kind.as_str(), &names).await?;
+    let mut selected = Vec::new();
+    for event in selectable {
+        let is_named = named.iter().any(|name| name == event.name);
+        if is_named && app_setup::has_subscriber(client, forge.connection_id, &[&event.event_type()], None).await? {
+            selected.push(event.name.to_owned());
+        }
+    }
+    Ok(selected)
+}
+
+/// Whether an endpoint with a build deadline gets the pushes or pull requests of one of the connection's repositories.
+async fn expects_builds(client: &impl Sql, forge: &ForgeView) -> Result<bool, DatabaseError> {
+    let expecting = endpoints::expecting_builds(client).await?;
+    if expecting.is_empty() {
+        return Ok(false);
+    }
+    let pull_request = Relayed::pull_request(forge.kind).event_type();
+    app_setup::has_subscriber(client, forge.connection_id, &[EVENT_TYPE, &pull_request], Some(&expecting)).await
 }

@@ -27,7 +27,7 @@ pub(crate) fn names(forge: ForgeKind) -> impl Iterator<Item = &'static str> {
 #[derive(Clone, Copy)]
 pub struct Relayed<'a> {
     forge: ForgeKind,
-    pub(crate) name: &'a str,
+    pub name: &'a str,
     /// `X-Gitea-Event-Type`, if it differs from the name.
     subtype: Option<&'a str>,
     /// The forge's webhook was missing, and surehook has built the body from the API.
@@ -43,6 +43,12 @@ impl<'a> Relayed<'a> {
         };
         let subtype = subtype.filter(|subtype| *subtype != name).filter(is_word);
         names(forge).any(|known| known == name).then_some(Self { forge, name, subtype, is_reconstructed: false })
+    }
+
+    /// The events that an endpoint can select, other than pushes.
+    pub fn selectable(forge: ForgeKind) -> impl Iterator<Item = Self> {
+        let all = names(forge).chain(["create", "delete"]);
+        all.map(move |name| Self { forge, name, subtype: None, is_reconstructed: false })
     }
 
     /// The forge's own webhook for a ref update.

@@ -18,6 +18,22 @@ const SKIPPED: &str = "
      WHERE NOT $3 AND EXISTS (SELECT FROM outbox_workers WHERE heartbeat = 0)
        AND l.ready_at > statement_timestamp() AND l.owner = ANY (ARRAY(SELECT worker_id FROM outbox_workers WHERE heartbeat = 0))";
 
+/// A query for the lanes that have been locked for 10 s: `ordering_key`, and the holder's `pid` and `application_name`.
+/// The start of another role's transaction is not visible, so its locks count at once.
+pub const LONG_LOCKED_LANES: &str = "
+    WITH holders AS MATERIALIZED (
+        SELECT h.pid, h.transactionid, a.application_name
+          FROM pg_locks AS t
+          JOIN pg_locks AS h ON h.virtualtransaction = t.virtualtransaction AND h.locktype = 'transactionid' AND h.granted
+          LEFT JOIN pg_stat_activity AS a ON a.pid = h.pid
+         WHERE t.relation = 'outbox_lanes'::regclass AND t.mode <> 'AccessShareLock'
+           AND t.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+           AND coalesce(a.xact_start < now() - interval '10 seconds', a.application_name IS DISTINCT FROM 'surehook')
+    )
+    SELECT l.ordering_key, h.pid, h.application_name
+      FROM holders AS h JOIN outbox_lanes AS l ON l.xmax = h.transactionid
+     WHERE EXISTS (SELECT FROM holders)";
+
 /// A lane that the caller's transaction has locked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LockedLane {

@@ -158,6 +158,23 @@ pub struct BuildDeadline {
     pub updated_at: jiff::Timestamp,
 }
 
+/// Those of `candidates` that an endpoint in this format names among its event types.
+pub async fn named_event_types(
+    client: &impl Sql,
+    format: &str,
+    candidates: &[&str],
+) -> Result<Vec<String>, DatabaseError> {
+    let sql = "SELECT DISTINCT named FROM endpoints, unnest(event_types) AS named
+                WHERE format = $1 AND state <> 'removed' AND named = ANY ($2) ORDER BY named";
+    client.query(sql, &[&format, &candidates]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The ids of the endpoints that have `expect_status` and are not removed.
+pub async fn expecting_builds(client: &impl Sql) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT endpoint_id FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
+    client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// The settings that decide which builds of one aggregate an endpoint expects.
 #[derive(Clone, Debug)]
 pub struct BuildFilter {

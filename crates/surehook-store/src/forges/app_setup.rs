@@ -1,7 +1,6 @@
 //! The column `forge_access.app_setup`, and what the endpoints of a connection's repositories need from its app.
 
-use surehook_core::model::forge::ForgeKind;
-use surehook_forge::{AppSetup, Profile};
+use surehook_forge::AppSetup;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -24,42 +23,20 @@ pub async fn save(client: &impl Sql, connection_id: Uuid, setup: &AppSetup) -> R
     client.execute(sql, &[&connection_id, &json]).await.map(drop)
 }
 
-/// The forge's events that an endpoint names for one of the connection's repositories, other than pushes.
-pub async fn selected_events(
+/// Whether an endpoint gets an event of one of these types from one of the connection's repositories.
+/// `among` limits the endpoints.
+pub async fn has_subscriber(
     client: &impl Sql,
     connection_id: Uuid,
-    kind: ForgeKind,
-) -> Result<Vec<String>, DatabaseError> {
-    let sql = "
-        WITH named AS MATERIALIZED (
-            SELECT DISTINCT event, 'surehook.relay.' || format || '.' || event AS event_type
-              FROM endpoints, unnest(event_types) AS event
-             WHERE format = $2 AND state <> 'removed' AND event = ANY ($3))
-        SELECT event FROM named
-         WHERE EXISTS (SELECT FROM remotes AS m
-                         JOIN repositories AS r USING (repository_id)
-                        CROSS JOIN outbox_matching_endpoints(named.event_type, r.repository_id::text, r.name)
-                        WHERE m.connection_id = $1 AND m.stopped IS NULL)";
-    let known = Vec::from_iter(Profile::of(kind).hooks.relayed_events().chain(["create", "delete"]));
-    let rows = client.query(sql, &[&connection_id, &kind.as_str(), &known]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}
-
-/// Whether an endpoint with a build deadline gets the pushes or pull requests of one of the connection's repositories.
-pub async fn expects_builds(
-    client: &impl Sql,
-    connection_id: Uuid,
-    pull_request_type: &str,
+    event_types: &[&str],
+    among: Option<&[Uuid]>,
 ) -> Result<bool, DatabaseError> {
-    // The first condition saves matching every repository in an installation without deadlines.
     let sql = "
-        WITH expecting AS (SELECT endpoint_id FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')
-        SELECT EXISTS (SELECT FROM expecting) AND EXISTS (
+        SELECT EXISTS (
             SELECT FROM remotes AS m
               JOIN repositories AS r USING (repository_id)
-             CROSS JOIN unnest(ARRAY['RepositoryPushed', $2::text]) AS built (event_type)
-             CROSS JOIN outbox_matching_endpoints(built.event_type, r.repository_id::text, r.name) AS e
-             WHERE m.connection_id = $1 AND m.stopped IS NULL
-               AND e.endpoint_id IN (SELECT endpoint_id FROM expecting))";
-    Ok(client.query_one(sql, &[&connection_id, &pull_request_type]).await?.try_get(0)?)
+             CROSS JOIN unnest($2::text[]) AS given (event_type)
+             CROSS JOIN outbox_matching_endpoints(given.event_type, r.repository_id::text, r.name) AS e
+             WHERE m.connection_id = $1 AND m.stopped IS NULL AND ($3::uuid[] IS NULL OR e.endpoint_id = ANY ($3)))";
+    Ok(client.query_one(sql, &[&connection_id, &event_types, &among]).await?.try_get(0)?)
 }

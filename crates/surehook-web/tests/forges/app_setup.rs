@@ -21,7 +21,8 @@ fn assert_problems(forge: &Value, expected: &[&str]) {
 #[tokio::test]
 async fn an_app_that_replaces_a_token_names_each_missing_step() {
     let site = new_site(Dialect::Github).await;
-    let (test, mock) = (&site.test, &site.mock);
+    let test = &site.test;
+    let mock = &site.mock;
     site.create("acme/app", &[]);
     let listener = test.listen().await;
     site.set_hook(&listener, &site.connect(json!({})).await);

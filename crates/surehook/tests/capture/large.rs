@@ -52,7 +52,8 @@ async fn import(work: &Checkout<'_>, commits: &str, prefix: &str, count: usize) 
 
 /// Pushes all refs under `prefix`, and returns the sizes and payloads of their events, and the bytes in all formats.
 async fn push(world: &World, work: &Checkout<'_>, prefix: &str, options: &[&str]) -> (Vec<(usize, Value)>, usize) {
-    let (before, refs) = (world.count(SEQUENCE).await, format!("{prefix}/*"));
+    let before = world.count(SEQUENCE).await;
+    let refs = format!("{prefix}/*");
     let count = work.ok(["for-each-ref", prefix]).await.lines().count();
     let output = work.run([&["push", "--quiet", "origin", &format!("{refs}:{refs}")], options].concat()).await;
     assert!(output.status.success(), "{output:?}\n{}", world.log_tail());
@@ -165,7 +166,8 @@ async fn a_transaction_that_fails_is_split() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "long: renders 43 MB"]
 async fn transactions_are_cut_by_rendered_size() {
-    let (world, receiver) = (World::new().await, Receiver::accepting().await);
+    let world = World::new().await;
+    let receiver = Receiver::accepting().await;
     let server = serve_capped(&world);
     let work = world.checkout(&world.repository(&server, "app")).await;
     // Five of these fill one transaction, so the job service renders for the sixth endpoint.

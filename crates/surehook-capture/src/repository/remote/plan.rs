@@ -99,7 +99,7 @@ pub(super) fn rounds(steps: &[ReplayStep], keeps_order: bool) -> Vec<Vec<&Replay
         let can_share = |step: &ReplayStep| !keeps_order && !step.after.is_null();
         match rounds.last_mut() {
             Some(round) if can_share(round[0]) && can_share(step) && !names.contains(&step.ref_name) => {
-                round.push(step)
+                round.push(step);
             }
             _ => {
                 names.clear();

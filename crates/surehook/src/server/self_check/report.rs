@@ -37,7 +37,7 @@ pub(super) async fn examine(database: &Database) -> DatabaseState {
             if capacity::is_read_only(&database).await? {
                 return Ok(DatabaseState::Down);
             }
-            let kinds = [Blocker::TableLock, Blocker::RowLock, Blocker::LaneLock, Blocker::MissingStandby];
+            let kinds = [Blocker::TableLock, Blocker::RowLock, Blocker::MissingStandby];
             blockers::list(&database, &kinds).await.map(|blockers| DatabaseState::Up { blockers })
         };
         tokio::time::timeout(EXAMINE_TIMEOUT, examine).await.unwrap_or(Ok(DatabaseState::Down))

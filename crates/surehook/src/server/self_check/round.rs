@@ -158,7 +158,7 @@ impl Round<'_> {
     /// Covers the tables and rows that this round does not use, such as those of forges and of users' repositories.
     async fn wait_for_locks(&self) -> Result<(), StepError> {
         self.log.begin(Step::Locks);
-        let kinds = [Blocker::TableLock, Blocker::RowLock, Blocker::LaneLock];
+        let kinds = [Blocker::TableLock, Blocker::RowLock];
         while !blockers::list(&self.process.database, &kinds).await?.is_empty() {
             tokio::time::sleep(LOCK_POLL_EVERY).await;
         }
