@@ -62,6 +62,18 @@ impl ReportSite {
         }
     }
 
+    async fn push_history_to_new_repository(&self) {
+        let ForgeSite { test, mock, .. } = &self.site;
+        let first = mock.git(APP, ["rev-parse", "main"]);
+        mock.create("acme/new");
+        self.site.copy_refs(APP, "acme/new");
+        // One report precedes the first fetch, and one follows it.
+        for name in ["refs/tags/t0", "refs/tags/t1"] {
+            self.send(&mock.push_hooks("acme/new", name, NULL_ID, &first)).await;
+            test.run_scheduled_polls().await;
+        }
+    }
+
     async fn received(&self) -> Vec<Request> {
         let _worker = self.site.test.start_worker();
         self.site.test.drained().await;
@@ -118,15 +130,7 @@ async fn the_forges_webhooks_arrive_unchanged_and_in_order_also_without_the_mirr
 async fn reported_creations_and_deletions_are_not_held() {
     let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
     let reports = ReportSite::new(json!({}), &Vec::from_iter(tags.iter().map(String::as_str))).await;
-    let ForgeSite { test, mock, .. } = &reports.site;
-    let first = mock.git(APP, ["rev-parse", "main"]);
-    mock.create("acme/new");
-    reports.site.copy_refs(APP, "acme/new");
-    // One report precedes the first fetch, and one follows it.
-    for name in ["refs/tags/t0", "refs/tags/t1"] {
-        reports.send(&mock.push_hooks("acme/new", name, NULL_ID, &first)).await;
-        test.run_scheduled_polls().await;
-    }
+    reports.push_history_to_new_repository().await;
     assert_eq!(reports.site.events().await, ["acme/new created main", "acme/new created t0", "acme/new created t1"]);
 
     for tag in &tags[..11] {
@@ -182,6 +186,15 @@ async fn the_retained_setting_keeps_rendered_bodies_and_names_each_pusher() {
         json!([is_marked(request), body(request)["repository"]["private"], body(request)["pusher"]["login"]])
     };
     assert_eq!(Vec::from_iter(reports.received().await.iter().map(describe)), vec![json!([true, true, "ada"]); 2]);
+}
+
+#[tokio::test]
+async fn the_retained_setting_holds_the_reported_history_of_a_new_repository() {
+    let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
+    let tags = Vec::from_iter(tags.iter().map(String::as_str));
+    let reports = ReportSite::new(json!({ "push_body_from": "mirror" }), &tags).await;
+    reports.push_history_to_new_repository().await;
+    assert_eq!(reports.site.events().await, ["acme/new created main"]);
 }
 
 #[tokio::test]

@@ -66,7 +66,9 @@ impl Replay<'_> {
         let repository = &self.remote.repository;
         let id = repository.repository_id;
         self.mirror.set_head(listing.head).await?;
-        self.end_reported_holds().await?;
+        if self.reporter.passes_bodies {
+            self.end_reported_holds().await?;
+        }
         audit::remove_bypassed(&self.session().await?, id).await.map_err(PollError::local)?;
         let evidence = audit::evidence(&self.session().await?, repository).await.map_err(PollError::local)?;
         let known = evidence.keys().cloned().collect();
