@@ -67,13 +67,13 @@ step_lint_scripts() {
         skip shellcheck shellcheck
     fi
     if bin=$(python_tools ruff ruff==0.14.0); then
-        "$bin/ruff" check tests examples scripts benches/*.py packaging/*.py
-        "$bin/ruff" format --check tests examples scripts benches/*.py packaging/*.py
+        "$bin/ruff" check tests examples scripts benches/*.py deploy/*.py packaging/*.py
+        "$bin/ruff" format --check tests examples scripts benches/*.py deploy/*.py packaging/*.py
     else
         skip ruff "Python with venv and pip"
     fi
     if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261217 "$(cat examples/python/requirements.txt)"); then
-        "$bin/mypy" --strict examples/python scripts/schema benches/*.py packaging/*.py
+        "$bin/mypy" --strict examples/python scripts/schema benches/*.py deploy/*.py packaging/*.py
         "$bin/mypy" --strict scripts/reference
         "$bin/mypy" --strict tests/failover/drill.py
     else
