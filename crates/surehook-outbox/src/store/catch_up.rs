@@ -34,6 +34,12 @@ const CANCEL_BACKFILL: &str = "
      WHERE kind = 'backfill' AND state = 'running' AND endpoint_id = $1
     RETURNING since";
 
+/// Until this transaction commits, events still miss the endpoint, in any lane. The backfill releases the other lanes
+/// once it has seen those events.
+const HOLD_ALL_LANES: &str = "
+    UPDATE outbox_lanes SET held_since = clock_timestamp()
+     WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1)) AND held_since IS NULL";
+
 /// Locks the lanes that have unresolved dead letters, in the same order as enqueuing does.
 const LOCK_LANES: &str = "
     SELECT ARRAY(
@@ -122,6 +128,9 @@ pub async fn catch_up(
 
     let mut caught_up = CaughtUp { endpoint, replayed, backfill: None, expired_before: None };
     if let Some(since) = missed_since {
+        if caught_up.endpoint.settings.ordered {
+            transaction.execute(HOLD_ALL_LANES, &[&endpoint_id]).await?;
+        }
         let endpoint = Endpoint::from(caught_up.endpoint.clone());
         let mut wanted = Backfill { since, rate };
         let mut created = backfill::create_in(&transaction, &endpoint, &wanted, OutdatedPushes::Skip).await;

@@ -58,6 +58,24 @@ async fn dead_pending_missed_and_new_events_arrive_once_and_in_order() {
 }
 
 #[tokio::test]
+async fn an_event_that_is_missed_during_the_call_precedes_newer_ones() {
+    let outbox = Outbox::for_backfills().await;
+    let receiver = Receiver::accepting().await;
+    let endpoint_id = outbox.endpoint("acme", &receiver.url("/"), "owner = 'acme', aggregate_group = 'acme'").await;
+    outbox.record_numbered(ORDERS, 0, 1).await;
+    outbox.sql.batch_execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await.unwrap();
+    let producer = outbox.test_database.client().await;
+    producer.batch_execute("BEGIN; SELECT outbox_enqueue('Paid', 'acme/1', 'acme/1 1')").await.unwrap();
+    let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();
+    producer.batch_execute("COMMIT").await.unwrap();
+    outbox.record_numbered(&["acme/1"], 2, 3).await;
+
+    outbox.run_to_completion(&job).await;
+    assert_eq!(outbox.enqueued(endpoint_id).await["acme/1"], [0, 1, 2]);
+    assert_eq!(outbox.held().await, 0);
+}
+
+#[tokio::test]
 async fn a_backfill_reads_only_the_events_under_its_scopes() {
     let outbox = Outbox::new().await;
     let receiver = Receiver::accepting().await;

@@ -80,6 +80,7 @@ async fn settle(transaction: &Transaction<'_>, job: &Job, status: &Row) -> Resul
         progress.skipped.extend((skipped > 0).then_some(("outdated", skipped)));
     }
     hold::hold(transaction, of.endpoint_id, &missing.keys).await?;
+    hold::release_complete(transaction, of.endpoint_id, &missing.keys).await?;
     let sql = "UPDATE outbox_jobs SET settled = true, after_lane_id = NULL, after_event_at = NULL, items_total = items_done + $2
                 WHERE job_id = $1";
     transaction.execute(sql, &[&job.job_id, &missing.items]).await?;

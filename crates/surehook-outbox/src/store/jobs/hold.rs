@@ -99,3 +99,28 @@ pub(super) async fn hold(
         .await?;
     Ok(())
 }
+
+/// Releases the held lanes that lack no delivery, which would otherwise take a step each. `missing_keys` must have been
+/// read after the transactions that are older than the job had ended.
+pub(super) async fn release_complete(
+    transaction: &Transaction<'_>,
+    endpoint_id: Uuid,
+    missing_keys: &[String],
+) -> Result<(), DatabaseError> {
+    const LOCK: &str = "
+        SELECT array_agg(lane_id), min(held_since)
+          FROM (SELECT lane_id, held_since FROM outbox_lanes
+                 WHERE endpoint_id = $1 AND held_since IS NOT NULL AND ordering_key NOT IN (SELECT unnest($2::text[]))
+                   FOR UPDATE SKIP LOCKED) AS locked";
+    // A separate statement sees the events of every producer that found a lane held.
+    const RELEASE: &str = concat!(
+        "UPDATE outbox_lanes SET held_since = NULL
+          WHERE lane_id = ANY ($2) AND ordering_key <> ALL (ARRAY(SELECT DISTINCT e.ordering_key FROM ",
+        scoped_events::in_scopes!("e.created_at >= $3::timestamptz"),
+        " AS e))"
+    );
+    let locked = transaction.query_one(LOCK, &[&endpoint_id, &missing_keys]).await?;
+    let Some(lane_ids) = locked.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(()) };
+    let held_since: Timestamp = locked.try_get(1)?;
+    transaction.execute(RELEASE, &[&endpoint_id, &lane_ids, &held_since]).await.map(drop)
+}
