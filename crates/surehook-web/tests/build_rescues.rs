@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_app::replay::{self, ReplayOptions};
 use surehook_app::{AppError, deliveries, endpoints, repositories};
+use surehook_outbox::store::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use uuid::Uuid;
@@ -57,6 +58,11 @@ async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() 
     assert_status(&test, &built, Success, "ci passed").await;
     assert_status(&test, &newest, Pending, "left to the forge").await;
     assert_eq!(test.count("SELECT count(*) FROM outbox_status WHERE status = 'skipped' AND attempts = 0").await, 3);
+    let shown = view(endpoints::show(&test.app, "ci").await.unwrap());
+    assert_eq!(json!([shown["health"], shown["last_error"], shown["last_success_at"]]), json!(["healthy", null, null]));
+    for bucket in statistics::read(&test.database, Series::HOUR, None).await.unwrap() {
+        assert_eq!((bucket.delivered, bucket.failed_attempts, bucket.dead), (0, 0, 0));
+    }
 
     // A failure between the decision and its commit leaves no trace.
     test.execute("ALTER TABLE outbox_deliveries ADD CONSTRAINT refuses CHECK (NOT replay)").await;
@@ -185,6 +191,9 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let checkout = prepare(&test, APP, &receiver, json!({ "format": "github", "event_types": ["push"] })).await;
+    let other = Receiver::accepting().await;
+    let options = json!({ "repository": "*", "format": "github", "event_types": ["push"] });
+    test.add_endpoint("other", &other.url("/"), options).await;
     let saved = set(&test, json!({ "expect_status": "success" })).await.unwrap();
     assert!(saved["warnings"].to_string().contains("not its state"), "{saved}");
     let sha = deliver_commit(&test, &checkout, "main", "1").await;
@@ -217,4 +226,8 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let requests = receiver.requests();
     assert_eq!(body(&requests[1])["repository"]["full_name"], "team/shop");
     assert!(!requests[1].text().contains(APP), "{}", requests[1].text());
+
+    let other_id = other.requests()[0].header("x-github-delivery").unwrap().parse().unwrap();
+    replay::redeliver(&test.app, other_id, ReplayOptions::default()).await.unwrap();
+    assert_eq!(other.wait_for(2).await[1].text(), requests[0].text());
 }

@@ -154,7 +154,7 @@ impl Checker {
                 endpoint_id: attempt.endpoint_id,
                 delivery_id: attempt.delivery_id,
                 delivered_at: attempt.recorded_at,
-                is_secondary: attempt.webhook_name == "create",
+                is_secondary: attempt.webhook_name.split(':').next() == Some("create"),
                 is_sent: has_delivered(&attempt.attempt),
                 push: &update.target,
             };

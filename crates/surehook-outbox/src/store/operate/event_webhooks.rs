@@ -5,7 +5,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::DeliveryStatus;
-use crate::model::routing::Webhook;
+use crate::model::routing::{Webhook, private_name};
 use crate::model::send_mode::WITHHELD;
 use crate::store::routing::subscription;
 use crate::store::{Database, DatabaseError, Plan, Sql, read_row};
@@ -67,7 +67,8 @@ pub async fn withdraw(client: &impl Sql, delivery_ids: &[Uuid]) -> Result<(), Da
     client.execute(sql, &[&delivery_ids]).await.map(drop)
 }
 
-/// Replaces the stored rendering that has this webhook's name, which the endpoints of one format share. Idempotent.
+/// Gives the endpoint's deliveries of a webhook a new rendering. The endpoints of one format share the stored one, so
+/// the new one is named `NAME:ENDPOINT_ID`. Does nothing in the native format. Idempotent.
 pub async fn replace_body(
     client: &impl Sql,
     endpoint_id: Uuid,
@@ -75,18 +76,28 @@ pub async fn replace_body(
     webhook: &Webhook,
 ) -> Result<(), DatabaseError> {
     let sql = "
-        WITH letter AS (
-            UPDATE outbox_dlq SET body = $5, headers = $6::text::jsonb
-             WHERE delivery_id = ANY (ARRAY(SELECT delivery_id FROM outbox_deliveries WHERE event_id = $2))
-               AND endpoint_id = $1 AND webhook_name = $4
+        WITH stored AS (
+            INSERT INTO outbox_bodies (event_id, format, webhook_name, body, headers, created_at)
+            SELECT event_id, format, $5::text, $6::bytea, $7::text::jsonb, created_at FROM outbox_bodies
+             WHERE event_id = $2 AND format = $3 AND webhook_name IN ($4::text, $5::text) LIMIT 1
+                ON CONFLICT (event_id, format, webhook_name, created_at)
+                DO UPDATE SET body = excluded.body, headers = excluded.headers
+            RETURNING event_id
+        ), moved AS (
+            UPDATE outbox_deliveries AS d SET webhook_name = $5
+             WHERE d.event_id = $2 AND d.webhook_name IN ($4, $5) AND EXISTS (SELECT FROM stored)
+               AND (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) = $1
+            RETURNING d.delivery_id
         )
-        UPDATE outbox_bodies SET body = $5, headers = $6::text::jsonb
-         WHERE event_id = $2 AND format = $3 AND webhook_name = $4";
+        UPDATE outbox_dlq SET webhook_name = $5, body = $6, headers = $7::text::jsonb
+         WHERE delivery_id = ANY (ARRAY(SELECT delivery_id FROM moved))";
     let subscription = subscription(client, endpoint_id).await?;
     let headers = subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
+    let name = &webhook.name;
+    let own_name = if *name == subscription.private_name() { name.clone() } else { private_name(name, endpoint_id) };
     let body = &webhook.body[..];
     client
-        .execute(sql, &[&endpoint_id, &event_id, &subscription.format, &webhook.name, &body, &headers])
+        .execute(sql, &[&endpoint_id, &event_id, &subscription.format, name, &own_name, &body, &headers])
         .await
         .map(drop)
 }
