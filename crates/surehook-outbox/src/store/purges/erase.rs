@@ -42,10 +42,10 @@ const EXTENT: &str = concat!(
     " AS e ORDER BY created_at LIMIT $3) AS page"
 );
 
-/// A rendering that is named after the endpoint comes from its templates. It goes even if the payload stays.
+/// A rendering that is named after the endpoint is used by no other. It goes even if the payload stays.
 const ERASE_OWN_RENDERINGS: &str = "
     DELETE FROM outbox_bodies
-     WHERE event_id = ANY ($2::uuid[]) AND created_at = ANY ($3::timestamptz[]) AND webhook_name = format || ':' || $1::uuid";
+     WHERE event_id = ANY ($2::uuid[]) AND created_at = ANY ($3::timestamptz[]) AND webhook_name LIKE '%:' || $1::uuid";
 
 /// Erases the response bodies, response headers and errors of attempts.
 pub(super) async fn responses(
