@@ -5,7 +5,7 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build other-tests browser interop clippy watch-follow upgrade limits drill ownership rust-api api readme schema reference lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme schema reference lint-scripts doc-tests dependencies format licences units'
 long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install'
 
 # The main steps need none of these.
