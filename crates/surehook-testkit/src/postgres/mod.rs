@@ -198,7 +198,7 @@ impl Drop for TestDatabase {
 fn remover() -> &'static mpsc::Sender<String> {
     static REMOVER: OnceLock<mpsc::Sender<String>> = OnceLock::new();
     REMOVER.get_or_init(|| {
-        #[allow(clippy::disallowed_methods, reason = "the tests are finite, and must not wait for the cleanup")]
+        #[expect(clippy::disallowed_methods, reason = "the tests are finite, and must not wait for the cleanup")]
         let (names, queue) = mpsc::channel::<String>();
         std::thread::spawn(move || {
             let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
