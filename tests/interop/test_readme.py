@@ -146,7 +146,8 @@ curl -fsS -o /dev/null -H 'Authorization: token {forge.token}' -H 'Content-Type:
         output = trial.follow("On a forge", before=f"echo {token} > token.txt\n")
         assert existing.git("ls-remote", "--refs", remote).split() == [commit, "refs/heads/main"]
     # This Gitea has no TLS.
-    assert [line for line in complaints(output) if "unencrypted" not in line] == []
+    [warning] = [line for line in complaints(output) if "unencrypted" not in line]
+    assert "a build is missing" in warning and commit in warning
 
 
 @pytest.mark.readme
