@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::browser::Browser;
 use crate::builds::{assert_status, deliver, deliver_commit, prepare};
-use crate::problems::assert_reported;
+use crate::problems::{assert_reported, observed_app};
 use crate::statuses::StatusClient;
 
 const APP: &str = "team/app";
@@ -44,7 +44,7 @@ async fn redeliver(test: &TestApp, sha: &str, new_id: bool) -> Result<(), AppErr
 #[tokio::test]
 async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() {
     let receiver = Receiver::accepting().await;
-    let test = TestApp::new().await;
+    let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
@@ -87,7 +87,7 @@ async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() 
 #[tokio::test]
 async fn a_retrying_rescue_does_not_alert_and_is_withdrawn_when_it_is_overtaken() {
     let receiver = Receiver::with_responses([], MockResponse::with_header(503, "Retry-After", "300")).await;
-    let test = TestApp::new().await;
+    let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
@@ -113,7 +113,7 @@ async fn a_retrying_rescue_does_not_alert_and_is_withdrawn_when_it_is_overtaken(
 #[tokio::test]
 async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
     let receiver = Receiver::accepting().await;
-    let test = TestApp::new().await;
+    let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let checkout = prepare(&test, APP, &receiver, json!({ "url": null })).await;
@@ -149,8 +149,8 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
 #[tokio::test]
 async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     let filtered = || MockResponse::with_header(204, "Pipeline-Filtered", "true");
-    let receiver = Receiver::with_responses([filtered(), MockResponse::status(200)], filtered()).await;
-    let test = TestApp::new().await;
+    let receiver = Receiver::with_responses([MockResponse::status(200)], filtered()).await;
+    let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let options = json!({ "send": "if-missing", "format": "gitea", "event_types": ["push", "create"] });
@@ -159,7 +159,7 @@ async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     deliver(&test, &checkout, "HEAD:refs/tags/v1").await;
     assert_eq!(check.states_after(2).await, "expected");
     assert_eq!(check.states_after(2).await, "dismissed");
-    assert_eq!(received(&receiver), ["create", &tagged]);
+    assert_eq!(received(&receiver), [&tagged, "create"]);
     assert_status(&test, &tagged, Success, "its own filters").await;
 
     // The answer to the newer push says nothing about the older one, which is sent next.
@@ -187,7 +187,7 @@ async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
 #[tokio::test]
 async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let receiver = Receiver::accepting().await;
-    let test = TestApp::new().await;
+    let test = observed_app().await;
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let checkout = prepare(&test, APP, &receiver, json!({ "format": "github", "event_types": ["push"] })).await;

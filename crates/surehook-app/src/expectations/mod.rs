@@ -18,7 +18,7 @@ use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in}
 use surehook_core::model::build::{Ending, QueuePlace, Reports};
 use surehook_core::model::problem::Kind;
 use surehook_core::model::state::StateWord;
-use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
+use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, build_deadlines};
 use surehook_store::alerts;
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
 use utoipa::ToSchema;
@@ -173,6 +173,7 @@ fn seen_by(mut reports: Reports, deadline: &BuildDeadline) -> Reports {
         // No other push competes for a commit's builds.
         reports.shared.clear();
     }
+    reports.has_own_webhook = deadline.send != SendMode::Always;
     reports.for_endpoint(deadline.endpoint_id, &deadline.context)
 }
 

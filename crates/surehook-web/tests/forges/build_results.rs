@@ -359,3 +359,22 @@ async fn a_rescue_waits_for_a_poll_that_could_find_a_newer_push() {
     assert_eq!(requests.len(), 1);
     assert!(requests[0].text().contains(&unfetched));
 }
+
+#[tokio::test]
+async fn a_tag_that_was_built_before_its_poll_is_not_rescued() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitlab, &receiver, json!({ "send": "if-missing" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let sha = push(&site, "main").await;
+    site.mock.git(APP, &["tag", "v1", &sha]);
+    deliver(&site).await;
+    test.execute("UPDATE poll_periods SET unchanged_at = now() - interval '1 hour'").await;
+    test.execute(&format!(
+        "INSERT INTO commit_statuses (repository_id, sha, state, context, creator, created_at)
+         SELECT repository_id, '{sha}', 'success', 'ci/tag', 'ci', now() - interval '10 minutes' FROM repositories"
+    ))
+    .await;
+    assert_eq!(check.states_after(2).await, "expected finished");
+}

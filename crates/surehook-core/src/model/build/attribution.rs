@@ -56,6 +56,8 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) sightings: &'a [Sighting],
     pub(super) shared: &'a [SharedPush],
     pub(super) endpoint_id: Uuid,
+    /// See [`super::Reports::has_own_webhook`].
+    pub(super) has_own_webhook: bool,
 }
 
 impl Report {
@@ -101,7 +103,7 @@ impl<'a> Attribution<'_, 'a> {
     pub(super) fn own(&self, all: &[Dated<'a>]) -> (Vec<Dated<'a>>, Option<&'a Update>) {
         let update = self.update;
         let is_new = self.is_commit_new();
-        let taken = self.taken_by_earlier_update(all);
+        let taken = if self.has_own_webhook { 0 } else { self.taken_by_earlier_update(all) };
         let is_own = |index: usize, dated: &Dated<'_>| match dated.report.origin.branch {
             Some(_) => !dated.report.excludes(update),
             // A status cannot predate its commit's arrival, however late surehook learned of that.

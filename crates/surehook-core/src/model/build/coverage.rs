@@ -32,6 +32,8 @@ pub struct Reports {
     pub time_error: SignedDuration,
     /// By the event of an update in question, and the endpoint. Without an entry, the head needs a build.
     pub demands: HashMap<(Uuid, Uuid), Demand>,
+    /// The CI server keeps the forge's webhook, so an update's build can start before surehook learns of the update.
+    pub has_own_webhook: bool,
     endpoint_id: Uuid,
 }
 
@@ -139,7 +141,13 @@ impl Reports {
         let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
         let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
         let shared = self.shared.get(&update.target.event_id).map_or(&[][..], Vec::as_slice);
-        let attribution = Attribution { update, sightings, shared, endpoint_id: self.endpoint_id };
+        let attribution = Attribution {
+            update,
+            sightings,
+            shared,
+            endpoint_id: self.endpoint_id,
+            has_own_webhook: self.has_own_webhook,
+        };
         let (own, taken_by) = attribution.own(&all);
         let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build());
         Builds {
@@ -150,12 +158,12 @@ impl Reports {
     }
 
     /// A CI server that filters each commit builds the last one that passes. Only a build that started after the push
-    /// counts, and if the commit was seen before, only one that started after surehook learned of the push.
+    /// counts, and if the commit was seen before, only one that started after its webhook can have arrived.
     fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
         let target = &update.target;
         let commit = self.earlier_commit(target)?;
         let was_seen = self.sightings.get(commit).into_iter().flatten().any(|other| other.at < target.pushed_at);
-        let from = if was_seen { target.pushed_at } else { update.earliest_at };
+        let from = if was_seen { self.notified_at(update) } else { update.earliest_at };
         let mut statuses = dated(self.statuses.get(commit)?);
         statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
         Progress::of(&statuses)
@@ -166,9 +174,14 @@ impl Reports {
         let builds = self.builds(update);
         builds.own.or(builds.accepted).or_else(|| {
             let mut inner = dated(self.reports_of(&update.inner_commits));
-            inner.retain(|dated| dated.started_at >= update.target.pushed_at && !dated.report.excludes(update));
+            inner.retain(|dated| dated.started_at >= self.notified_at(update) && !dated.report.excludes(update));
             Progress::of(&inner)
         })
+    }
+
+    /// The earliest time at which the CI server can have got the update's webhook.
+    fn notified_at(&self, update: &Update) -> Timestamp {
+        if self.has_own_webhook { update.earliest_at } else { update.target.pushed_at }
     }
 
     fn reports_of<'s>(&self, commits: impl IntoIterator<Item = &'s String>) -> Vec<&Report> {
