@@ -68,6 +68,9 @@ fn simplify(value: &mut Value, schemas: &Value) {
 
 /// Moves the default of a property into its description, because openapi-typescript makes a property with one required.
 fn describe_default(property: &mut Value) {
+    if let Some(choices) = property.get_mut("oneOf").and_then(Value::as_array_mut) {
+        choices.iter_mut().for_each(describe_default);
+    }
     let default = property.as_object_mut().and_then(|keywords| keywords.remove("default"));
     let Some(default) = default.filter(|default| !default.is_null() && !default.is_object()) else { return };
     let description = property["description"].as_str().unwrap_or_default();
