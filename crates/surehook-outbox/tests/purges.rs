@@ -229,7 +229,8 @@ async fn an_owner_without_endpoints_is_erased_and_an_awaited_event_follows() {
         SELECT outbox_enqueue('Awaited', 'acme/1', 'awaited');
         SELECT outbox_enqueue(type, 'acme/app', 'kept') FROM unnest('{RepositoryPushed,surehook.relay.gitea.issues}'::text[]) AS type;
         SELECT outbox_enqueue('Paid', name, 'kept') FROM unnest('{acme,Acme/1,acme-2/1,globex/acme/1}'::text[]) AS name;
-        SELECT outbox_enqueue('Paid', 'acme/1', 'kept', aggregate_name => string_agg(md5(n::text), '') || '/1')
+        INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, created_at)
+        SELECT gen_random_uuid(), 'Paid', 'acme/1', string_agg(md5(n::text), '') || '/1', '', 'kept', now()
           FROM generate_series(1, 300) AS n";
     execute(&outbox, history).await;
     let job_id = start_for_acme(&outbox).await;
