@@ -368,7 +368,7 @@ async fn a_tag_that_was_built_before_its_poll_is_not_rescued() {
     let _worker = test.start_worker();
     let mut check = test.start_deadline_check().await;
     let sha = push(&site, "main").await;
-    site.mock.git(APP, &["tag", "v1", &sha]);
+    site.mock.git(APP, ["tag", "v1", "main"]);
     deliver(&site).await;
     test.execute("UPDATE poll_periods SET unchanged_at = now() - interval '1 hour'").await;
     test.execute(&format!(
