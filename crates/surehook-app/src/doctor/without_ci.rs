@@ -1,6 +1,6 @@
 //! The advice for missing builds in repositories that have never had a status, and so may have no CI.
 
-use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector};
+use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector, SendMode};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::expected_builds::ExpectedBuild;
 use surehook_store::{scopes, statuses};
@@ -23,7 +23,8 @@ pub(super) async fn advice(database: &Database, build: &ExpectedBuild) -> Result
     let existing = |id: &str| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone());
     let arguments =
         without(repository, endpoint.settings.scopes.iter().filter_map(|scope| scope.text(existing)).collect());
-    Ok(Some(format!("{repository} has never had a status. If it has no CI, {}", remedy(&endpoint.name, &arguments))))
+    let remedy = remedy(&endpoint.name, endpoint.settings.send_mode(), &arguments);
+    Ok(Some(format!("{repository} has never had a status. If it has no CI, {remedy}")))
 }
 
 /// Removes a repository from these scopes. Only a glob needs an exclusion for that.
@@ -35,9 +36,13 @@ fn without(repository: &str, mut scopes: Vec<String>) -> Vec<String> {
     scopes
 }
 
-fn remedy(endpoint: &str, scopes: &[String]) -> String {
+fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
     let command = format!("surehook endpoint set {}", shell_quote(endpoint));
     if scopes.iter().all(|scope| scope.starts_with('!')) {
+        // Such an endpoint cannot exist without an expected status.
+        if mode != SendMode::Always {
+            return format!("remove the endpoint with `surehook endpoint remove {}`", shell_quote(endpoint));
+        }
         return format!("expect no builds with `{command} --expect-status none`");
     }
     if scopes.len() > SCOPES_MAX {
@@ -59,7 +64,8 @@ mod tests {
             ("acme/handbook {a,b}/* !a/old", "--repo '{a,b}/*' --repo '!a/old' --repo '!acme/handbook'"),
             ("acme/handbook", "--expect-status none"),
         ] {
-            let text = remedy("ci", &without("acme/handbook", scopes.split(' ').map(Into::into).collect()));
+            let text =
+                remedy("ci", SendMode::Always, &without("acme/handbook", scopes.split(' ').map(Into::into).collect()));
             assert!(text.ends_with(&format!("`surehook endpoint set ci {options}`")), "{text}");
         }
     }
