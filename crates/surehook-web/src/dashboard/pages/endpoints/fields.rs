@@ -230,7 +230,7 @@ pub(super) fn builds(values: &Params) -> Markup {
         .hint("A glob for the context; * matches any. An alert opens if a push gets no such commit status.");
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let send = Field::new("send", "Send webhooks")
-        .hint("Unless it is Always, the CI server keeps the forge's webhook. Never needs no URL.");
+        .hint("With the last two, the CI server keeps the forge's webhook. A new endpoint without a URL only alerts.");
     let build_per = Field::new("expect_build_per", "Refs pushed together need");
     let fields = html! {
         (context.example("ci/*").input(values.text("expect_status")))
