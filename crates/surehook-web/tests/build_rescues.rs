@@ -226,7 +226,7 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let requests = receiver.requests();
     assert_eq!(body(&requests[1])["repository"]["full_name"], "team/shop");
     assert!(!requests[1].text().contains(APP), "{}", requests[1].text());
-    let backfill = endpoints::backfill::preview(&test.app, "ci", request(json!({ "since": "1h" }))).await.unwrap();
+    let backfill = endpoints::backfill::preview(&test.app, "ci", request(json!({ "since": 3_600_000 }))).await.unwrap();
     assert_eq!(backfill.items, 0);
 
     let other_id = other.requests()[0].header("x-github-delivery").unwrap().parse().unwrap();
