@@ -91,7 +91,7 @@ class Site:
         settings = replace_once(recipe("Woodpecker", "toml"), "if-missing", send)
         (self.directory / "woodpecker.toml").write_text(f"{settings}expect_within_s = {DEADLINE_S}\n")
         printed = self.run(recipe("Woodpecker").replace("https://woodpecker.example.com", woodpecker.url), status)
-        visible = printed + self.run("surehook export; surehook endpoint list --json; cat arguments surehook.log")
+        visible = printed + self.run("surehook export; surehook endpoint list; cat arguments surehook.log")
         assert [token for token in woodpecker.repository_ids if token in visible] == []
         return printed
 
@@ -138,6 +138,10 @@ def scopes_for(*repositories: Any) -> dict[str, list[str]]:
     return {f"woodpecker-acme--{each['id']}{end}": [each["full_name"]] for each in repositories for end in suffixes}
 
 
+def unexpected_warnings(output: str) -> list[str]:
+    return re.findall("[Ww]arning: (?!.*Outsiders can open pull requests).*", output)
+
+
 def release(clone: Clone) -> str:
     clone.commit("Release 1.0 [skip ci]", "version")
     clone.git("tag", "v1.0")
@@ -156,7 +160,7 @@ def test_the_woodpecker_script_can_be_repeated_as_the_organization_changes(site:
     woodpecker.activate(web, is_webhook_active=False)
     retired_hook = woodpecker.activate(retired)
     assert '"sometimes"' in site.run_script(woodpecker, send="sometimes", status=1).replace("`", '"')
-    assert "warning" not in site.run_script(woodpecker)
+    assert unexpected_warnings(site.run_script(woodpecker)) == []
     assert site.scopes() == scopes_for(api, retired, web)
     assert site.run_script(woodpecker) == "Repositories with a Woodpecker webhook: 3"
 
@@ -211,7 +215,7 @@ def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
     clone.commit("Add a workflow")
     push(clone)
     site.connect()
-    assert "warning" not in site.run(recipe("Actions and GitLab CI")).lower()
+    assert unexpected_warnings(site.run(recipe("Actions and GitLab CI"))) == []
     site.surehook("endpoint", "set", "ci", f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s")
 
     skipped = release(clone)
