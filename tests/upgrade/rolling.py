@@ -259,7 +259,8 @@ def check_health(site, clients):
     assert [alert for alert in site.cli("alert list --all") if alert["name"] not in incidents.ENDPOINTS] == []
     # A background loop retries, so its failures show only here.
     failures = re.findall(r".*(?:Z ERROR |cached plan must not change).*", (site.root / "log").read_text())
-    assert not failures, failures
+    unexpected = [line for line in failures if not any(f"endpoint={name} " in line for name in incidents.ENDPOINTS)]
+    assert not unexpected, unexpected
     site.cli("doctor")
 
 
