@@ -24,7 +24,7 @@ pub struct AddArgs {
     #[arg(long, conflicts_with_all = ["repo", "aggregate", "event_types"])]
     alerts: bool,
     /// The HTTP or HTTPS URL that webhooks are sent to. Its path and query may be a template. Optional with --format
-    /// pagerduty, or with --expect-status for an endpoint that only alerts
+    /// pagerduty or --expect-status
     #[arg(long, value_name = "URL", required_unless_present_any = ["alerts", "expect_status", "send"])]
     url: Option<String>,
     #[command(flatten)]

@@ -17,8 +17,8 @@ pub(super) fn added(saved: &SavedForge) -> String {
          URL:    {hook_url}\n  \
          Secret: {secret}\n\
          The secret is shown only once. For the steps, run: surehook forge show {name}\n\n\
-         Next, send the pushes to your CI, in place of its own webhook in the forge:\n  \
-         surehook endpoint add ci --repo '{org}/*' --format {kind} --url URL",
+         Next, find the pushes that get no build:\n  \
+         surehook endpoint add ci --repo '{org}/*' --format {kind} --expect-status '*'",
         count(*repositories, "repository", "repositories"),
         span_words(budget.sweep_s.into())
     )
