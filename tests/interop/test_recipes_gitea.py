@@ -89,7 +89,9 @@ class Site:
     def run_script(self, woodpecker: Woodpecker, send: str = "if-missing", status: int = 0) -> str:
         """Follows the Woodpecker recipe, and checks that it exposes no webhook's token."""
         settings = replace_once(recipe("Woodpecker", "toml"), "if-missing", send)
-        (self.directory / "woodpecker.toml").write_text(f"{settings}expect_within_s = {DEADLINE_S}\n")
+        # The model reports its statuses before it responds, and a retry after a timeout would build again.
+        settings += f"timeout_ms = 120000\nexpect_within_s = {DEADLINE_S}\n"
+        (self.directory / "woodpecker.toml").write_text(settings)
         printed = self.run(recipe("Woodpecker").replace("https://woodpecker.example.com", woodpecker.url), status)
         visible = printed + self.run("surehook export; surehook endpoint list; cat arguments surehook.log")
         assert [token for token in woodpecker.repository_ids if token in visible] == []
