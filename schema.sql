@@ -72,6 +72,9 @@
 --  55. crates/surehook-outbox/migrations/20270103_dropped_events.sql
 --  56. crates/surehook-outbox/migrations/20270103_erasure.sql
 --  57. crates/surehook-outbox/migrations/20270103_application_tests.sql
+--  58. crates/surehook-outbox/migrations/m0119_send_mode.sql
+--  59. crates/surehook-outbox/migrations/m0121_worker.sql
+--  60. crates/surehook-outbox/migrations/m0122_owner_events.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -109,7 +112,8 @@ CREATE TABLE endpoints (
     endpoint_id uuid NOT NULL DEFAULT gen_random_uuid(),
     -- Unique among the endpoints that are not removed.
     name text NOT NULL,
-    -- An absolute http or https URL, or subscriber:NAME for a handler in the worker's process.
+    -- An absolute http or https URL, or subscriber:NAME for a handler in the worker's process. It can be empty if send
+    -- is never.
     url text NOT NULL,
     -- If set, only events of this aggregate match.
     aggregate_id text,
@@ -225,6 +229,12 @@ CREATE TABLE endpoints (
     disabled_at timestamp with time zone,
     -- When it was last resumed. Earlier failures do not count toward disable_after_s.
     resumed_at timestamp with time zone,
+    -- always, if-missing or never. With the last two, workers skip every delivery that is not a redelivery or replay.
+    send text NOT NULL DEFAULT 'always'::text,
+    -- How a 404 counts: auto is a transient failure if the URL has worked, and reject is always a rejection.
+    not_found text NOT NULL DEFAULT 'auto'::text,
+    -- When the URL last changed. Earlier successes were those of another URL.
+    url_changed_at timestamp with time zone,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -253,6 +263,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_max_attempts_check CHECK (max_attempts >= 1 AND max_attempts <= 1000),
     CONSTRAINT endpoints_max_unanswered_check CHECK (max_unanswered >= 1 AND max_unanswered <= 100000),
     CONSTRAINT endpoints_name_check CHECK (name ~ '^[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text),
+    CONSTRAINT endpoints_not_found_check CHECK (not_found = ANY (ARRAY['auto'::text, 'reject'::text])),
     CONSTRAINT endpoints_on_dead_check CHECK (on_dead = ANY (ARRAY['skip'::text, 'block'::text])),
     CONSTRAINT endpoints_one_scope CHECK (aggregate_id IS NULL OR aggregate_group IS NULL),
     CONSTRAINT endpoints_owner_check CHECK (char_length(owner) >= 1 AND char_length(owner) <= 255
@@ -260,7 +271,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_plain_or_encrypted CHECK (state = 'removed'::text OR key_id = 'none'::text
         AND secret IS NOT NULL AND ciphertext IS NULL OR key_id <> 'none'::text AND ciphertext IS NOT NULL
         AND secret IS NULL AND secret_next IS NULL AND headers = '{}'::jsonb
-        AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)$'::text AND COALESCE(url_credentials,
+        AND url ~ '^(subscriber:.*|https?://[^/]*/([*]{3})?)?$'::text AND COALESCE(url_credentials,
         '***'::text) = '***'::text),
     CONSTRAINT endpoints_rate_max_per_s_check CHECK (rate_max_per_s >= 1 AND rate_max_per_s <= 100000),
     CONSTRAINT endpoints_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
@@ -269,14 +280,15 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_scopes_check CHECK (jsonb_typeof(scopes) = 'array'::text),
     CONSTRAINT endpoints_secret_check CHECK (octet_length(secret) >= 1 AND octet_length(secret) <= 512),
     CONSTRAINT endpoints_secret_next_check CHECK (octet_length(secret_next) >= 1 AND octet_length(secret_next) <= 512),
+    CONSTRAINT endpoints_send_check CHECK (send = ANY (ARRAY['always'::text, 'if-missing'::text, 'never'::text])),
     CONSTRAINT endpoints_signature_prefix_check CHECK (signature_prefix = 'sha256='::text),
     CONSTRAINT endpoints_state_check CHECK (state = ANY (ARRAY['active'::text, 'paused'::text, 'removed'::text])),
     CONSTRAINT endpoints_template_safe_check CHECK (template_safe = ANY (ARRAY['own-text'::text, 'none'::text,
         'all'::text])),
     CONSTRAINT endpoints_timeout_ms_check CHECK (timeout_ms >= 100 AND timeout_ms <= 120000),
     CONSTRAINT endpoints_url_check CHECK ((url ~ '^https?://'::text
-        OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text)
-        AND octet_length(url) <= 2048),
+        OR url ~ '^subscriber:[A-Za-z0-9][A-Za-z0-9._-]{0,99}$'::text AND format = 'native'::text OR url = ''::text
+        AND send = 'never'::text) AND octet_length(url) <= 2048),
     CONSTRAINT endpoints_url_credentials_check CHECK (octet_length(url_credentials) >= 1
         AND octet_length(url_credentials) <= 2048)
 );
@@ -485,6 +497,8 @@ CREATE TABLE outbox_dlq (
 CREATE INDEX outbox_dlq_by_aggregate ON outbox_dlq (aggregate_id, failed_at);
 CREATE INDEX outbox_dlq_by_cause ON outbox_dlq (cause, endpoint_id, failed_at);
 CREATE INDEX outbox_dlq_by_endpoint ON outbox_dlq (endpoint_id, failed_at);
+CREATE INDEX outbox_dlq_by_owner ON outbox_dlq (lower("left"(split_part(aggregate_name, '/'::text, 1),
+    255) COLLATE "C")) WHERE strpos(aggregate_name, '/'::text) > 0 AND NOT is_erased;
 CREATE INDEX outbox_dlq_by_queue_time ON outbox_dlq (queued_at, endpoint_id) WHERE state = 'dead'::text;
 CREATE INDEX outbox_dlq_by_reason ON outbox_dlq (reason, failed_at);
 CREATE INDEX outbox_dlq_by_state ON outbox_dlq (state, failed_at) WHERE state <> 'dead'::text;
@@ -533,6 +547,8 @@ CREATE INDEX outbox_events_by_commit ON outbox_events USING gin (surehook_push_c
     7) COLLATE "C") WITH (fastupdate=off) WHERE event_type = 'RepositoryPushed'::text
     OR POSITION(('\x22726566732f'::bytea) IN (payload)) > 0;
 CREATE INDEX outbox_events_by_key ON outbox_events (ordering_key, created_at) WHERE ordering_key <> aggregate_id;
+CREATE INDEX outbox_events_by_owner ON outbox_events (lower("left"(split_part(aggregate_name, '/'::text, 1),
+    255) COLLATE "C"), created_at) WHERE strpos(aggregate_name, '/'::text) > 0 AND NOT is_erased;
 CREATE INDEX outbox_events_by_ref ON outbox_events (surehook_push_field(payload, 'ref'::text) COLLATE "C", created_at)
     WHERE event_type = 'RepositoryPushed'::text;
 CREATE INDEX outbox_events_by_repository_ref ON outbox_events (((aggregate_id || ' '::text) || surehook_push_field(payload,
@@ -787,17 +803,18 @@ CREATE TABLE outbox_partition_notes (
     CONSTRAINT outbox_partition_notes_pkey PRIMARY KEY (partition)
 );
 
--- Jobs that erase the history of a removed endpoint step by step. Finished ones are kept.
+-- Jobs that erase the history of a removed endpoint, or of an owner, step by step. Finished ones are kept.
 CREATE TABLE outbox_purges (
     -- The job id.
     job_id uuid NOT NULL DEFAULT gen_random_uuid(),
-    -- The removed endpoint.
-    endpoint_id uuid NOT NULL,
+    -- The removed endpoint. NULL if the purge erases an owner.
+    endpoint_id uuid,
     -- As in outbox_jobs.
     state text NOT NULL DEFAULT 'running'::text,
-    -- What it is erasing: responses, dead_letters, payloads, and then unsent_payloads.
+    -- For an endpoint: responses, dead_letters, payloads, unsent_payloads. For an owner: responses, dead_letters and
+    -- renderings of each endpoint, then owner_payloads and owner_letters.
     phase text NOT NULL DEFAULT 'responses'::text,
-    -- Cursor of responses and payloads: the ordering key of the lane.
+    -- Cursor: the ordering key of a lane, or the id of an event in owner_payloads.
     after_key text NOT NULL DEFAULT ''::text,
     -- Cursor of responses and payloads: the position in that lane.
     after_seq bigint NOT NULL DEFAULT 0,
@@ -829,21 +846,37 @@ CREATE TABLE outbox_purges (
     updated_at timestamp with time zone NOT NULL DEFAULT clock_timestamp(),
     -- When it ended.
     ended_at timestamp with time zone,
+    -- The owner whose endpoints and events are erased.
+    owner text,
+    -- The removed endpoints of that owner when the purge began.
+    owner_endpoint_ids uuid[] NOT NULL DEFAULT '{}'::uuid[],
+    -- How many of those endpoints have been erased.
+    endpoints_done integer NOT NULL DEFAULT 0,
+    -- Events that were published after this time are kept.
+    published_until timestamp with time zone NOT NULL DEFAULT now(),
+    -- The events that awaited fan-out at that time, unless their ids show when they were published.
+    staged_event_ids uuid[] NOT NULL DEFAULT '{}'::uuid[],
+    -- The name of an endpoint that has yet to receive an event of the owner.
+    awaited_by text,
     CONSTRAINT outbox_purges_pkey PRIMARY KEY (job_id),
     CONSTRAINT outbox_purges_ended CHECK ((ended_at IS NULL) = (state = 'running'::text)),
+    CONSTRAINT outbox_purges_endpoints_done_check CHECK (endpoints_done >= 0),
     CONSTRAINT outbox_purges_failures_check CHECK (failures >= 0),
     CONSTRAINT outbox_purges_items_done_check CHECK (items_done >= 0),
     CONSTRAINT outbox_purges_items_needed_check CHECK (items_needed >= 0),
     CONSTRAINT outbox_purges_items_shared_check CHECK (items_shared >= 0),
     CONSTRAINT outbox_purges_items_total_check CHECK (items_total >= 0),
+    CONSTRAINT outbox_purges_one_subject CHECK (num_nonnulls(endpoint_id, owner) = 1),
     CONSTRAINT outbox_purges_phase_check CHECK (phase = ANY (ARRAY['responses'::text, 'dead_letters'::text,
-        'payloads'::text, 'unsent_payloads'::text])),
+        'payloads'::text, 'unsent_payloads'::text, 'renderings'::text, 'owner_payloads'::text, 'owner_letters'::text])),
     CONSTRAINT outbox_purges_state_check CHECK (state = ANY (ARRAY['running'::text, 'done'::text, 'cancelled'::text,
         'failed'::text]))
 );
 CREATE INDEX outbox_purges_by_endpoint ON outbox_purges (endpoint_id);
+CREATE INDEX outbox_purges_by_owner ON outbox_purges (owner) WHERE owner IS NOT NULL;
 CREATE INDEX outbox_purges_running ON outbox_purges (next_at) WHERE state = 'running'::text;
 CREATE UNIQUE INDEX outbox_purges_one_unfinished ON outbox_purges (endpoint_id) WHERE state <> 'done'::text;
+CREATE UNIQUE INDEX outbox_purges_one_unfinished_of_owner ON outbox_purges (owner) WHERE state <> 'done'::text;
 
 -- Aggregates whose producer enqueues events again because a restore lost them.
 CREATE TABLE outbox_restored_aggregates (
@@ -1564,6 +1597,71 @@ BEGIN
     RETURN QUERY SELECT u.i::integer, u.id, u.done
                    FROM outbox_record_events($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, NULL, NULL, NULL) AS r,
                         unnest(r.ids, r.done) WITH ORDINALITY AS u (id, done, i);
+END $function$;
+
+-- Fans out the only staged event and claims its lane, if it has one endpoint, which is offered, and that lane is idle.
+-- Otherwise it changes nothing, and last_id is NULL. Needs the planner settings of a worker.
+CREATE OR REPLACE FUNCTION outbox_fan_out_single(from_id bigint, worker uuid, offered_endpoints uuid[],
+    offered_versions timestamp with time zone[], offered_leases_ms integer[], OUT last_id bigint, OUT lane_id bigint,
+    OUT endpoint_id uuid, OUT epoch bigint, OUT last_seq bigint, OUT others boolean, OUT delivery_id uuid,
+    OUT event_id uuid, OUT event_type text, OUT aggregate_id text, OUT aggregate_name text, OUT payload bytea,
+    OUT created_at timestamp with time zone)
+ RETURNS record
+ LANGUAGE plpgsql
+ SET lock_timeout TO '10ms'
+AS $function$
+#variable_conflict use_variable
+DECLARE
+    ordering_key text;
+    lane_key text;
+    offer integer;
+    lease_end timestamptz;
+    hash bytea;
+    place tid;
+BEGIN
+    IF NOT pg_try_advisory_xact_lock(1936223003, 'outbox_staged_events'::regclass::integer) THEN
+        RAISE lock_not_available;
+    END IF;
+    SELECT s.ctid, s.staged_id, s.event_id, s.event_type, s.aggregate_id, s.aggregate_name, s.ordering_key, s.payload
+      INTO STRICT place, last_id, event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload
+      FROM outbox_staged_events AS s WHERE s.staged_id >= from_id ORDER BY s.staged_id;
+    -- This takes a transaction id before endpoints are read. The backfill of a new endpoint waits for all lower ids.
+    DELETE FROM outbox_staged_events AS s WHERE s.ctid = place;
+    IF NOT FOUND OR octet_length(payload) > 65536 THEN
+        RAISE no_data_found;
+    END IF;
+
+    SELECT e.endpoint_id, CASE WHEN e.ordered THEN ordering_key ELSE event_id::text END,
+           CASE WHEN e.format = 'native' AND NOT e.routed THEN array_position(offered_endpoints, e.endpoint_id) END
+      INTO STRICT endpoint_id, lane_key, offer
+      FROM outbox_subscribed_endpoints(event_type, aggregate_id, aggregate_name) AS e;
+    IF offer IS NULL THEN
+        RAISE no_data_found;
+    END IF;
+    LOOP
+        SELECT k.lane_id INTO lane_id FROM outbox_lane_keys AS k WHERE k.endpoint_id = endpoint_id AND k.ordering_key = lane_key;
+        EXIT WHEN FOUND;
+        PERFORM outbox_make_lanes(ARRAY[endpoint_id], ARRAY[lane_key], ARRAY[event_id]);
+    END LOOP;
+
+    lease_end := clock_timestamp() + offered_leases_ms[offer] * interval '1 millisecond';
+    UPDATE outbox_lanes AS l
+       SET last_seq = l.last_seq + 1, ready_at = lease_end, leased_until = lease_end, owner = worker, epoch = l.epoch + 1
+     WHERE l.ctid = (SELECT x.ctid FROM outbox_lanes AS x WHERE x.lane_id = lane_id ORDER BY x.turn DESC LIMIT 1)
+       AND coalesce(l.ready_at, l.held_since) IS NULL
+       AND (SELECT e.state = 'active' AND e.updated_at = offered_versions[offer] FROM endpoints AS e WHERE e.endpoint_id = endpoint_id)
+    RETURNING l.epoch, l.last_seq, clock_timestamp(),
+              coalesce((SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = endpoint_id) > l.updated_at, false)
+         INTO STRICT epoch, last_seq, created_at, others;
+
+    hash := outbox_delivery_hash(endpoint_id, event_id, event_type);
+    delivery_id := outbox_uuid_v8(hash);
+    INSERT INTO outbox_events (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, position_in_call, created_at)
+    VALUES (event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload, 1, created_at) RETURNING ctid INTO place;
+    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
+    VALUES (lane_id, last_seq, delivery_id, event_id, created_at, place, event_type, aggregate_id, created_at);
+EXCEPTION WHEN no_data_found OR too_many_rows OR lock_not_available OR deadlock_detected THEN
+    last_id := NULL;
 END $function$;
 
 -- Fans out one batch of published events. Internal: workers call it.
@@ -2861,6 +2959,8 @@ END $function$;
 --  50. crates/surehook-store/migrations/m0116_alert_upgrades.sql
 --  51. crates/surehook-store/migrations/m0117_forge_reports.sql
 --  52. crates/surehook-store/migrations/m0118_app_setup.sql
+--  53. crates/surehook-store/migrations/m0120_build_rescues.sql
+--  54. crates/surehook-store/migrations/m0123_owner_erasure.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3013,6 +3113,8 @@ CREATE TABLE audit_log (
     CONSTRAINT audit_log_outcome_check CHECK (outcome = ANY (ARRAY['started'::text, 'succeeded'::text,
         'failed'::text]))
 );
+CREATE INDEX audit_log_by_owner ON audit_log ("left"(details ->> 'owner'::text, 255)) WHERE details ? 'owner'::text;
+CREATE INDEX audit_log_by_target ON audit_log ("left"(target, 255));
 CREATE INDEX audit_log_by_time ON audit_log (occurred_at, audit_id);
 
 -- Unused since release 0.5.0.
@@ -3050,14 +3152,14 @@ CREATE TABLE build_endings (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
-    -- skip_requested or filtered.
+    -- skip_requested, filtered or declined (by the CI server).
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
         REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
-        'skip_requested'::text, 'filtered'::text]))
+        'skip_requested'::text, 'filtered'::text, 'declined'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -3122,7 +3224,7 @@ CREATE TABLE dashboard_sessions (
 CREATE INDEX dashboard_sessions_expiry ON dashboard_sessions (expires_at);
 CREATE INDEX dashboard_sessions_token ON dashboard_sessions (token_id, expires_at);
 
--- The pushes that were delivered to endpoints with expect_status.
+-- The pushes and pull requests that were delivered to, or withheld from, endpoints with expect_status.
 CREATE TABLE expected_builds (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
@@ -3142,7 +3244,7 @@ CREATE TABLE expected_builds (
     sequence bigint NOT NULL,
     -- When the push was recorded. Earlier statuses do not count.
     pushed_at timestamp with time zone NOT NULL,
-    -- When delivery_id succeeded.
+    -- When delivery_id succeeded or was withheld.
     delivered_at timestamp with time zone NOT NULL,
     -- expected, running, finished (with any result), missing or dismissed.
     state text NOT NULL DEFAULT 'expected'::text,
@@ -3171,6 +3273,12 @@ CREATE TABLE expected_builds (
     -- The time of the status that decides the state. It postpones the deadlines of the builds that are queued behind
     -- this one.
     progressed_at timestamp with time zone,
+    -- Whether surehook has delivered one of its webhooks.
+    is_sent boolean NOT NULL DEFAULT true,
+    -- When its withheld webhooks were queued because it had not started. NULL again if they were withdrawn.
+    rescued_at timestamp with time zone,
+    -- Whether it has ever been missing. Releases before 0.6.0 do not set it.
+    was_missed boolean NOT NULL DEFAULT false,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT expected_builds_interruptions_check CHECK (interruptions >= 0),
@@ -3187,6 +3295,8 @@ CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
 CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint_id, GREATEST(started_at,
     delivered_at)) WHERE started_at IS NOT NULL;
+CREATE INDEX expected_builds_unsent_rescues ON expected_builds (rescued_at) WHERE rescued_at IS NOT NULL
+    AND NOT is_sent AND NOT was_missed;
 
 -- The repositories of which a status has expired. Unlike others without statuses, they have had a CI.
 CREATE TABLE expired_status_repositories (
@@ -4403,6 +4513,7 @@ CREATE TABLE tokens (
     CONSTRAINT tokens_owner_check CHECK (owner IS NULL OR owner <> ''::text AND NOT is_admin),
     CONSTRAINT tokens_token_hash_check CHECK (octet_length(token_hash) = 32)
 );
+CREATE INDEX tokens_by_owner ON tokens (owner) WHERE owner IS NOT NULL;
 
 -- Directories whose bare repositories are imported automatically.
 CREATE TABLE watches (
