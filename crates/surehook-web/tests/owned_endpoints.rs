@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_test_app::{TestApp, TestResponse};
-use surehook_testkit::receiver::Receiver;
+use surehook_testkit::receiver::{Receiver, Request};
 
 use crate::browser::Browser;
 use crate::support::test_app;
@@ -199,6 +199,23 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
     }
     let report = json!(surehook_app::doctor::check(&app.test.app).await).to_string();
     assert!(report.contains("endpoint hook of acme overlaps globex/* of globex"), "{report}");
+}
+
+#[tokio::test]
+async fn the_dashboard_adds_an_endpoint_for_its_owners_events_and_lets_it_catch_up() {
+    let Application { test, receiver, .. } = Application::new().await;
+    let browser = Browser::sign_in(&test).await;
+    let form = format!("name=hook&events=on&owner=acme&repository=&allow_private=on&url={}", receiver.url("/"));
+    browser.submit("/-/add-endpoint", &form).await;
+    test.execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await;
+    test.execute("SELECT outbox_enqueue('Paid', 'globex/1', '1'), outbox_enqueue('Paid', 'acme/1', '2')").await;
+    assert!(browser.page("/-/endpoints/hook").await.contains("/catch-up"));
+
+    browser.submit("/-/endpoints/hook/catch-up", "").await;
+    let _worker = test.start_worker();
+    test.run_jobs().await;
+    test.drained().await;
+    assert_eq!(Vec::from_iter(receiver.requests().iter().map(Request::text)), ["2"]);
 }
 
 /// openapi-typescript makes a property with a default required.
