@@ -23,7 +23,7 @@ from typing import NamedTuple
 import formats
 
 CRATES = ("surehook", "surehook_outbox", "surehook_webhook")
-INTERNAL_CRATES = [f"surehook_{name}" for name in ("capture", "core", "git", "receiver", "store", "web")]
+INTERNAL_CRATES = [f"surehook_{name}" for name in ("alerting", "capture", "core", "git", "receiver", "store", "web")]
 # Public, but documented as no part of the API.
 UNSUPPORTED = ("surehook_outbox::crash", "surehook_outbox::internal")
 # These types mirror the commands, flags and configuration keys, and grow with them.
