@@ -113,9 +113,6 @@ fn complete_operation(noun: &str, operation: &mut Value) {
     for (status, description) in ERRORS {
         operation["responses"][status] = json!({ "description": description, "content": content });
     }
-    if let Some(body) = operation.pointer_mut("/requestBody/content/application~1json/schema") {
-        remove_null(body);
-    }
     for parameter in operation.get_mut("parameters").and_then(Value::as_array_mut).into_iter().flatten() {
         remove_null(&mut parameter["schema"]);
         if let Some(description) = parameter["schema"].as_object_mut().and_then(|schema| schema.remove("description")) {
@@ -124,7 +121,7 @@ fn complete_operation(noun: &str, operation: &mut Value) {
     }
 }
 
-/// An optional parameter or body is omitted. It is never null.
+/// An optional parameter is omitted. It is never null.
 fn remove_null(schema: &mut Value) {
     if let Some(value) = schema["oneOf"].as_array().and_then(|choices| choices.iter().find(|it| it["type"] != "null")) {
         *schema = value.clone();
