@@ -49,7 +49,7 @@ async fn offline_needs_no_references_and_contacts_nothing() {
     assert!(!warnings(&preview).iter().any(|warning| warning.contains("acme/")), "{preview}");
     assert!(!preview.to_string().contains("not-read"), "{preview}");
     let error = site.failure(&manifest.replace("rate_max_per_s = 5", "rate_max_per_s = -5"), offline.clone()).await;
-    assert!(error.starts_with("line 30: "), "{error}");
+    assert!(error.starts_with("line 31: "), "{error}");
 
     assert_eq!(changes(&preview), changes(&site.apply(&manifest, json!({})).await));
     let counts = forge.counts();

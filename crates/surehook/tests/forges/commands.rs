@@ -73,7 +73,7 @@ async fn adding_prints_the_next_command_and_the_repository_that_it_waits_for() {
     site.create("acme/app", &[]);
     let output = site.command("forge add acme {forge} --org acme").output().unwrap();
     let [added, progress] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
-    for text in ["is optional", "Secret: ", "forge show acme", "--format gitea", "own webhook"] {
+    for text in ["is optional", "Secret: ", "forge show acme", "--format gitea", "--expect-status"] {
         assert!(added.contains(text), "{text}: {added}{progress}");
     }
     let shown = site.world.run(&["forge", "show", "acme"]);
