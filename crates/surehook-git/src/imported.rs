@@ -40,7 +40,7 @@ pub enum ImportedError {
         reason: String,
     },
     /// Its ref format has no reflog files.
-    #[error("{0} uses the `reftable` ref format, which is not supported; run git refs migrate --ref-format=files")]
+    #[error("{0} uses the `reftable` ref format, which is not supported; run {fix}", fix = migrate_refs_command(.0))]
     RefStorage(PathBuf),
     /// It is on a network file system.
     #[error("{path} is on a network file system ({kind}), where changes by other machines can go undetected")]
@@ -332,6 +332,12 @@ fn hook_line_for(id: Uuid, notify_command: &NotifyCommand) -> String {
 /// Quotes a path as one shell word.
 fn quoted(path: &Path) -> String {
     format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+}
+
+/// The shell command that converts a repository to the `files` ref format.
+pub fn migrate_refs_command(git_dir: &Path) -> String {
+    // With `safe.bareRepository=explicit`, git refuses a bare repository that is only its working directory.
+    format!("git --git-dir={} refs migrate --ref-format=files", quoted(git_dir))
 }
 
 fn open(path: &Path) -> Result<gix::Repository, ImportedError> {

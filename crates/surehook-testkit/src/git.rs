@@ -16,6 +16,10 @@ const SETTINGS: &str = "\
 	email = ada@example.org
 [init]
 	defaultBranch = main
+	defaultObjectFormat = sha1
+	defaultRefFormat = files
+[safe]
+	bareRepository = all
 [advice]
 	detachedHead = false
 [gc]

@@ -95,7 +95,7 @@ impl Defect {
             ),
             Self::NoReflogs => (
                 "reflogs are off, so consecutive pushes may be merged into one event".into(),
-                "In each, run: git config --replace-all core.logAllRefUpdates true".into(),
+                "In each, run: git --git-dir=. config --replace-all core.logAllRefUpdates true".into(),
             ),
         }
     }

@@ -7,7 +7,7 @@ use surehook_capture::repository::imported::ImportError;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_git::head::SetHeadError;
-use surehook_git::imported::ImportedError;
+use surehook_git::imported::{ImportedError, migrate_refs_command};
 use surehook_outbox::error_chain;
 
 use crate::AppError;
@@ -103,7 +103,9 @@ impl From<ImportError> for AppError {
             ImportError::NotImported(name) => (Conflict, format!("To delete it: surehook repo delete {name}")),
             ImportError::Elsewhere(_) => (Conflict, USE_ITS_SERVER.into()),
             ImportError::Program(_) => (Unavailable, "Start surehook by its absolute path.".into()),
-            ImportError::Refs(_) => (Unavailable, "Check the repository with `git fsck`, and import it again.".into()),
+            ImportError::Refs(_) => {
+                (Unavailable, "Check the repository with `git --git-dir=PATH fsck`, and import it again.".into())
+            }
         };
         Self::new(kind, message).hint(hint)
     }
@@ -114,9 +116,7 @@ fn classify_disk_error(error: &ImportedError) -> (ErrorKind, String) {
         ImportedError::NotBare { .. } => {
             (Invalid, "Pass the path of a bare repository, such as /srv/git/app.git.".into())
         }
-        ImportedError::RefStorage(path) => {
-            (Invalid, format!("Convert it first: git -C {} refs migrate --ref-format=files", shell_quote(path)))
-        }
+        ImportedError::RefStorage(path) => (Invalid, format!("Convert it first: {}", migrate_refs_command(path))),
         ImportedError::NetworkDisk { .. } => (Invalid, "Import it on the machine that has this disk.".into()),
         ImportedError::NotOwner { owner, .. } => {
             let owner = owner.name();

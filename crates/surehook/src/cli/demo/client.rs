@@ -68,7 +68,8 @@ pub(super) async fn commit(work: &Path, login: &Login) -> Result<String, CliErro
         std::fs::remove_dir_all(work).map_err(failed)?;
     }
     std::fs::create_dir_all(work).map_err(failed)?;
-    git(work, &["init", "--quiet", "--initial-branch=main"]).await?;
+    // The hosted repository uses SHA-1, whatever the default of the user's git is.
+    git(work, &["init", "--quiet", "--initial-branch=main", "--object-format=sha1"]).await?;
     let settings = [
         ("user.name", "Demo"),
         ("user.email", "demo@example.com"),
