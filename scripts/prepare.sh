@@ -7,6 +7,14 @@ say() {
     printf '%s: %s\n' "${0##*/}" "$*" >&2
 }
 
+require_linux() {
+    system=$(uname -s)
+    [ "$system" != Linux ] || return 0
+    say "surehook builds and runs only on Linux, and this system is $system"
+    say "run it in a container: docker compose up --detach --wait (see docs/guides/deployment.md#containers)"
+    exit 1
+}
+
 have() {
     command -v "$1" >/dev/null 2>&1
 }
@@ -26,7 +34,7 @@ postgres_bin() {
         return 0
     fi
     for dir in "$(dirname "$(command -v postgres || echo /none/postgres)")" /usr/lib/postgresql/*/bin /usr/pgsql-*/bin \
-        /usr/local/pgsql/bin /opt/homebrew/opt/postgresql@*/bin /usr/local/opt/postgresql@*/bin; do
+        /usr/local/pgsql/bin; do
         if is_postgres_bin "$dir"; then
             printf '%s\n' "$dir"
             return 0
@@ -87,8 +95,6 @@ explain_missing() {
         say "install with: sudo pacman -S --needed $(echo "$*" | sed 's/libc6-dev//')"
     elif have apk; then
         say "install with: sudo apk add $(echo "$*" | sed 's/libc6-dev/musl-dev/; s/postgresql/postgresql16/')"
-    elif have brew; then
-        say "install with: brew install git postgresql@17; a compiler comes with xcode-select --install"
     else
         say "install git, a C compiler and PostgreSQL $postgres_at_least or newer (its server programs), then try again"
     fi
@@ -108,6 +114,7 @@ find_cargo() {
 }
 
 prepare() {
+    require_linux
     # Cargo is never installed here: it belongs to the user, not to the system.
     find_cargo || exit 1
     parts=$(missing_parts)
