@@ -1,5 +1,4 @@
 # One surehook server with its data in a volume. See docs/guides/deployment.md#containers.
-# NOT RUN: the project's tests only validate this file.
 name: surehook
 
 services:
@@ -11,6 +10,8 @@ services:
       - SUREHOOK_PUBLIC_URL
     ports:
       - 127.0.0.1:8080:8080
+    # Docker Desktop defines this name by itself, and Docker Engine does not.
+    extra_hosts: ["host.docker.internal:host-gateway"]
     volumes:
       - data:/var/lib/surehook
     healthcheck:

@@ -6,7 +6,7 @@ build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
 remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme schema reference lint-scripts doc-tests dependencies format licences units'
-long_steps='pooled slow properties fuzz kills drills failover naive newest postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install'
+long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 
 # The main steps need none of these.
 install_test_tools() {
@@ -61,7 +61,7 @@ step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
             crates/surehook-git/src/protection.sh \
-            packaging/build packaging/check-units packaging/debian/post* tests/install/run \
+            packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
         skip shellcheck shellcheck
@@ -306,6 +306,11 @@ step_newest() {
     step_upgrade
 }
 
+step_git_defaults() {
+    binaries
+    tests/interop/run git-defaults
+}
+
 step_postgres_upgrade() {
     binaries
     tests/interop/run postgres-upgrade
@@ -361,7 +366,6 @@ step_package() {
     cargo package "$@" --package surehook-outbox --config 'patch.crates-io.surehook-webhook.path="crates/surehook-webhook"'
 }
 
-# These files need GitHub or a container engine to run.
 step_lint_release() {
     if bin=$(conda_tools packaging-lint actionlint=1.7.12 docker-compose=5.5.1); then
         "$bin/actionlint"
@@ -378,4 +382,8 @@ step_lint_release() {
 
 step_install() {
     tests/install/run
+}
+
+step_container() {
+    tests/container/run
 }

@@ -1,6 +1,8 @@
 # shellcheck shell=sh
 # Installs tools that only the tests need. Source scripts/prepare.sh first.
 
+require_linux
+
 # Outside the home directory, because root runs PostgreSQL and Gitea under another account.
 if [ "$(id -u)" = 0 ]; then
     tools=${SUREHOOK_TOOLS:-/var/tmp/surehook-tools}
@@ -74,6 +76,22 @@ python_tools() (
         echo "$*" >"$prefix/.installed"
     fi
     echo "$prefix/bin"
+)
+
+# debian_system NAME RELEASE PACKAGE,...: creates a minimal system once, and prints its directory. Needs debootstrap.
+debian_system() (
+    image=$tools/$1/root release=$2 packages=$3
+    lock_tool "$1"
+    if [ "$(cat "$image.installed" 2>/dev/null)" != "$release $packages" ]; then
+        say "creating a $release system in $image"
+        rm -rf --one-file-system "$image" "$image.installed"
+        # Private, because the image has setuid programs that get no security updates.
+        install -d -m 700 "${image%/*}"
+        unshare --mount debootstrap --variant=minbase --include="$packages" "$release" "$image" >"$image.log" ||
+            { tail "$image.log" >&2 && exit 1; }
+        echo "$release $packages" >"$image.installed"
+    fi
+    echo "$image"
 )
 
 # cargo_tool NAME VERSION: builds that version of a crate's programs once, and prints their bin directory.

@@ -35,7 +35,7 @@ def call(url: str, body: Any = None, method: str | None = None, **headers: str) 
 
 @contextmanager
 def recorder(
-    port: int = 0, status: int = 204, gate: threading.Event | None = None
+    port: int = 0, status: int = 204, gate: threading.Event | None = None, address: str = "127.0.0.1"
 ) -> Iterator[tuple[str, list[Request]]]:
     """Yields a URL and the growing list of requests sent to it. Responses wait until `gate` is set."""
     requests: list[Request] = []
@@ -49,11 +49,11 @@ def recorder(
             self.send_response_only(status)
             self.end_headers()
 
-    with ThreadingHTTPServer(("127.0.0.1", port), Handler) as httpd:
+    with ThreadingHTTPServer((address, port), Handler) as httpd:
         thread = threading.Thread(target=httpd.serve_forever, args=(0.05,))
         thread.start()
         try:
-            yield f"http://127.0.0.1:{httpd.server_port}/", requests
+            yield f"http://{address}:{httpd.server_port}/", requests
         finally:
             httpd.shutdown()
             thread.join()
