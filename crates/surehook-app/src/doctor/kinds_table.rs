@@ -1,4 +1,4 @@
-//! Generates the tables of alert kinds in docs/guides/alerts.md, and checks that they are current. To write them, run:
+//! Generates the summaries of alert kinds in docs/runbook.md, and checks that they are current. To write them, run:
 //! `UPDATE_DOCS=1 cargo test -p surehook-app kinds_table`
 //!
 //! A time to a page is the sum of a threshold and the intervals of the loops that pass the problem on.
@@ -17,7 +17,7 @@ use super::locks;
 use super::monitor::{ALERT_INTERVALS, FAILURES_MAX};
 use crate::remotes::DEFAULT_INTERVAL_S;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/guides/alerts.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/runbook.md");
 
 const RECEIVER: &str = "Fix the receiver or its endpoint";
 const FORGE: &str = "Check the forge or remote";
@@ -25,7 +25,7 @@ const CHANGE: &str = "Decide whether a change was intended";
 const REPOSITORY: &str = "Repair a repository";
 const SERVER: &str = "Repair the server or its disk";
 const DATABASE: &str = "Repair the database";
-const NOTICES: &str = "Review when you have time";
+const NOTICES: &str = "Notices";
 
 // These thresholds are literals in SQL, or private to the server's loops.
 const MINUTE_S: u64 = 60;
@@ -147,42 +147,53 @@ fn time(seconds: u64, start: &str) -> String {
     if start.is_empty() { span } else { format!("{span} after {start}") }
 }
 
-fn table(section: &str, waits: &Waits) -> String {
-    let mut lines = match section {
-        NOTICES => vec!["| Kind | Severity | Condition |".to_owned(), "|---|---|---|".to_owned()],
-        _ => vec!["| Kind | Severity | Condition | Pages within |".to_owned(), "|---|---|---|---|".to_owned()],
-    };
-    for &kind in Kind::ALL.iter().filter(|kind| waits.of(**kind).0 == section) {
-        let (_, seconds, start) = waits.of(kind);
-        assert_eq!(kind.severity().is_none(), section == NOTICES, "{kind:?} is in the wrong section");
-        let row = format!("| `{}` | {} | {} |", kind.name(), kind.severity_name(), kind.cause());
-        lines.push(if section == NOTICES { row } else { format!("{row} {} |", time(seconds, start)) });
-    }
-    lines.join("\n")
+/// Replaces the first paragraph that begins with `marker` in the text under `heading`.
+fn replace_paragraph(page: &mut String, heading: &str, marker: &str, paragraph: &str) {
+    let body = page.find(heading).expect(heading) + heading.len();
+    let text = page[body..].split("\n#").next().unwrap();
+    let start = body + text.find(&format!("\n{marker}")).expect(heading) + 1;
+    let end = start + page[start..].find("\n\n").expect(heading);
+    page.replace_range(start..end, paragraph);
 }
 
-/// Replaces the first table after each section's heading.
-fn with_current_tables(page: &str) -> String {
+/// The title of the section that contains `heading`.
+fn section_of<'a>(page: &'a str, heading: &str) -> &'a str {
+    let (before, _) = page.split_once(heading).expect(heading);
+    let (_, section) = before.rsplit_once("\n## ").expect(heading);
+    section.lines().next().unwrap()
+}
+
+/// Replaces the quoted line under each alert's heading, and the list of notices.
+fn with_current_summaries(page: &str) -> String {
     let waits = Waits::new();
     let mut page = page.to_owned();
-    for section in [RECEIVER, FORGE, CHANGE, REPOSITORY, SERVER, DATABASE, NOTICES] {
-        let heading = page.find(&format!("### {section}\n")).expect(section);
-        let start = heading + page[heading..].find("| Kind |").expect(section);
-        let end = page[start..].find("\n\n").map_or(page.trim_end().len(), |length| start + length);
-        page.replace_range(start..end, &table(section, &waits));
+    let mut notices = Vec::new();
+    for &kind in Kind::ALL {
+        let (section, seconds, start) = waits.of(kind);
+        assert_eq!(kind.severity().is_none(), section == NOTICES, "{kind:?} is in the wrong section");
+        if section == NOTICES {
+            notices.push(format!("- `{}`: {}", kind.name(), kind.cause()));
+            continue;
+        }
+        let heading = format!("\n### {}\n", kind.name());
+        assert_eq!(section_of(&page, &heading), section, "{kind:?} is in the wrong section");
+        let summary = format!("> **{}**, within {}. {}", kind.severity_name(), time(seconds, start), kind.cause());
+        replace_paragraph(&mut page, &heading, "> ", &summary);
     }
+    replace_paragraph(&mut page, &format!("\n## {NOTICES}\n"), "- ", &notices.join("\n"));
     page
 }
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a variable asks this test to write the page")]
-fn the_manual_has_the_current_table_of_kinds() {
+fn the_runbook_has_the_current_summary_of_each_kind() {
     let page = std::fs::read_to_string(PAGE).unwrap();
-    let current = with_current_tables(&page);
+    let current = with_current_summaries(&page);
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(PAGE, &current).unwrap();
     } else {
-        assert!(page == current, "the table is stale; run: UPDATE_DOCS=1 cargo test -p surehook-app kinds_table");
+        assert!(page == current, "the runbook is stale; run: UPDATE_DOCS=1 cargo test -p surehook-app kinds_table");
     }
-    assert_eq!(with_current_tables(&current.replace("| warning |", "| error |")), current, "a wrong row is found");
+    let wrong = current.replace("**warning**", "**error**");
+    assert!(wrong != current && with_current_summaries(&wrong) == current, "a wrong summary is corrected");
 }

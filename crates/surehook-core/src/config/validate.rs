@@ -90,7 +90,7 @@ fn check_minimums(config: &Config) -> Result<(), InvalidKey> {
 
 fn check_alerts(config: &Config) -> Result<(), InvalidKey> {
     if config.alerts.mute.iter().any(|kind| kind_names().all(|known| known != kind)) {
-        let kinds = crate::manual::page("docs/guides/alerts.md#alert-kinds");
+        let kinds = crate::manual::page("docs/runbook.md#alerts");
         return Err(InvalidKey::stating("alerts.mute", format!("contains an unknown alert kind; see {kinds}")));
     }
     if !config.alerts.runbook_url.is_empty() && !config.alerts.runbook_url.starts_with("http") {

@@ -13,7 +13,6 @@ use surehook::store::alerts::{KINDS, kind_names};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_webhook::{Secret, Secrets, Verifier};
 
-const ALERTS: &str = include_str!("../../../../docs/guides/alerts.md");
 const CONFIGURATION: &str = include_str!("../../../../docs/reference/configuration.md");
 const OPERATING: &str = include_str!("../../../../docs/operating.md");
 const RECEIVING: &str = include_str!("../../../../docs/guides/receiving-webhooks.md");
@@ -99,7 +98,7 @@ fn documented_settings_can_be_pasted_and_change_nothing() {
 #[test]
 fn every_alert_kind_is_documented() {
     let (_, alerts) = RUNBOOK.split_once("\n## Alerts\n").unwrap();
-    let alerts = alerts.split("\n## ").next().unwrap();
+    let (alerts, _) = alerts.split_once("\n## Notices\n").unwrap();
     let mut sections: Vec<&str> = alerts.lines().filter_map(|line| line.strip_prefix("### ")).collect();
     let mut kinds: Vec<&str> = kind_names().chain([runbook::DATABASE_UNAVAILABLE]).collect();
     sections.sort_unstable();
@@ -109,8 +108,8 @@ fn every_alert_kind_is_documented() {
         assert_eq!(runbook::link("", kind), format!("docs/operating.md#{name}"));
     }
     for name in kind_names() {
-        let row = format!("| `{name}` | {} |", runbook::Entry::of(name, "").unwrap().severity.as_str());
-        assert!(ALERTS.contains(&row), "docs/guides/alerts.md lacks {row}");
+        let start = format!("### {name}\n\n> **{}**", runbook::Entry::of(name, "").unwrap().severity.as_str());
+        assert!(alerts.contains(&start), "docs/runbook.md lacks {start}");
     }
     for anchor in kinds {
         assert!(references::has_anchor(OPERATING, anchor), "docs/operating.md lacks #{anchor}");

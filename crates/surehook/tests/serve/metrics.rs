@@ -137,7 +137,7 @@ async fn documented_metrics_and_label_values_cover_a_scrape() {
         for (name, value) in &labels {
             let is_known = match (series.as_str(), name.as_str()) {
                 (_, "le" | "version" | "endpoint" | "type") => true,
-                // The guide to alerts has a generated table of their kinds and severities.
+                // The kinds and severities in the runbook are generated.
                 ("surehook_alerts_open" | "surehook_problems", _) => true,
                 _ => documented_values(&series).contains(&value.as_str()),
             };

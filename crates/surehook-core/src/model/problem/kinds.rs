@@ -1,4 +1,4 @@
-//! The table of problem kinds. The rows in docs/guides/alerts.md are generated from it by the app's
+//! The table of problem kinds. The summaries in docs/runbook.md are generated from it by the app's
 //! `doctor/kinds_table.rs`. Each kind that alerts has a runbook section.
 //!
 //! A kind opens an alert if an accepted push can go without its webhook, or if pushes fail because of the server. The
