@@ -26,7 +26,7 @@ def lines(program):
 
 def test_every_recipe_delivers_a_push(surehook, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    run(["sh", "-c", *lines("openssl")])
+    run(["sh", "-c", *lines("[ -e secret.txt ] || openssl")])
     repository = Repository(surehook, "app")
     clone = Clone(tmp_path / "clone", repository.remote)
     with recorder() as (url, requests):

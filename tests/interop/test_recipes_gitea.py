@@ -218,7 +218,7 @@ def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
     push(clone)
     site.connect()
     assert unexpected_warnings(site.run(recipe("Actions and GitLab CI"))) == []
-    site.surehook("endpoint", "set", "ci", f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s")
+    site.surehook("endpoint", "set", "actions", f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s")
 
     skipped = release(clone)
     waiting = commit_and_push(clone, "topic")
@@ -227,7 +227,7 @@ def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
     assert site.settled_builds(2) == [("acme/app", ref, "missing") for ref in refs]
     site.assert_paged_only_for("acme/app")
     assert "no result" in site.messages[0].payload["details"]
-    assert site.surehook("delivery", "list", "--endpoint=ci", "--state=delivered") == []
+    assert site.surehook("delivery", "list", "--endpoint=actions", "--state=delivered") == []
 
     statuses = site.forge.request("GET", f"repos/acme/app/statuses/{waiting}")
     assert [status["status"] for status in statuses] == ["pending", "pending"]

@@ -67,7 +67,9 @@ def test_a_schema_in_the_database_of_an_application(cluster):
 
     cluster.sql("admin", "shop", install)
     cluster.surehook("shop", "--schema", "surehook")("migrate")
-    cluster.sql("admin", "shop", grant)
+    cluster.sql("surehook", "shop", grant)
+    for role, status in (("surehook", 0), ("admin", 3), ("shop", 3)):
+        cluster.sql(role, "shop", "SELECT url FROM surehook.endpoints", status)
     cluster.sql("shop", "shop", publish + casts)
     for cast in ("::text", "::jsonb"):
         cluster.sql("shop", "shop", casts.replace(cast, ""), status=3)
