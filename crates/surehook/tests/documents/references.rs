@@ -134,19 +134,13 @@ fn pages_named_in_source_exist() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
+/// `relative_links_resolve` then checks that they exist.
 #[test]
-fn paths_in_the_architecture_exist() {
-    let crates = root().join("crates");
-    let mut bases = vec![root()];
-    bases.extend(std::fs::read_dir(&crates).unwrap().map(|member| member.unwrap().path().join("src")));
-    let exists = |path: &str| {
-        let Some((short_name, rest)) = path.split_once('/') else { return true };
-        let in_named_crate = crates.join(format!("surehook-{short_name}/src")).join(rest);
-        in_named_crate.exists() || bases.iter().any(|base| base.join(path).exists())
-    };
-    let mut missing = code_spans(&read_to_string(root().join("ARCHITECTURE.md")).unwrap());
-    missing.retain(|path| !exists(path));
-    assert!(missing.is_empty(), "{missing:#?}");
+fn paths_in_the_architecture_are_links() {
+    let page = read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    let mut unlinked = code_spans(&page);
+    unlinked.retain(|span| span.contains('/') && !page.contains(&format!("[`{span}`](")));
+    assert!(unlinked.is_empty(), "{unlinked:#?}");
 }
 
 #[test]
