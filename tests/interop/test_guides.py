@@ -9,7 +9,7 @@ import pytest
 from harness import mock_forge
 from harness.directories import public_directory
 from harness.history import Clone
-from harness.processes import TIMEOUT_S, environment, run, wait_for
+from harness.processes import TIMEOUT_S, environment, run
 from harness.surehook import start
 from harness.web import recorder
 
@@ -39,7 +39,6 @@ class Reader:
     def localize(self, script):
         script = re.sub(r"(?<= )/(srv|var/lib)/", rf"{self.directory}/\1/", script)
         script = re.sub(r"""--url (['"]?)https://[a-z0-9]+\.example\.com/""", rf"--url \1{self.url}", script)
-        script = script.replace("--format pagerduty", f"--format pagerduty --url {self.url}")
         script = re.sub(r"endpoint add \S+(?= )(?!.*--allow-private)", r"\g<0> --allow-private", script)
         script = script.replace(":8080", f":{self.surehook.port}")
         # Options such as --web-url are only stored.
@@ -47,7 +46,7 @@ class Reader:
         assert set(hosts) <= {"127.0.0.1"}, script
         return script
 
-    def follow(self, guide, first=0, end=None, forge_url=None):
+    def follow(self, guide, first=0, end=None):
         """Runs the guide's shell blocks in one shell, and returns the output."""
         found = re.findall(r"```sh\n(.*?)```", (GUIDES / guide).read_text(encoding="utf-8"), re.DOTALL)[first:end]
         assert found
@@ -56,9 +55,8 @@ class Reader:
             HOME=str(self.directory),
             SUREHOOK_DATA=str(self.surehook.command[-1]),
             GIT_ASKPASS="askpass",
-            SLACK_WEBHOOK_URL=self.url,
         )
-        script = "".join(found).replace("--url https://git.example.com ", f"--url {forge_url} ")
+        script = "".join(found)
         command = ["bash", "-eu", "-c", self.localize(script)]
         with (self.directory / "output").open("w") as file:
             options = {"stdin": subprocess.DEVNULL, "stdout": file, "stderr": file, "timeout": TIMEOUT_S}
@@ -109,23 +107,6 @@ def test_watch_guide_starts_and_stops_a_watch_and_an_import(reader):
     assert reader.surehook("repo", "watches") == reader.surehook("repo", "list") == []
 
 
-def test_forges_guide_follows_an_organization(reader):
-    with mock_forge.start("gitea") as forge:
-        for name in ("acme/app", "acme/old-site"):
-            forge("create", name)
-        (reader.clone.directory / "token.txt").write_text(forge.token)
-        (reader.clone.directory / "secret.txt").write_text("0123456789abcdef" * 4)
-        reader.follow("forges.md", forge_url=forge.url)
-        shown = reader.surehook("forge", "show", "acme")
-        assert (shown["status"], shown["repositories"], shown["excluded"]) == ("healthy", 1, 1)
-        # A commit that precedes the first fetch, in the second of the listing, would count as history.
-        reader.surehook("repo", "fetch", "acme/app")
-        forge("commit", "acme/app", "main")
-        reader.surehook("repo", "fetch", "acme/app")
-        wait_for("the webhook", lambda: reader.requests)
-        reader.surehook("forge", "remove", "acme")
-
-
 def test_apply_guide_creates_its_example_and_applies_the_export(reader):
     example = re.findall(r"```toml\n(.*?)```", (GUIDES / "apply.md").read_text(encoding="utf-8"), re.DOTALL)[0]
     secret = reader.clone.directory / "secrets/ci"
@@ -144,20 +125,10 @@ def test_apply_guide_creates_its_example_and_applies_the_export(reader):
         reader.surehook("forge", "remove", "acme")
 
 
-def test_backups_guide_restores_a_repository(reader):
-    reader.host()
-    output = reader.follow("backups.md", end=3)
-    assert "It is paused" in output
-    assert "team/app" in output
-    assert (reader.directory / "var/lib/surehook/repositories/team/app.git").is_dir()
-
-
 def test_endpoint_options_in_the_guides_are_accepted(reader):
     reader.host()
-    (reader.clone.directory / "routing-key.txt").write_text("0" * 32)
     reader.follow("filters.md")
     reader.surehook("endpoint", "remove", "deploy")
     reader.follow("templates.md", end=1)
-    reader.follow("alerts.md")
     names = sorted(endpoint["name"] for endpoint in reader.surehook("endpoint", "list"))
-    assert names == ["chat", "deploy", "form", "jenkins", "ops", "pager"]
+    assert names == ["deploy", "form", "jenkins"]

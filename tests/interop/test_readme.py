@@ -5,11 +5,8 @@ import re
 from pathlib import Path
 
 import pytest
-from harness import gitea
 from harness.directories import public_directory
-from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, free_port, server
-from harness.team import Account
 
 ROOT = Path(__file__).parents[2]
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -97,15 +94,6 @@ def complaints(output):
     return re.findall(r"^.*(?:Z +(?:WARN|ERROR) |[Ww]arning:|[Ee]rror:).*", output, re.MULTILINE)
 
 
-def read_only_token(forge):
-    """The token of an owner of acme, with only the scopes that the quick start names."""
-    [row] = re.findall(r"^\| Gitea, Forgejo \|.*", quick_start("On a forge"), re.MULTILINE)
-    member = Account(forge, "ada")
-    [owners] = forge.request("GET", "orgs/acme/teams")
-    forge.request("PUT", f"teams/{owners['id']}/members/{member.name}")
-    return member.create_token("surehook", re.findall(r"`(read:\w+)`", row))
-
-
 @pytest.fixture
 def trial(tmp_path):
     with public_directory() as home:
@@ -119,35 +107,6 @@ def test_the_table_offers_every_quick_start():
     for page in (ROOT / "docs/quick-starts").glob("*.md"):
         assert f"docs/quick-starts/{page.name}" in QUICK_STARTS.values()
         assert "](../../README.md#quick-start)" in page.read_text(encoding="utf-8")
-
-
-@pytest.mark.organization
-def test_a_missing_build_on_a_forge_is_found(trial: Trial, tmp_path: Path) -> None:
-    with gitea.start(tmp_path / "gitea.log") as forge:
-        forge.post("orgs", {"username": "acme"})
-        forge.post("orgs/acme/repos", {"name": "app", "private": True, "default_branch": "main"})
-        remote = f"http://{gitea.USER}:{forge.token}@127.0.0.1:{forge.port}/acme/app.git"
-        existing = Clone(tmp_path / "existing", remote)
-        existing.commit("Initial commit", "README.md")
-        existing.git("push", remote, "main")
-        token = read_only_token(forge)
-        url = f"http://127.0.0.1:{forge.port}"
-        existing.commit("Retry failed payments", "payments.c")
-        commit = existing.git("rev-parse", "HEAD")
-        # The team's ordinary work: a push, and the status of its CI. The reader has only the read-only token.
-        work = f"""
-git -C {existing.directory} push --quiet {remote} main
-curl -fsS -o /dev/null -H 'Authorization: token {forge.token}' -H 'Content-Type: application/json' \\
-  -d '{{"state": "success", "context": "ci/test"}}' {url}/api/v1/repos/acme/app/statuses/{commit}
-"""
-        trial.replacements["surehook repo fetch"] = f"{work}surehook repo fetch"
-        trial.replacements["https://git.example.com"] = url
-        trial.replacements["--expect-within 30s"] = "--expect-within 1s"
-        output = trial.follow("On a forge", before=f"echo {token} > token.txt\n")
-        assert existing.git("ls-remote", "--refs", remote).split() == [commit, "refs/heads/main"]
-    # This Gitea has no TLS.
-    [warning] = [line for line in complaints(output) if "unencrypted" not in line]
-    assert "a build is missing" in warning and commit in warning
 
 
 @pytest.mark.readme

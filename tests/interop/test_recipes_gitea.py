@@ -218,7 +218,9 @@ def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
     push(clone)
     site.connect()
     assert unexpected_warnings(site.run(recipe("Actions and GitLab CI"))) == []
-    site.surehook("endpoint", "set", "actions", f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s")
+    site.surehook(
+        "endpoint", "set", "actions", f"--expect-within={DEADLINE_S}s", f"--expect-result-within={DEADLINE_S}s"
+    )
 
     skipped = release(clone)
     waiting = commit_and_push(clone, "topic")
