@@ -23,7 +23,7 @@ def tables() -> dict[str, str]:
         for match in NAME.finditer(text):
             name, before, after = match[1], text[: match.start()], text[match.end() :]
             sections[section(name, file.name, before)].append(row(name, before, after))
-    return {title: table(["Name", "Type", "Meaning"], sorted(rows)) for title, rows in sections.items()}
+    return {title: table(["Name", "Meaning"], sorted(rows)) for title, rows in sections.items()}
 
 
 def section(name: str, file: str, before: str) -> str:
@@ -43,11 +43,7 @@ def row(name: str, before: str, after: str) -> list[str]:
     labels = ",".join(re.findall(r"\w+", listed[1])) if listed else ""
     if name.startswith("surehook_endpoint_"):
         labels = "endpoint"
-    return [f"`{name}{{{labels}}}`" if labels else f"`{name}`", metric_type(name, before), meaning]
-
-
-def metric_type(name: str, before: str) -> str:
+    # Counters need no note: a test runs promtool, which requires their suffix and forbids it for other types.
     if before.rstrip().endswith("HistogramOpts::new("):
-        return "histogram"
-    # A test runs promtool, which requires this suffix of counters and forbids it for other types.
-    return "counter" if name.endswith("_total") else "gauge"
+        meaning += " A histogram."
+    return [f"`{name}{{{labels}}}`" if labels else f"`{name}`", meaning]

@@ -15,7 +15,6 @@ use surehook_webhook::{Secret, Secrets, Verifier};
 
 const CONFIGURATION: &str = include_str!("../../../../docs/reference/configuration.md");
 const OPERATING: &str = include_str!("../../../../docs/operating.md");
-const RECEIVING: &str = include_str!("../../../../docs/guides/receiving-webhooks.md");
 const RUNBOOK: &str = include_str!("../../../../docs/runbook.md");
 
 /// A secret of each form.
@@ -29,9 +28,9 @@ fn block(page: &'static str, begin: &str) -> &'static str {
 
 /// Runs the check with openssl and curl, and returns the status that it prints.
 fn send_by_hand(directory: &Path, url: &str, secret: &str, id: &str) -> String {
-    let script = block(RECEIVING, "```sh\n# check: openssl\n");
+    let script = references::root().join("docs/guides/send-webhook.sh");
     let mut command = Command::new("sh");
-    command.args(["-eu", "-c", script]).current_dir(directory);
+    command.arg(script).current_dir(directory);
     let output = command.env("url", url).env("secret", secret).env("id", id).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
@@ -72,8 +71,7 @@ fn python_example_accepts_each_delivery_once() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let program = directory.path().join("receiver.py");
-    std::fs::write(&program, block(RECEIVING, "```python\n# check: python\n")).unwrap();
+    let program = references::root().join("docs/guides/receiver.py");
     let mut command = Command::new("python3");
     command.arg(&program).arg("0").arg(directory.path().join("seen.db")).args(SECRETS);
     let mut running = Running(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
