@@ -60,15 +60,15 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            crates/surehook-git/src/protection.sh \
+            crates/surehook-git/src/protection.sh docs/guides/*.sh \
             packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
         skip shellcheck shellcheck
     fi
     if bin=$(python_tools ruff ruff==0.14.0); then
-        "$bin/ruff" check tests examples scripts benches/*.py deploy/*.py packaging/*.py
-        "$bin/ruff" format --check tests examples scripts benches/*.py deploy/*.py packaging/*.py
+        "$bin/ruff" check docs tests examples scripts benches/*.py deploy/*.py packaging/*.py
+        "$bin/ruff" format --check docs tests examples scripts benches/*.py deploy/*.py packaging/*.py
     else
         skip ruff "Python with venv and pip"
     fi
