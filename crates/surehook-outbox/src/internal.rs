@@ -27,6 +27,7 @@ pub use crate::store::operate::outdated::mark_outdated_letters;
 pub use crate::store::unmatched::unmatched_events;
 pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
+pub use crate::tls::failure::connection_error_text;
 pub use crate::tls::{certificates_only, pem_section};
 pub use crate::worker::schedule::ScheduleChanges;
 

@@ -1,6 +1,8 @@
 //! The certificates that outbound connections trust: the system's, those in `SSL_CERT_FILE` and `SSL_CERT_DIR`, and an
 //! endpoint's own. Reads them from disk once; opens no connection.
 
+pub(crate) mod failure;
+
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use base64::Engine as _;

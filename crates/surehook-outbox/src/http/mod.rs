@@ -24,12 +24,13 @@ use hyper::body::{Body, Incoming};
 use surehook_webhook::envelope::X_WEBHOOK_DUPLICATE;
 
 use self::pool::{Connection, ExchangeError, Pool};
-use crate::error::{error_chain, sources, system_code, tls_code};
+use crate::error::{sources, system_code, tls_code};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::redirect;
 use crate::model::retry::{AttemptResponse, parse_retry_after};
 use crate::model::target::Target;
+use crate::tls::failure::connection_error_text;
 
 pub use crate::compat::in_http::*;
 pub use connect::{ConnectError, Connector, ProxiedServer};
@@ -241,7 +242,7 @@ pub(crate) fn connection_code(error: &(dyn std::error::Error + 'static)) -> Opti
 }
 
 fn with_tls_advice(error: &(dyn std::error::Error + 'static)) -> String {
-    let message = error_chain(error);
+    let message = connection_error_text(error);
     let Some(tls) = sources(error).find_map(|error| error.downcast_ref::<rustls::Error>()) else { return message };
     match (tls_code(tls), tls) {
         ("certificate_issuer", _) => {
@@ -251,7 +252,7 @@ fn with_tls_advice(error: &(dyn std::error::Error + 'static)) -> String {
             "the receiver needs a client certificate that it accepts; set one with --client-cert-file ({message})"
         ),
         (_, rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
-            format!("the server does not use TLS on this port; check the port, or use an http:// URL ({message})")
+            format!("{message}; check the port, or use an http:// URL")
         }
         _ => message,
     }

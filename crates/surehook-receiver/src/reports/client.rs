@@ -12,7 +12,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use serde_json::Value;
 use surehook_core::text::shortened;
-use surehook_outbox::error_chain;
+use surehook_outbox::internal::connection_error_text;
 use url::Url;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -59,7 +59,8 @@ impl StatusClient {
     }
 
     async fn send(&self, request: Request<Full<Bytes>>) -> Result<(), Failure> {
-        let response = self.http.request(request).await.map_err(|error| Failure::transient(error_chain(&error)))?;
+        let response =
+            self.http.request(request).await.map_err(|error| Failure::transient(connection_error_text(&error)))?;
         let status = response.status();
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
         if status.is_success() {

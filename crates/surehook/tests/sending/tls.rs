@@ -26,6 +26,11 @@ $issue -days 2 -out issued.crt
 $issue -startdate 20200101000000Z -enddate 20200102000000Z -out expired.crt
 cat issued.crt issued.key > issued.pem
 cat expired.crt issued.key > expired.pem
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-521 -nodes -subj /CN=p521 -keyout p521.key -out p521.crt
+cat p521.crt p521.key > p521.pem
+$issue -days 2 -cert p521.crt -keyfile p521.key -out by-p521.crt
+cat by-p521.crt issued.key > by-p521.pem
+cp issued.pem old-ciphers.pem
 "#;
 
 const SERVER: &str = r#"
@@ -38,6 +43,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 context.load_cert_chain(sys.argv[1])
+if sys.argv[1].endswith("old-ciphers.pem"):
+    context.maximum_version = ssl.TLSVersion.TLSv1_2
+    context.set_ciphers("ECDHE-ECDSA-AES128-SHA256")
 server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
 server.socket = context.wrap_socket(server.socket, server_side=True)
 print(f"https://127.0.0.1:{server.server_port}/", flush=True)
@@ -99,8 +107,12 @@ async fn a_ca_file_adds_trust_but_names_and_dates_are_still_checked() {
         ("issued", "issued", ""),
         ("own", "ca", "--ca-file"),
         ("issued", "own", "--ca-file"),
-        ("misnamed", "misnamed", "not valid for name"),
-        ("expired", "ca", "expired"),
+        ("misnamed", "misnamed", "not valid for name 127.0.0.1, only for other.test"),
+        ("by-p521", "p521", "p-521 ca"),
+        ("by-p521", "by-p521", ""),
+        ("p521", "p521", "p-521 key"),
+        ("old-ciphers", "ca", "old ciphers"),
+        ("expired", "ca", "expired at 2020-01-02"),
         ("expired", "expired", "expired"),
     ] {
         let (receiver, url) = https_server(&world, served).await;

@@ -18,6 +18,7 @@ use rustls::{CertificateError, ClientConfig, SignatureScheme, SupportedProtocolV
 use super::chain;
 use super::parameters::{Parameters, SettingsError};
 use super::verifier::{Trust, Verifier};
+use crate::tls::failure::describe;
 
 /// The value of `sslrootcert` that selects the operating system's certificates.
 pub(super) const SYSTEM: &str = "system";
@@ -177,10 +178,8 @@ pub(super) fn explain(error: &rustls::Error) -> String {
         rustls::Error::InvalidCertificate(CertificateError::Revoked) => {
             "the server's certificate is revoked (replace it)".into()
         }
-        rustls::Error::AlertReceived(alert) => {
-            format!("the server rejected the TLS handshake: {alert:?} (check sslcert, sslkey and the server's log)")
-        }
-        _ => format!("TLS handshake failed: {error}"),
+        rustls::Error::AlertReceived(_) => format!("{} (check sslcert, sslkey and the server's log)", describe(error)),
+        _ => describe(error),
     }
 }
 

@@ -19,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use surehook_app::{AppError, ErrorCode};
 use surehook_outbox::error_chain;
+use surehook_outbox::internal::connection_error_text;
 use surehook_web::api::{PREFIX, Problem, REVEAL_HEADER};
 use tokio::sync::OnceCell;
 use url::Url;
@@ -143,7 +144,7 @@ impl Remote {
             .map_err(|error| AppError::invalid(format!("Cannot build the request: {error}.")))?;
         let response = self.http.request(request).await.map_err(|error| match std::error::Error::source(&error) {
             Some(cause) if error.is_connect() => {
-                AppError::unavailable(format!("Cannot connect to {server}: {}.", error_chain(cause)))
+                AppError::unavailable(format!("Cannot connect to {server}: {}.", connection_error_text(cause)))
                     .hint("Check the URL and that the server is running. To trust a private CA, set SSL_CERT_FILE.")
             }
             _ => self.no_response(&error),
