@@ -8,6 +8,10 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use jiff::{SignedDuration, Span, SpanRelativeTo, Timestamp, Zoned};
 
+use super::validate::is_inline_secret;
+
+/// This many letters and digits in a row are more likely a part of a token than of a path.
+const SECRET_WORD_CHARS_MIN: usize = 16;
 /// A secret has at most 512 bytes, so a much longer file is the wrong one.
 const SECRET_FILE_BYTES_MAX: u64 = 4096;
 const TEXT_FILE_BYTES_MAX: u64 = 1024 * 1024;
@@ -64,6 +68,21 @@ pub fn read_secret(file: impl Read) -> io::Result<String> {
     Ok(read_limited(file, SECRET_FILE_BYTES_MAX)?.trim().to_owned())
 }
 
+/// The path of a file with a secret, for an error. It is hidden if the secret itself may have been given instead.
+pub fn displayed_secret_path(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    let extension = path.extension().unwrap_or_default().as_encoded_bytes();
+    let has_extension = !extension.is_empty() && extension.iter().all(u8::is_ascii_lowercase);
+    let has_long_word =
+        text.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word.len() >= SECRET_WORD_CHARS_MIN);
+    let resembles_path = (text.contains('/') || has_extension) && !has_long_word && !is_inline_secret(&text);
+    if text == "-" || resembles_path || path.exists() {
+        text.into_owned()
+    } else {
+        "*** (hidden, because it may be the secret instead of a path)".into()
+    }
+}
+
 /// Like [`read_text`], for any source and limit.
 pub fn read_limited(file: impl Read, bytes_max: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
@@ -84,4 +103,20 @@ fn decode(bytes: &[u8]) -> io::Result<String> {
 
 fn single_spaced(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_secret_in_place_of_its_path_is_hidden() {
+        for path in ["-", "token.txt", "./token", "/run/secrets/forge_token", "~/.ssh/id_ed25519"] {
+            assert_eq!(displayed_secret_path(Path::new(path)), path);
+        }
+        for secret in ["hunter2", "glpat-ab_cd-ef.01.0w1x", "/etc/0123456789abcdef0123", "ab/cd+ef=", "-----BEGIN\na/b"]
+        {
+            assert!(displayed_secret_path(Path::new(secret)).starts_with("***"), "{secret}");
+        }
+    }
 }

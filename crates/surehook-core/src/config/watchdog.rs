@@ -81,9 +81,12 @@ pub fn watchdog_destination(config: &WatchdogConfig) -> Result<Option<Direct>, I
     };
     let text = match (config.secret.0.as_str(), config.secret_file.as_str()) {
         ("", "") => return Err(InvalidKey::stating("watchdog", "needs secret or secret_file")),
-        ("", file) => std::fs::File::open(Path::new(file))
-            .and_then(crate::config::input::read_secret)
-            .map_err(|error| InvalidKey::stating("watchdog.secret_file", format!("{file} cannot be read: {error}")))?,
+        ("", file) => {
+            std::fs::File::open(Path::new(file)).and_then(crate::config::input::read_secret).map_err(|error| {
+                let file = super::input::displayed_secret_path(Path::new(file));
+                InvalidKey::stating("watchdog.secret_file", format!("{file} cannot be read: {error}"))
+            })?
+        }
         (text, "") => text.to_owned(),
         _ => return Err(InvalidKey::stating("watchdog.secret", "and watchdog.secret_file cannot both be set")),
     };

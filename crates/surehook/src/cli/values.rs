@@ -122,8 +122,8 @@ pub(super) async fn read_secret_file(file: PathBuf) -> Result<SecretString, CliE
 fn read_secret(file: &std::path::Path) -> Result<SecretString, CliError> {
     let unreadable = |error: std::io::Error| {
         CliError::new(
-            format!("Cannot read the secret from {}: {error}.", file.display()),
-            "Use a file that contains only the secret.",
+            format!("Cannot read the secret from {}: {error}.", input::displayed_secret_path(file)),
+            "Give the path of a file that contains only the secret, or - for standard input.",
         )
     };
     let text = if file.as_os_str() == "-" {

@@ -80,3 +80,19 @@ async fn the_name_of_a_file_as_the_secret_gets_a_warning() {
         assert_eq!(warnings.contains("use --secret-file"), is_warned, "{command:?} {option}: {warnings}");
     }
 }
+
+#[tokio::test]
+async fn a_secret_in_place_of_its_file_is_not_printed() {
+    let world = World::new().await;
+    let key = format!("-----BEGIN PRIVATE KEY-----\n{HEX_SECRET}\n-----END PRIVATE KEY-----");
+    for arguments in [
+        &["repo", "follow", URL, "--token-file", HEX_SECRET][..],
+        &["repo", "follow", URL, "--ssh-key-file", &key],
+        &["repo", "follow", URL, &format!("--ssh-key-file={key}")],
+        &["endpoint", "set", "ci", &format!("--client-cert-file={key}")],
+    ] {
+        let output = world.command(&world.database_url, arguments).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(error.contains("***") && !error.contains(HEX_SECRET), "{error}");
+    }
+}

@@ -8,6 +8,7 @@ use clap::Args;
 use clap::builder::PossibleValue;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
+use surehook_core::config::input::displayed_secret_path;
 use surehook_core::model::filter::Pattern;
 use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
 use surehook_outbox::model::endpoint::OnDead;
@@ -343,5 +344,5 @@ fn read_file(
     std::fs::File::open(path)
         .and_then(|file| file.take(2 * bytes_max as u64).read_to_end(&mut bytes))
         .and_then(|_| decode(bytes))
-        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", path.display()), hint))
+        .map_err(|error| CliError::new(format!("Cannot read {}: {error}.", displayed_secret_path(path)), hint))
 }

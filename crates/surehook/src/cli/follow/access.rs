@@ -56,7 +56,8 @@ pub(in crate::cli) async fn read_file(path: Option<PathBuf>) -> Result<Option<St
     let Some(path) = path else { return Ok(None) };
     read_input(move || {
         input::read_text(&path).map(Some).map_err(|error| {
-            CliError::new(format!("Cannot read {}: {error}.", path.display()), "Check the path and its permissions.")
+            let path = input::displayed_secret_path(&path);
+            CliError::new(format!("Cannot read {path}: {error}."), "Check the path and its permissions.")
         })
     })
     .await

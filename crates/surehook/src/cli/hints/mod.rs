@@ -162,6 +162,8 @@ fn hide_credentials(error: &mut clap::Error, mistake: &Mistake, line: &Line<'_>)
             (word, follows_secret || word.contains("password="))
         }
         Mistake::InvalidValue { argument, value } => (value, is_secret(argument)),
+        // A private key in place of its file begins with hyphens.
+        Mistake::UnknownOption(word) if word.starts_with("-----BEGIN") => (word, true),
         Mistake::UnknownOption(_) | Mistake::MissingArguments(_) => return,
     };
     let shown = if is_part_of_secret { HIDDEN.to_owned() } else { mask::argument(typed) };

@@ -60,7 +60,8 @@ fn read_value(source: &Source, directory: &Path, credentials: &[Credential]) -> 
         Source::Env(name) => config::variable(name),
         Source::File(path) => {
             let path = directory.join(path);
-            Some(input::read_text(&path).map_err(|error| format!("Cannot read {}: {error}.", path.display()))?)
+            let unreadable = |error| format!("Cannot read {}: {error}.", input::displayed_secret_path(&path));
+            Some(input::read_text(&path).map_err(unreadable)?)
         }
     };
     let (Source::Env(place) | Source::File(place)) = source;
