@@ -1,5 +1,7 @@
 //! Detects, creates and upgrades an installation's tables. These run before an `App` exists, so they take the database.
 
+use std::collections::HashSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,10 @@ use super::AppError;
 
 /// The oldest release whose processes keep working on this release's schema.
 const PREVIOUS_RELEASE: &str = "0.5.0";
+/// Most migrations end sooner, and never need a second connection.
+const BLOCKER_CHECK_DELAY: Duration = Duration::from_secs(3);
+/// Shorter than one attempt of a migration to get its locks. Between attempts, nothing blocks it.
+const BLOCKER_CHECK_INTERVAL: Duration = Duration::from_millis(400);
 
 /// The result of migrating.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -38,6 +44,36 @@ pub async fn apply(database: &Database, role: Role) -> Result<AppliedMigrations,
         Ok(Migrated::UpToDate) => Ok(AppliedMigrations::default()),
         Err(error) => Err(AppError::of_database(error, database.settings())),
     }
+}
+
+/// Like [`apply`], and warns once about each database process that keeps it waiting.
+pub async fn apply_and_report_waits(
+    database: &Database,
+    role: Role,
+    warn: impl FnMut(&str),
+) -> Result<AppliedMigrations, AppError> {
+    tokio::select! {
+        result = apply(database, role) => result,
+        never = report_waits(database, warn) => match never {},
+    }
+}
+
+async fn report_waits(database: &Database, mut warn: impl FnMut(&str)) -> Infallible {
+    tokio::time::sleep(BLOCKER_CHECK_DELAY).await;
+    let mut reported = HashSet::new();
+    // The migration itself reports a database that fails.
+    while let Ok(blockers) = store::blockers::of_migration(database).await {
+        for blocker in blockers {
+            if reported.insert(blocker.clone()) {
+                warn(&format!(
+                    "The migration is waiting for {blocker}, which is using surehook's tables. It continues when that \
+                     transaction ends, or gives up after 15 minutes."
+                ));
+            }
+        }
+        tokio::time::sleep(BLOCKER_CHECK_INTERVAL).await;
+    }
+    std::future::pending().await
 }
 
 /// The script that creates a new installation.

@@ -221,3 +221,19 @@ async fn only_running_processes_from_before_the_previous_release_have_a_warning(
     let after_a_long_migration = subjects(Duration::from_secs(7200)).await;
     assert_eq!(after_a_long_migration[2..], ["e runs surehook 0.4.0"]);
 }
+
+#[tokio::test]
+async fn a_migration_names_the_dump_that_it_waits_for() {
+    let installation = Installation::of(RELEASE_0_5_0).await;
+    installation.execute("SET application_name = pg_dump; BEGIN; LOCK endpoints IN ACCESS SHARE MODE").await;
+    let (sender, mut warnings) = tokio::sync::mpsc::channel(10);
+    let warn = |warning: &str| sender.try_send(warning.to_owned()).unwrap();
+    let end_dump = async {
+        let warning = tokio::time::timeout(surehook_testkit::DEADLINE, warnings.recv()).await.unwrap().unwrap();
+        assert!(warning.contains("(pg_dump)"), "{warning}");
+        installation.execute("COMMIT").await;
+    };
+    let migration = migrations::apply_and_report_waits(&installation.database, Role::Surehook, warn);
+    let (migrated, ()) = tokio::join!(migration, end_dump);
+    assert!(migrated.unwrap().applied > 0);
+}

@@ -35,6 +35,19 @@ const MISSING_STANDBY: &str = "
     SELECT 'commits wait for a synchronous standby'
      WHERE EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '2 seconds')";
 
+/// A migration holds this advisory lock. The start of another role's transaction is not visible.
+const MIGRATION_BLOCKERS: &str = "
+    SELECT DISTINCT concat(CASE WHEN blocker.pid = 0 THEN 'a prepared transaction' ELSE 'database process ' || blocker.pid END,
+                           ' (' || nullif(left(a.application_name, 40), '') || ')')
+      FROM pg_locks AS migration
+     CROSS JOIN unnest(pg_blocking_pids(migration.pid)) AS blocker (pid)
+      LEFT JOIN pg_stat_activity AS a ON a.pid = blocker.pid
+     WHERE migration.locktype = 'advisory' AND migration.granted
+       AND migration.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+       AND ((migration.classid::bigint << 32) | migration.objid::bigint) = hashtextextended('surehook migrations', 0)
+       AND (a.xact_start IS NULL OR a.xact_start < now() - interval '2 seconds')
+     LIMIT 5";
+
 /// A reason for which statements wait.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Blocker {
@@ -60,6 +73,12 @@ pub async fn list(database: &Database, kinds: &[Blocker]) -> Result<Vec<String>,
     if kinds.contains(&Blocker::MissingStandby) {
         rows.extend(session.query(MISSING_STANDBY, &[]).await?);
     }
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Names the long transactions that a migration, in any process, is waiting for at this moment.
+pub async fn of_migration(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    let rows = database.session().await?.query(MIGRATION_BLOCKERS, &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 

@@ -160,7 +160,7 @@ async fn open(
             installation::require_unused_directory(database, &data).await?;
         }
         let started = Instant::now();
-        let migrated = migrations::apply(database, role).await?;
+        let migrated = migrations::apply_and_report_waits(database, role, log_or_print).await?;
         let mut upgrade_warnings = Vec::new();
         if migrated.applied > 0 && !is_new {
             upgrade_warnings = migrations::rolling_upgrade_warnings(database, role, started.elapsed()).await;
@@ -190,6 +190,15 @@ async fn open(
             connected.close().await;
             Err(error)
         }
+    }
+}
+
+/// Only services have a log.
+fn log_or_print(warning: &str) {
+    if tracing::dispatcher::has_been_set() {
+        tracing::warn!("{warning}");
+    } else {
+        warn(warning);
     }
 }
 
