@@ -4,7 +4,7 @@ use surehook_core::message;
 use surehook_core::model::alert::ALERT_EVENT;
 use surehook_core::model::filter::{RefFilter, is_review_ref};
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_outbox::internal::endpoints::{StoredEndpoint, has_application_events};
+use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint, has_application_events};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
@@ -24,7 +24,7 @@ pub async fn review_ref_warning(
     endpoint: &StoredEndpoint,
     routing: &Routing,
 ) -> Result<Option<Message>, DatabaseError> {
-    if endpoint.format != NATIVE || routing.error.is_some() {
+    if endpoint.format != NATIVE || routing.error.is_some() || only_alerts(endpoint) {
         return Ok(None);
     }
     let name = routes::review_ref_in_scope(client, endpoint.endpoint_id).await?;
@@ -106,6 +106,10 @@ async fn unknown_type<'a>(
     Ok(suspects.first().copied().filter(|_| !is_for_application))
 }
 
+fn only_alerts(endpoint: &StoredEndpoint) -> bool {
+    endpoint.settings.send == SendMode::Never.as_str()
+}
+
 fn push_event_type() -> Message {
     Message::either(Part::Value(Setting::EventTypes, "push".into()), message!["push in ", Setting::EventTypes])
 }
@@ -127,7 +131,7 @@ pub(super) async fn relay_warnings(
             .into_iter()
             .any(|part| name.contains(part))
     };
-    if names.iter().any(is_open) {
+    if names.iter().any(is_open) && !only_alerts(endpoint) {
         warnings.push(
             format!(
                 "Endpoint {name} receives {events} events. Outsiders can open pull requests and write comments, \
@@ -137,13 +141,12 @@ pub(super) async fn relay_warnings(
         );
     }
     if !relay::url_receives_pushes(client, endpoint.endpoint_id).await? {
-        warnings.push(message![
-            format!(
-                "Endpoint {name} receives no pushes. Unless another endpoint sends them to this receiver, also give "
-            ),
-            push_event_type(),
-            "."
-        ]);
+        let problem = if only_alerts(endpoint) {
+            "expects no builds of pushes. Unless another endpoint does"
+        } else {
+            "receives no pushes. Unless another endpoint sends them to this receiver"
+        };
+        warnings.push(message![format!("Endpoint {name} {problem}, also give "), push_event_type(), "."]);
     }
     // The filter also decides which pull requests need a build.
     let filters_builds = endpoint.settings.expect_status.is_some()

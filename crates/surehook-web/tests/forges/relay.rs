@@ -134,6 +134,10 @@ async fn no_warning_calls_a_filter_useless_that_selects_the_expected_builds() {
     let options = json!({ "format": "gitea", "event_types": ["pull_request"], "skip_ci": true, "expect_status": "*" });
     let warnings = site.add("ci", "acme/*", options).await;
     assert!(warnings.contains("Outsiders") && !warnings.contains("applies only to pushes"), "{warnings}");
+
+    let options = json!({ "format": "gitea", "event_types": ["pull_request"], "send": "never", "expect_status": "*" });
+    let warnings = site.add("trial", "acme/*", options).await;
+    assert!(warnings.contains("expects no builds of pushes") && !warnings.contains("receiver"), "{warnings}");
 }
 
 #[tokio::test]

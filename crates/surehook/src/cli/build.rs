@@ -19,7 +19,7 @@ const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status h
 pub enum BuildCommand {
     /// List the pushes and pull requests of the endpoints with --expect-status, newest first
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
-        To request a build again, run: surehook delivery redeliver DELIVERY")]
+        To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY")]
     List {
         /// Only builds in this state; expected includes the queued ones
         #[arg(long, value_parser = ["expected", "running", "finished", "missing", "dismissed"])]

@@ -153,7 +153,7 @@ kinds! {
     /// A push or pull request was delivered, but the expected commit status did not arrive in time.
     BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
         "List the builds: surehook build list --state missing --endpoint {name}",
-        "Correct the CI server, then resend each webhook: surehook delivery redeliver DELIVERY",
+        "Correct the CI server, then see how to start each build: surehook delivery explain DELIVERY",
         "If a build is not needed: surehook build dismiss --endpoint {name} --event EVENT",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
