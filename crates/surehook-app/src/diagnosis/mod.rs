@@ -55,6 +55,11 @@ impl Diagnosis {
     async fn suggest_fixes(&mut self, app: &App, facts: &Explanation) -> Result<(), AppError> {
         if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
             self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
+            if let Some(status) = cause.status_code.filter(|_| cause.kind == CauseKind::Redirect && app.actor.is_admin)
+            {
+                let endpoint = endpoints::find(app, &facts.delivery.endpoint_name).await?;
+                self.notes.extend(endpoints::accept_redirect_advice(&endpoint, status));
+            }
         }
         // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
         if let Some(position) = self.actions.iter().position(|action| matches!(action, Action::SetUrl { .. })) {

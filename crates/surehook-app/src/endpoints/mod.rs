@@ -105,6 +105,21 @@ pub(super) async fn find(app: &App, name: &str) -> Result<StoredEndpoint, AppErr
     }
 }
 
+/// Some receivers respond with 302 or 303 after they have handled a request. Other redirects ask for it again.
+pub(crate) fn accept_redirect_advice(endpoint: &StoredEndpoint, status: i32) -> Option<String> {
+    let accepted = &endpoint.settings.accept_statuses;
+    if !matches!(status, 302 | 303) || accepted.contains(&status) {
+        return None;
+    }
+    // The option replaces the list.
+    let statuses = Vec::from_iter(accepted.iter().chain([&status]).map(i32::to_string)).join(",");
+    Some(format!(
+        "If the receiver redirects after it has handled the webhook, and not to a sign-in page, run: \
+         surehook endpoint set {} --accept-status {statuses}",
+        endpoint.name
+    ))
+}
+
 fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
     (*state == EndpointState::Paused)
         .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))

@@ -3,7 +3,10 @@
 use secrecy::ExposeSecret as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use surehook_capture::payload::formats::Format;
+use surehook_capture::routing::configure::is_for_alerts;
 use surehook_capture::routing::preview;
+use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::admission;
@@ -11,12 +14,13 @@ use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
+use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::claim::target_of;
 use surehook_outbox::store::operate::database_time;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{find, paused_notice, standard_form_advice};
+use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
 use crate::mask::Mask;
 use crate::{App, AppError};
 
@@ -52,6 +56,8 @@ pub struct TestReport {
     pub hint: Option<String>,
     /// Present if real deliveries wait for the endpoint to be resumed.
     pub paused_notice: Option<String>,
+    /// Present if an accepted test does not show that a real event has its effect.
+    pub caveat: Option<String>,
 }
 
 /// One request and its response.
@@ -157,6 +163,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         event_id,
         accepted: failed.is_none(),
         hint: failed.map(|attempt| hint(endpoint, subject, attempt)),
+        caveat: caveat(endpoint, subject).filter(|_| failed.is_none()),
         attempts,
         custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),
         paused_notice: paused_notice(endpoint),
@@ -172,9 +179,38 @@ fn mask_ping(body: &str, mask: Mask) -> String {
     }
 }
 
+fn caveat(endpoint: &StoredEndpoint, subject: TestSubject) -> Option<String> {
+    if !is_for_alerts(endpoint) || !matches!(subject, TestSubject::Ping) {
+        return None;
+    }
+    let effect = match Format::parse(&endpoint.format)? {
+        Format::PagerDuty => "Nobody was paged: the test resolves an incident that does not exist.",
+        Format::Template => "The test is a resolved alert, for which a receiver may notify nobody.",
+        Format::Native => "The test is a ping instead of an alert, so the receiver may notify nobody.",
+        Format::Slack | Format::Forge(_) => return None,
+    };
+    Some(format!("{effect} {}", real_alert_advice()))
+}
+
+fn real_alert_advice() -> String {
+    format!("To cause a real alert, see {}.", manual::page("docs/guides/alerts.md"))
+}
+
 fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -> String {
+    let name = &endpoint.name;
+    let is_pagerduty = endpoint.format == PAGERDUTY;
+    if is_pagerduty && !matches!(subject, TestSubject::Ping) {
+        let reason = "a test cannot repeat an alert to PagerDuty, where it would open or resolve a real incident";
+        return format!("Nothing was sent: {reason}. {}", real_alert_advice());
+    }
+    if failed.request.is_none() {
+        return format!("Nothing was sent. Correct the settings in: surehook endpoint show {name}");
+    }
+    if is_pagerduty && failed.response.is_some() {
+        return "Check the URL, and that the secret is the routing key of an Events API v2 integration.".into();
+    }
     let status = failed.response.as_ref().map(|response| response.status_code);
-    let hint = hint_for_status(&endpoint.name, subject, status);
+    let hint = hint_for_status(endpoint, subject, status);
     // A receiver that does not catch its library's exception responds with 500.
     let may_be_signature = matches!(status, Some(400 | 401 | 403 | 422 | 500));
     match standard_form_advice(&endpoint.format, endpoint.settings.secret.expose_secret()) {
@@ -183,10 +219,17 @@ fn hint(endpoint: &StoredEndpoint, subject: TestSubject, failed: &TestAttempt) -
     }
 }
 
-fn hint_for_status(name: &str, subject: TestSubject, status: Option<u16>) -> String {
+fn hint_for_status(endpoint: &StoredEndpoint, subject: TestSubject, status: Option<u16>) -> String {
+    let name = &endpoint.name;
     match (status, subject) {
         (None, _) => format!("Check the receiver, and the settings in: surehook endpoint show {name}"),
-        (Some(300..=399), _) => "Redirects are not followed. Set the endpoint's URL to the final location.".into(),
+        (Some(status @ 300..=399), _) => {
+            let hint = "Redirects are not followed. If the receiver has moved, change the endpoint's URL.";
+            match accept_redirect_advice(endpoint, status.into()) {
+                Some(advice) => format!("{hint} {advice}"),
+                None => hint.into(),
+            }
+        }
         (Some(401 | 403), _) => "Check that the receiver has the same secret, and any credentials it requires.".into(),
         (_, TestSubject::Ping) => "Check the URL, secret and format. Some receivers reject pings: try --latest.".into(),
         _ => "Check the URL, secret and format against the response.".into(),
@@ -228,8 +271,8 @@ async fn render(database: &Database, endpoint: &StoredEndpoint, subject: TestSub
         }
         (Some(reason), Some(id)) => format!("Endpoint {name} skips event {id}: {reason}."),
     };
-    Err(AppError::not_found(problem)
-        .hint(format!("Push a matching change, or send a ping with: surehook endpoint test {name}")))
+    let step = if is_for_alerts(endpoint) { "Send a ping" } else { "Push a matching change, or send a ping" };
+    Err(AppError::not_found(problem).hint(format!("{step} with: surehook endpoint test {name}")))
 }
 
 impl From<Exchange> for TestAttempt {

@@ -98,3 +98,14 @@ async fn a_queued_delivery_reports_the_failure_of_the_one_ahead() {
     assert!(paste(&text, "Inspect that delivery:").contains(&first));
     paste(&text, "Resume the endpoint:");
 }
+
+#[tokio::test]
+async fn a_suggestion_accepts_a_302_and_keeps_the_other_statuses() {
+    let world = World::new().await;
+    let _server = world.serve();
+    let receiver = Receiver::start(|_| MockResponse::with_header(302, "Location", "/job/1")).await;
+    let id = dead_letter(&world, "ci", &receiver.url("/")).await;
+    world.run(&["endpoint", "set", "ci", "--accept-status", "404"]);
+    paste(&with_options(&world, &["delivery", "explain", &id]), "sign-in page, run:");
+    assert_eq!(world.json(&["endpoint", "show", "ci"])["accept_statuses"], serde_json::json!([302, 404]));
+}

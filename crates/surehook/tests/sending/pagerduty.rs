@@ -1,5 +1,6 @@
-//! PagerDuty's retry rule in the watchdog.
+//! PagerDuty's retry rule in the watchdog, and the test of its endpoint.
 
+use surehook_testkit::pager::Pager;
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
 use crate::world::World;
@@ -27,4 +28,19 @@ async fn the_watchdog_retries_500_and_409_but_not_400() {
     let count = |wanted| requests.iter().filter(|request| status(request) == wanted).count();
     assert!(count(400) == 1 && count(500) > 1 && count(409) > 1, "{:?}", [400, 500, 409].map(count));
     assert_eq!(requests[0].header("authorization"), Some("Basic dXNlcjpzZWNyZXQ="));
+}
+
+#[tokio::test]
+async fn a_test_says_that_it_pages_nobody() {
+    let world = World::new().await;
+    let pager = Pager::start().await;
+    let add = ["endpoint", "add", "pager", "--alerts", "--format=pagerduty", "--allow-private"];
+    world.run(&[&add[..], &["--url", &pager.url(), "--secret", ROUTING_KEY]].concat());
+    assert!(world.run(&["endpoint", "test", "pager"]).contains("Nobody was paged"));
+
+    world.sql.batch_execute("SELECT outbox_enqueue('surehook.alert', 'alert', '{}'::bytea)").await.unwrap();
+    let error = super::failure(&world, &["endpoint", "test", "pager", "--latest"]);
+    assert!(error.contains("Nothing was sent") && !error.contains("receiver"), "{error}");
+    let incident = pager.incident("");
+    assert_eq!((incident.triggers.len(), incident.resolves), (0, 1));
 }

@@ -15,7 +15,7 @@ use crate::cli::values::parse_id;
 pub struct TestArgs {
     /// The endpoint's name or id
     name: String,
-    /// Send a ping (the default). Formats without a ping event get a sample push to the branch surehook-test
+    /// Send a ping (the default). Formats without a ping event get a sample push to the branch surehook-test. It pages nobody in PagerDuty
     #[arg(long, conflicts_with_all = ["latest", "event"])]
     ping: bool,
     /// Send the latest push or other event that passes the endpoint's filters; this can start a build
@@ -31,7 +31,11 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
         args.event.map_or(if args.latest { TestSubject::Latest } else { TestSubject::Ping }, TestSubject::Event);
     let report = client.test_endpoint(&args.name, subject).await?;
     let masked = report.clone().masked(mask);
-    out.verbatim(&report, || masked.attempts.iter().map(transcript).collect::<Vec<_>>().join("\n\n"))?;
+    out.verbatim(&report, || {
+        let mut parts = Vec::from_iter(masked.attempts.iter().map(transcript));
+        parts.extend(report.caveat.clone());
+        parts.join("\n\n")
+    })?;
     report.paused_notice.as_deref().into_iter().for_each(warn);
     let Some(failed) = masked.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
     let reason = failed.error.as_deref().unwrap_or("not accepted");
@@ -48,6 +52,9 @@ fn transcript(attempt: &TestAttempt) -> String {
         if response.truncated {
             parts.push("[The rest of the response was not read.]".into());
         }
+    }
+    if parts.is_empty() && !attempt.accepted {
+        return "Not sent.".into();
     }
     parts.push(format!("{} after {} ms.", if attempt.accepted { "Accepted" } else { "Failed" }, attempt.duration_ms));
     parts.join("\n\n")

@@ -98,6 +98,7 @@ pub(super) async fn test(visit: Visit) -> PageResult {
     });
     Ok(screen.show(html! {
         (ui::notice(tone, html! { strong { (verdict) } @if let Some(hint) = &report.hint { (ui::prose(hint)) } }))
+        (ui::warnings(report.caveat.as_slice()))
         (ui::warnings(report.paused_notice.as_slice()))
         @for attempt in &report.attempts { (exchange(attempt)) }
     }))
