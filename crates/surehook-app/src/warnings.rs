@@ -19,7 +19,17 @@ pub struct WithWarnings<T> {
 /// Warns that a new list of exclusions lacks a glob of the stored one.
 pub(crate) fn dropped_exclusion(glob: &str) -> Warning {
     let message = message![format!("{glob} is no longer excluded: "), Setting::Excludes, " replaces the whole list"];
-    Warning { code: WarningCode::DroppedExclusion, message }
+    Warning { code: WarningCode::DroppedEntry, message }
+}
+
+/// Warns that a new list of headers lacks a stored one, whose value is lost.
+pub(crate) fn dropped_header(name: &str) -> Warning {
+    let message = message![
+        format!("The header {name} was removed: "),
+        Setting::Headers,
+        " replaces the whole list. To keep a stored header, list it with the value ***."
+    ];
+    Warning { code: WarningCode::DroppedEntry, message }
 }
 
 /// Warns that a scope of an endpoint matches no repository.

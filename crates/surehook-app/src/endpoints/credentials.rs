@@ -2,11 +2,13 @@
 
 use serde_json::{Value, json};
 use surehook_capture::routing::Routing;
+use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{StoredEndpoint, check_owner};
 use url::Url;
 
 use super::EndpointPatch;
 use crate::mask::{HIDDEN, Mask};
+use crate::warnings::dropped_header;
 use crate::{App, AppError};
 
 impl EndpointPatch {
@@ -28,6 +30,13 @@ impl EndpointPatch {
             self.url = None;
         }
         Ok(())
+    }
+
+    /// Warns about each stored header that the new ones replace. An empty list removes them on purpose.
+    pub(super) fn dropped_headers(&self, stored: &StoredEndpoint) -> Vec<Warning> {
+        let Some(headers) = self.headers.as_ref().filter(|headers| !headers.is_empty()) else { return Vec::new() };
+        let is_kept = |name: &str| headers.keys().any(|given| given.eq_ignore_ascii_case(name));
+        stored.settings.headers.keys().filter(|name| !is_kept(name)).map(|name| dropped_header(name)).collect()
     }
 
     pub(super) fn reject_masked_values(&self) -> Result<(), AppError> {

@@ -1,9 +1,11 @@
 //! The rules for owned endpoints that the outbox cannot apply, because they concern templates or warnings.
 
+use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
+use surehook_store::scopes;
 
 use crate::{App, AppError};
 
@@ -15,6 +17,31 @@ pub(super) fn check_routing(endpoint: &StoredEndpoint, routing: &Routing) -> Res
             .hint(message!["Set ", Setting::Url, " to a fixed URL."]));
     }
     Ok(())
+}
+
+/// Warns that an owner has turned off the endpoint's alerts, unless [`missing_builds_warning`] says so.
+pub(super) fn lost_alerts_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+    let applies = endpoint.settings.owner.is_some() && endpoint.settings.expect_status.is_none();
+    applies.then(|| no_alerts("failures"))
+}
+
+/// Like [`lost_alerts_warning`], for a new endpoint that seems to be a CI server's. An application's has an owner on purpose.
+pub(super) fn ci_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+    let has_forge_format = matches!(Format::parse(&endpoint.format), Some(Format::Forge(_)));
+    let names_repository = scopes::repository_ids(endpoint).next().is_some();
+    lost_alerts_warning(endpoint).filter(|_| has_forge_format || names_repository)
+}
+
+/// Warns that an owned endpoint expects builds, although nobody is notified of a missing one.
+pub(super) fn missing_builds_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+    let applies = endpoint.settings.owner.is_some() && endpoint.settings.expect_status.is_some();
+    applies.then(|| no_alerts("failures and missing builds"))
+}
+
+fn no_alerts(problems: &str) -> Warning {
+    let effect = format!("This endpoint has an owner, so its {problems} open no alert. ");
+    message![effect, "An owner cannot be removed: for your own receiver, add an endpoint without ", Setting::Owner, "."]
+        .into()
 }
 
 /// Warns if an owned endpoint is not confined to groups or aggregates. That is right only if all events are for everyone.

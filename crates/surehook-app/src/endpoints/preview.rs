@@ -21,6 +21,8 @@ pub(crate) async fn preview(
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(owned::ci_warning(&endpoint));
+    warnings.extend(owned::missing_builds_warning(&endpoint));
     warnings.extend(sending::context_warning(&endpoint));
     transaction.rollback().await?;
     Ok((endpoint, routing, warnings))

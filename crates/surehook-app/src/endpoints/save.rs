@@ -80,6 +80,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(owned::ci_warning(&endpoint));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
     let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
@@ -115,6 +116,8 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
 }
 
 async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
+    let mut warnings = settings.dropped_headers(&stored);
+    let had_owner = stored.settings.owner.is_some();
     let StoredEndpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;
     let retries = change.affects_attempts() || settings.end_rotation;
@@ -141,9 +144,11 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
     let routing = settings.routing(stored)?;
     owned::check_routing(&endpoint, &routing)?;
     let is_repaired = was_invalid && routing.error.is_none();
-    let mut warnings = Vec::new();
     if routing.error.is_none() {
-        warnings = configure::save(&transaction, &endpoint, &routing).await?;
+        warnings.extend(configure::save(&transaction, &endpoint, &routing).await?);
+    }
+    if !had_owner {
+        warnings.extend(owned::lost_alerts_warning(&endpoint));
     }
     warnings.extend(owned::wide_scope_warning(&endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {

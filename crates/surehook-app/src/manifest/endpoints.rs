@@ -326,6 +326,8 @@ pub(super) async fn save(
     };
     change.secret = saved.secret;
     warnings.extend(saved.detail.warnings);
+    // A manifest always gives the whole list.
+    warnings.retain(|warning| warning.code != WarningCode::DroppedEntry);
     // The plan has reported these, with their cause.
     warnings.retain(|warning| !matches!(&warning.code, WarningCode::UnmatchedScope(scope) if missing.contains(scope)));
     Ok(warnings)

@@ -180,7 +180,7 @@ pub(super) async fn save(app: &App, step: &Step, change: &mut ResourceChange) ->
         }
         let warnings = forges::update(app, name, request(&changes)?).await?.warnings;
         // A manifest always gives the whole list.
-        return Ok(warnings.into_iter().filter(|warning| warning.code != WarningCode::DroppedExclusion).collect());
+        return Ok(warnings.into_iter().filter(|warning| warning.code != WarningCode::DroppedEntry).collect());
     }
     let added = forges::add(app, add_request(name, step.wanted.clone())?).await?;
     change.hook_url = Some(added.value.forge.hook_url);

@@ -145,3 +145,18 @@ async fn a_watch_with_only_work_trees_is_reported() {
     assert!(!watch("projects").await.contains("work tree"));
     assert_eq!(findings(&app, "only bare repositories").await.len(), 1);
 }
+
+#[tokio::test]
+async fn saving_warns_about_lost_headers_and_alerts() {
+    let site = Site::new().await;
+    site.add("ci", json!({ "headers": { "Authorization": "Bearer hunter2", "X-Team": "a" } })).await;
+    assert_eq!(site.set("ci", json!({ "headers": { "authorization": "***", "X-Team": "b" } })).await, "");
+    let warning = site.set("ci", json!({ "headers": { "X-Team": "c" } })).await;
+    assert!(warning.contains("authorization was removed") && !warning.contains("hunter2"), "{warning}");
+
+    assert!(site.add("new", json!({ "owner": "team" })).await.contains("failures open no alert"));
+    assert!(site.set("ci", json!({ "owner": "team" })).await.contains("failures open no alert"));
+    assert_eq!(site.set("ci", json!({ "headers": {} })).await, "");
+    site.set("ci", json!({ "expect_status": "*" })).await;
+    assert!(warnings(&show_endpoint(&site.app, "ci").await).concat().contains("missing builds open no alert"));
+}

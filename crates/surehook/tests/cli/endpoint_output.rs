@@ -50,11 +50,13 @@ async fn a_slack_endpoint_shows_its_secret_only_in_json() {
 async fn set_prints_only_the_rows_that_changed() {
     let world = World::new().await;
     add(&world, "ci", &[]);
-    let cases: [(&[&str], &[&str]); 6] = [
+    let cases: [(&[&str], &[&str]); 8] = [
         (&["--max-attempts", "9", "--rate-max", "3"], &["max attempts 9", "rate max 3 per second"]),
         (&["--max-attempts", "9"], &[]),
         (&["--header", "X-Key: first"], &["header X-Key: ***"]),
         (&["--header", "X-Key: second"], &["header X-Key: ***"]),
+        (&["--event-type", "paid"], &["event types paid"]),
+        (&["--event-type", "sent"], &["event types sent", "removed event types paid"]),
         (&["--no-headers"], &["header (not set)"]),
         (&["--secret", HEX_SECRET], &["secret replaced"]),
     ];

@@ -53,7 +53,7 @@ fn a_message_keeps_the_setting_of_its_cause() {
 
 #[test]
 fn a_warning_is_a_string_in_json() {
-    let warning = Warning { code: WarningCode::DroppedExclusion, message: message!["See ", Setting::Excludes] };
+    let warning = Warning { code: WarningCode::DroppedEntry, message: message!["See ", Setting::Excludes] };
     assert_eq!(json!(warning), "See --exclude");
     assert_eq!(serde_json::from_value::<Warning>(json!(warning)).unwrap().to_string(), "See --exclude");
 }

@@ -18,8 +18,8 @@ pub struct Warning {
 pub enum WarningCode {
     /// An endpoint's scope, which is a name or a glob, matches no repository.
     UnmatchedScope(String),
-    /// A new list of exclusions lacks one that was stored.
-    DroppedExclusion,
+    /// A new list of exclusions or headers lacks one that was stored.
+    DroppedEntry,
     /// No caller acts on it, or it was read from JSON.
     Other,
 }

@@ -7,23 +7,27 @@ use super::SetArgs;
 use super::show::{Rows, print_warnings, setting_rows, with_consequences};
 use crate::cli::CliError;
 use crate::cli::client::Client;
-use crate::cli::output::{Out, properties};
+use crate::cli::output::{Out, cell, properties};
 
 const NOT_SET: &str = "(not set)";
 
 pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out) -> Result<(), CliError> {
     let name = args.name.clone();
     let patch = args.into_patch().await?;
-    let secret_rows = secret_rows(&patch);
     let new_secret = patch.secret_next.clone().or_else(|| patch.secret.clone());
     // The update may repair an endpoint that cannot be read, and reports any other failure itself.
     let before = if out.is_json() { None } else { client.show_endpoint(&name).await.ok() };
+    let before = before.as_ref().map(|detail| &detail.endpoint);
+    let secret_rows = secret_rows(&patch, before.is_some_and(|endpoint| endpoint.record.rotating_secret));
     let saved = client.update_endpoint(&name, patch).await?;
     print_warnings(&saved.detail);
     out.one(&saved, || {
         let after = &saved.detail.endpoint;
         let name = &after.record.name;
-        let rows = [changed_rows(before.as_ref().map(|detail| &detail.endpoint), after, mask), secret_rows].concat();
+        let mut rows = [changed_rows(before, after, mask), secret_rows].concat();
+        if let Some(before) = before {
+            rows.extend(removed_rows(before, after));
+        }
         let mut parts = vec![format!("Updated endpoint {name}.")];
         if !rows.is_empty() {
             parts.push(properties(&rows));
@@ -37,13 +41,15 @@ pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out)
 }
 
 /// An endpoint's view has no secrets, so their changes come from the request.
-fn secret_rows(patch: &EndpointPatch) -> Rows {
+fn secret_rows(patch: &EndpointPatch, was_rotating: bool) -> Rows {
     let mut rows = Rows::new();
     if patch.secret.is_some() {
         rows.push(("secret", "replaced".into()));
     }
     if patch.secret_next.is_some() {
         rows.push(("rotation", "in progress; end it with --end-rotation".into()));
+    } else if was_rotating && patch.secret.is_some() {
+        rows.push(("rotation", "cancelled; the second secret was removed".into()));
     }
     if patch.end_rotation {
         rows.push(("rotation", "ended".into()));
@@ -68,6 +74,32 @@ fn changed_rows(before: Option<&EndpointView>, after: &EndpointView, mask: Mask)
         }
     }
     rows
+}
+
+/// An option replaces its whole list, although it can look as if it added to it.
+fn removed_rows(before: &EndpointView, after: &EndpointView) -> Rows {
+    let mut rows = Rows::new();
+    for ((label, mut removed), (_, kept)) in lists(before).into_iter().zip(lists(after)) {
+        removed.retain(|entry| !kept.contains(entry));
+        // A list is only emptied on purpose.
+        if !removed.is_empty() && !kept.is_empty() {
+            rows.push((label, cell(&removed.join(", "), 500)));
+        }
+    }
+    rows
+}
+
+/// Headers are not among these, because the loss of one causes a warning.
+fn lists(endpoint: &EndpointView) -> [(&'static str, Vec<String>); 6] {
+    let options = &endpoint.record.options;
+    [
+        ("removed scopes", endpoint.scopes()),
+        ("removed filters", endpoint.filter_options.clone()),
+        ("removed event types", endpoint.record.event_types.clone().unwrap_or_default()),
+        ("removed ranges", options.allowed_ranges.clone()),
+        ("removed statuses", options.accept_statuses.iter().map(i32::to_string).collect()),
+        ("removed certificates", options.ca_subjects.clone()),
+    ]
 }
 
 fn comparable_rows(endpoint: &EndpointView) -> Rows {

@@ -22,7 +22,7 @@ use crate::cli::{CliError, inline_values};
 /// Retry limits, request options, filters and templates.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OptionArgs {
-    /// The customer that the endpoint belongs to, as your application names them. Once set, it cannot change
+    /// The customer that the endpoint belongs to, as your application names them. Turns off its alerts, and cannot be changed or removed
     #[arg(long, value_name = "OWNER")]
     owner: Option<String>,
     /// The timeout of one attempt [default: 10s, growing to 60s if the receiver is slow]
@@ -60,7 +60,7 @@ pub(in crate::cli) struct OptionArgs {
     /// How a 404 counts: auto retries it as an outage if the URL has worked, and reject never does [default: auto]
     #[arg(long, value_name = "MODE", value_parser = ["auto", "reject"], help_heading = "Requests and responses")]
     not_found: Option<String>,
-    /// A custom request header, "Name: value". May be repeated; replaces all existing headers
+    /// A custom request header, "Name: value". May be repeated; replaces all existing headers, but "Name: ***" keeps one
     #[arg(long = "header", value_name = "HEADER", value_parser = parse_header, help_heading = "Requests and responses")]
     headers: Vec<(String, String)>,
     /// Only events of this type or glob, such as 'order.*'. May be repeated
@@ -250,9 +250,11 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let send = expect_status.as_ref().map(|_| send);
+    let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
     let has_default_safe = template_safe == OptionsView::default().template_safe;
     vec![
         ("owner", cell(&owner.unwrap_or_default(), 255)),
+        ("alerts", alerts.into()),
         ("ordered", yes_no(ordered)),
         ("allow private", yes_no(allow_private)),
         ("timeout", milliseconds(timeout_ms)),

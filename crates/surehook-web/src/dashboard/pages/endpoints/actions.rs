@@ -5,6 +5,7 @@ use surehook_app::endpoints::probe::{self, TestAttempt, TestSubject};
 use surehook_app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
 use surehook_app::mask::Mask;
 use surehook_app::wording::count;
+use surehook_core::model::message::WarningCode;
 
 use super::fields;
 use crate::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
@@ -31,7 +32,9 @@ pub(super) async fn create(visit: Visit) -> PageResult {
 pub(super) async fn update(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let id = visit.params().text("id");
-    let saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
+    let mut saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
+    // The form shows the whole list.
+    saved.detail.warnings.retain(|warning| warning.code != WarningCode::DroppedEntry);
     let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
     if saved.retried > 0 {
         message += &format!(" Retrying {} now.", count(saved.retried, "delivery", "deliveries"));

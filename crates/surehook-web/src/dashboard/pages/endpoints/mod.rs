@@ -221,6 +221,7 @@ fn settings(endpoint: &EndpointView) -> Markup {
     let chips = |items: &[String]| html! { @for item in items { code.chip { (item) } " " } };
     ui::facts([
         ("Owner", chips(record.options.owner.as_slice())),
+        ("Alerts", html! { @if record.options.owner.is_some() { "Off, because it has an owner" } }),
         ("Receives", chips(&endpoint.scopes())),
         ("Format", record.format.render()),
         ("Event types", chips(record.event_types.as_deref().unwrap_or_default())),
