@@ -37,7 +37,7 @@ pub(super) async fn aggregate_ids(
 /// repository of another owner.
 pub(super) async fn repository_id(app: &App, name: &str) -> Result<Uuid, AppError> {
     let name = name.strip_suffix(".git").unwrap_or(name);
-    if let Some(id) = lookup::repository_id(&app.database, name).await?.filter(|id| is_visible(app, &id.to_string())) {
+    if let Some(id) = find_repository(app, name).await?.filter(|id| is_visible(app, &id.to_string())) {
         return Ok(id);
     }
     if app.actor.owner.is_some() {
@@ -48,6 +48,18 @@ pub(super) async fn repository_id(app: &App, name: &str) -> Result<Uuid, AppErro
     }
     let names: Vec<String> = lookup::repository_names(&app.database).await?.into_iter().map(|(_, name)| name).collect();
     Err(AppError::unknown_name("repository", name, &names, "surehook repo list"))
+}
+
+/// Accepts what the `repo` commands do: a name, that of a forge's repository in any case, or an id.
+async fn find_repository(app: &App, name: &str) -> Result<Option<Uuid>, AppError> {
+    if let Some(id) = lookup::repository_id(&app.database, name).await? {
+        return Ok(Some(id));
+    }
+    let found = match name.parse() {
+        Ok(id) => surehook_store::repositories::find_by_id(&app.database, id).await?,
+        Err(_) => super::repositories::find_in_any_case(app, name).await?,
+    };
+    Ok(found.map(|repository| repository.repository_id))
 }
 
 pub(super) fn is_visible(app: &App, aggregate_id: &str) -> bool {

@@ -4,7 +4,6 @@ use clap::Subcommand;
 use jiff::Timestamp;
 use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use surehook_app::mask::Mask;
-use surehook_app::pushes::parse_commit;
 use surehook_app::replay::ReplayOptions;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::DeliveryStatus;
@@ -15,6 +14,7 @@ use super::event::OfArgs;
 use super::explain::{
     LINE_CHARS_MAX, attempts_text, commit_cell, error_cell, last_response, ref_cell, report, source_text,
 };
+use super::ids::resolve_commit_option;
 use super::output::{Out, Row, cell, page_request, properties, when, when_or};
 use super::replay::queued_text;
 use super::values::{Since, parse_id, parse_since, state_choices};
@@ -50,8 +50,8 @@ pub enum DeliveryCommand {
         /// Only for this event
         #[arg(long, value_name = "ID", value_parser = parse_id, conflicts_with = "commit")]
         event: Option<Uuid>,
-        /// Only for pushes that contain this commit (at least 7 hex digits)
-        #[arg(long, value_name = "SHA", value_parser = parse_commit)]
+        /// Only for pushes that contain this commit: at least 7 digits of its id, or any revision of the current clone
+        #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
         #[arg(long, value_name = "TIME", value_parser = parse_since)]
@@ -121,7 +121,10 @@ pub enum DeliveryCommand {
     },
 }
 
-pub(super) async fn run(globals: &Globals, command: DeliveryCommand, out: Out) -> Result<(), CliError> {
+pub(super) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Out) -> Result<(), CliError> {
+    if let DeliveryCommand::List { commit, .. } = &mut command {
+        *commit = resolve_commit_option(commit.take()).await;
+    }
     let mask = globals.mask();
     with_client(globals, async |client| match command {
         DeliveryCommand::List {

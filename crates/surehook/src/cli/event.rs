@@ -3,12 +3,12 @@
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::events::{EventDetail, EventOutcome, EventQuery, EventView};
-use surehook_app::pushes::parse_commit;
 use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
 use super::client::with_client;
 use super::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
+use super::ids::resolve_commit_option;
 use super::output::{Out, Row, cell, page_request, properties, table, trimmed, when};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals, suggestions};
@@ -25,8 +25,8 @@ pub enum EventCommand {
         /// The repository or aggregate.
         #[command(flatten)]
         of: OfArgs,
-        /// Only pushes that contain this commit (at least 7 hex digits)
-        #[arg(long, value_name = "SHA", value_parser = parse_commit)]
+        /// Only pushes that contain this commit: at least 7 digits of its id, or any revision of the current clone
+        #[arg(long, value_name = "COMMIT")]
         commit: Option<String>,
         /// Only pushes to this branch, tag or full ref
         #[arg(long = "ref", value_name = "NAME")]
@@ -74,7 +74,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             let query = EventQuery {
                 repository: of.repo,
                 aggregate_id: of.aggregate,
-                commit,
+                commit: resolve_commit_option(commit).await,
                 ref_name,
                 since,
                 until: until.map(Into::into),

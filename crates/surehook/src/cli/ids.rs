@@ -1,10 +1,11 @@
-//! Lets every command take a unique prefix in place of an id.
+//! Lets every command take a unique prefix in place of an id, and a revision in place of a commit id.
 //!
 //! The parsed commands hold whole ids, and a prefix can be resolved only once the options that locate the database are
 //! known. A command line with a prefix is therefore parsed twice: first with a placeholder, then with the id found.
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use surehook_app::ids::{DIGITS_MIN, Kind, Prefix};
+use surehook_app::pushes::parse_commit;
 use surehook_app::{AppError, ErrorKind};
 use uuid::Uuid;
 
@@ -36,6 +37,21 @@ pub(super) fn parse() -> (Cli, Option<Abbreviated>) {
     super::suggestions::remember(&matches);
     super::hints::warn_of_expansion(&matches);
     (cli, Abbreviated::find(&matches))
+}
+
+/// The commit that `--commit` names. Exits with a usage error if it names none.
+pub(super) async fn resolve_commit_option(value: Option<String>) -> Option<String> {
+    let text = value?;
+    // Digits stand for themselves, even if a branch has that name.
+    if let Ok(commit) = parse_commit(&text) {
+        return Some(commit);
+    }
+    let commit = resolve_revision(&text).await;
+    if commit.is_none() {
+        let message = "--commit takes at least 7 digits of a commit id, or a revision of the current clone\n";
+        clap::Error::raw(clap::error::ErrorKind::ValueValidation, message).exit();
+    }
+    commit
 }
 
 impl Abbreviated {

@@ -182,6 +182,12 @@ pub(super) const ROWS: &[Row] = &[
     (&["delivery list", "dlq list", "tail"], Stray, "to filter, use --endpoint NAME or --repo REPO"),
     (&["event list"], Stray, "to filter, use --repo REPO or --commit COMMIT"),
     (&["delivery retry", "delivery redeliver"], Flag(&["--all", "--endpoint"]), REPLAY_ALL),
+    (
+        &["delivery show", "delivery skip", "delivery redeliver"],
+        Invalid("ID", &[]),
+        "for the deliveries of a commit, run `surehook delivery list --commit COMMIT`",
+    ),
+    (&["event show"], Invalid("ID", &[]), "for the events of a commit, run `surehook event list --commit COMMIT`"),
     (&["delivery retry"], Invalid("ID", &[]), REPLAY_ALL),
     (
         &["dlq replay", "dlq dismiss"],
