@@ -5,11 +5,12 @@ import re
 import pytest
 from harness import mock_forge
 from harness.api import Api
+from harness.surehook import Surehook
 from playwright.sync_api import Page, expect
-from support import PAGES, check_page, fill, press
+from support import PAGES, Project, check_page, fill, press, see
 
-# The endpoint form uses the fields of fields.rs, and no value is wrong for the filter in mod.rs.
-WITHOUT_OWN_ERRORS = {"fields.rs", "mod.rs"}
+# The endpoint form uses the fields of fields.rs and event_types.rs, and no value is wrong for the filter in mod.rs.
+WITHOUT_OWN_ERRORS = {"event_types.rs", "fields.rs", "mod.rs"}
 
 
 @pytest.fixture(scope="module")
@@ -139,3 +140,30 @@ def test_the_sign_in_form_shows_its_error_at_the_token(new_page, project):
         fill(page, "Access token", token)
         press(page, "Sign in")
         expect_error_at(page, "Access token")
+
+
+def test_a_forge_format_has_checkboxes_for_its_events(
+    page: Page, project: Project, surehook: Surehook, receiver_url: str
+) -> None:
+    push, pull_request = (page.get_by_role("checkbox", name=name, exact=True) for name in ["push", "pull_request"])
+    page.goto("add-endpoint")
+    receiver = {"URL": f"{receiver_url}/200", "Allow private addresses": True}
+    enter(page, {"Name": project.name, "Repository": project.full_name, **receiver})
+    expect(page.get_by_label("Owner", exact=True)).to_be_hidden()
+    page.get_by_text("Filters", exact=True).click()
+    page.get_by_label("Payload format").select_option("gitea")
+    expect(page.get_by_role("textbox", name="Event types")).to_be_hidden()
+    pull_request.check()
+    press(page, "Add endpoint")
+    assert surehook("endpoint", "show", project.name)["event_types"] == ["push", "pull_request"]
+
+    page.goto(f"endpoints/{project.name}/edit")
+    page.get_by_text("Filters", exact=True).click()
+    expect(pull_request).to_be_checked()
+    push.uncheck()
+    pull_request.uncheck()
+    press(page, "Save changes")
+    see(page, "Select at least one event type")
+    push.check()
+    press(page, "Save changes")
+    assert surehook("endpoint", "show", project.name)["event_types"] == ["push"]

@@ -49,9 +49,8 @@ pub enum ConfigureError {
 /// producers define their own.
 pub fn event_types(format: &str, requested: Option<Vec<String>>) -> Result<Option<Vec<String>>, ConfigureError> {
     let Some(Format::Forge(forge)) = Format::parse(format) else { return Ok(requested) };
-    let mut known = event_names(forge, |_| true);
-    let Some(requested) = requested else { return Ok(Some(known)) };
-    known.extend(relayed::names(forge).map(str::to_owned));
+    let Some(requested) = requested else { return Ok(Some(event_names(forge, |_| true))) };
+    let known = known_event_types(forge);
     let mut names = Vec::new();
     for name in requested.iter().flat_map(|list| list.split(',')).map(str::trim) {
         let normalized = event_name(forge, name);
@@ -66,6 +65,13 @@ pub fn event_types(format: &str, requested: Option<Vec<String>>) -> Result<Optio
         }
     }
     Ok(Some(known.into_iter().filter(|name| names.contains(name)).collect()))
+}
+
+/// The event types of a forge's format: those of ref updates, then the relayed ones.
+pub fn known_event_types(forge: ForgeKind) -> Vec<String> {
+    let mut known = event_names(forge, |_| true);
+    known.extend(relayed::names(forge).map(str::to_owned));
+    known
 }
 
 /// The event types of a new endpoint that requests none; `None` means all.

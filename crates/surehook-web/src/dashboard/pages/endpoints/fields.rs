@@ -11,6 +11,7 @@ use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
 use surehook_app::mask::HIDDEN;
 
+use super::event_types;
 use crate::dashboard::params::Params;
 use crate::dashboard::ui::{self, Field};
 
@@ -43,6 +44,7 @@ pub(super) fn values(masked: &EndpointView) -> Params {
         "url": url(masked),
         "repository": (!is_application).then(|| masked.scope()),
         "aggregate_id": is_application.then(|| masked.scope()),
+        "format": record.format,
         "event_types": record.event_types,
         "headers": Vec::from_iter(record.headers.iter().map(|(name, value)| format!("{name}: {value}"))),
         "body_template": template.body,
@@ -101,7 +103,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         paths: lines("paths"),
         skip_ci: checkbox("skip_ci"),
         skip_deletions: checkbox("skip_deletions"),
-        event_types: lines("event_types"),
+        event_types: event_types::change(form, &original)?,
         headers: lines("headers").map(|lines| headers(&lines)).transpose().map_err(ui::or_at("headers"))?,
         body_template: text("body_template"),
         content_type: text("content_type"),
@@ -193,22 +195,26 @@ pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> M
     let url = if needs_url { url.required() } else { url };
     let private = Field::new("allow_private", "Allow private addresses")
         .hint("For a receiver on this machine or on your own network.");
-    let owner = Field::new("owner", "Owner").hint("Only for a customer's endpoint. Once set, it cannot change.");
     html! {
         (url.input(values.text("url")))
         (private.checkbox(values.has("allow_private")))
         // Not a password field, which a browser would fill with the saved access token.
         (Field::new("secret", "Signing secret").hint(secret_hint).input(""))
-        (owner.input(values.text("owner")))
     }
+}
+
+pub(super) fn owner(values: &Params) -> Markup {
+    let hint = "The customer who runs this receiver. An owner turns off the endpoint's alerts, also for missing builds, \
+                and cannot be changed or removed.";
+    Field::new("owner", "Owner").hint(hint).input(values.text("owner"))
 }
 
 pub(super) fn filters(values: &Params) -> Markup {
     let globs = |name, label, example| Field::new(name, label).example(example).textarea(values.text(name));
-    let types = Field::new("event_types", "Event types").hint("One type or glob per line, such as push or order.*");
     let aggregate = Field::new("aggregate_id", "Aggregate id")
         .hint("Instead of a repository: the id under which your application publishes events.");
     let fields = html! {
+        (event_types::controls(values))
         p.muted { "Enter one glob per line. A leading ! excludes." }
         div.fields {
             (globs("branches", "Branches", "release/*"))
@@ -216,7 +222,6 @@ pub(super) fn filters(values: &Params) -> Markup {
             (globs("paths", "Changed paths", "!docs/**"))
             (globs("refs", "Other refs", "refs/changes/**"))
         }
-        (types.textarea(values.text("event_types")))
         (Field::new("skip_ci", "Ignore pushes marked [skip ci]").checkbox(values.has("skip_ci")))
         (Field::new("skip_deletions", "Ignore deleted branches and tags").checkbox(values.has("skip_deletions")))
         (aggregate.input(values.text("aggregate_id")))
@@ -321,6 +326,7 @@ mod tests {
             filters(&values),
             builds(&values),
             request(&values, true),
+            owner(&values),
         ];
         let form = sections.map(Markup::into_string).concat() + &retries(&values).into_string();
         let schema = json!(EndpointPatch::schema());
@@ -344,6 +350,7 @@ mod tests {
             builds(&values),
             request(&values, true),
             retries(&values),
+            owner(&values),
             crate::dashboard::pages::remotes::shared_fields(None),
         ];
         let forms = sections.map(Markup::into_string).concat();

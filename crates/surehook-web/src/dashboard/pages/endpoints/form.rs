@@ -5,7 +5,7 @@ use surehook_app::mask::Mask;
 use surehook_app::repositories::RepositoryQuery;
 use surehook_app::{AppError, PageRequest, endpoints, repositories};
 
-use super::fields::{self, application, builds, filters, receiver, repository, request, retries};
+use super::fields::{self, application, builds, filters, owner, receiver, repository, request, retries};
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};
 use crate::dashboard::ui::{self, Field};
 
@@ -43,10 +43,12 @@ pub(super) async fn add(visit: Visit) -> PageResult {
             @if is_for_pushes { (repository(visit.params(), &scopes)) }
             @if is_for_events { (application()) }
             (receiver(&blank, secret_hint, is_for_events))
+            @if is_for_events { (owner(&blank)) }
         }))
         @if is_for_pushes { (filters(&blank)) (builds(&blank)) }
         (request(&blank, true))
         (retries(&blank))
+        @if is_for_pushes { (ui::collapsed("Customer", owner(&blank))) }
         div.row { button.primary { "Add endpoint" } a.button.quiet href="endpoints" { "Cancel" } }
     };
     let path = if is_for_alerts { "add-endpoint?alerts=on" } else { "add-endpoint" };
@@ -85,6 +87,7 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
         div hidden[is_for_alerts] { (filters(&values)) (builds(&values)) }
         (request(&values, endpoint.record.format == "template"))
         (retries(&values))
+        div hidden[is_for_alerts] { (ui::collapsed("Customer", owner(&values))) }
         div.row { button.primary { "Save changes" } a.button.quiet href=(visit.back()) { "Cancel" } }
     };
     let question = format!("Remove {name} and cancel its pending deliveries? This cannot be undone.");

@@ -1,6 +1,7 @@
 //! Lists and shows endpoints.
 
 mod actions;
+mod event_types;
 mod fields;
 mod form;
 
