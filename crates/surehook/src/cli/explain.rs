@@ -43,7 +43,9 @@ pub(super) fn report(
     mask: Mask,
 ) -> String {
     for (label, text) in diagnosis.statements() {
-        rows.push((label, cell(&mask.text(&text), LINE_CHARS_MAX)));
+        let text = cell(&mask.text(&text), LINE_CHARS_MAX);
+        // A note can end in a command. An error can quote the receiver, so it stays as it is.
+        rows.push((label, if label == "note" { suggestions::complete(&text) } else { text }));
     }
     let mut sections = vec![properties(&rows)];
     let (earlier, recent) = attempts.split_at(attempts.len().saturating_sub(RECENT_ATTEMPTS));

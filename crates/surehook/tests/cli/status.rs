@@ -90,6 +90,15 @@ async fn each_endpoint_shows_its_own_reason_and_nothing_about_its_receiver() {
     assert_has(&run(status(&world, &clone, &["--wait"]), 1), &["did not succeed"]);
     assert_has(&run(status(&world, &clone, &["--repo", "team/other"]), 1), &["this token cannot read it"]);
     assert_has(&world.run(&["status", &head, "--repo", "team/app"]), &["stuck", "HTTP 401"]);
+
+    // Lists take the same revisions, and a repository's id.
+    let repository = world.json(&["repo", "show", "team/app"]);
+    for noun in ["event", "delivery"] {
+        let mut list = world.command(&world.database_url, &[noun, "list", "--commit", "HEAD~2", "--repo"]);
+        list.arg(repository["repository_id"].as_str().unwrap()).current_dir(clone.path());
+        let listed = run(list, 0);
+        assert!(listed.contains(&first[..7]) && !listed.contains(&head[..7]), "{listed}");
+    }
 }
 
 #[tokio::test]
