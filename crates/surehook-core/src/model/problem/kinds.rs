@@ -382,7 +382,7 @@ kinds! {
         "If a repository that the connection no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
-    /// The last three inbound hooks of a forge connection were rejected, or none has reported three changes, so pushes and pull requests are late, and other events are lost.
+    /// The last three inbound hooks of a forge connection were rejected, or three changes came without one, so pushes and pull requests are late, and other events are lost.
     ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If they have stopped, enable the webhook in the forge, and check its recent deliveries there.",
