@@ -31,7 +31,10 @@ jobs:
         run: |
           steps=--full
           case $GITHUB_EVENT_NAME in
-          schedule | workflow_dispatch) steps="$steps $(./test --list | sed -n 's/^long: //p')" ;;
+          schedule | workflow_dispatch)
+            listed=$(./test --list)
+            steps="$steps ${listed##*long: }"
+            ;;
           esac
           echo "steps=$(echo "$steps" | jq --raw-input --compact-output 'split(" ")')" >>"$GITHUB_OUTPUT"
 
