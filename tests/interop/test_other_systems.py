@@ -63,7 +63,9 @@ def test_the_demo_builds_its_push(git_3_home: Path) -> None:
 @pytest.mark.parametrize("title", ["On this machine", "Hosted by surehook"])
 def test_a_quick_start_builds_its_push(git_3_home: Path, tmp_path: Path, title: str) -> None:
     trial = Trial(str(git_3_home), tmp_path / "output")
-    assert complaints(trial.follow(title, after=WAIT_FOR_BUILD)) == []
+    output = trial.follow(title, after=WAIT_FOR_BUILD)
+    # With libcurl 8.23, git reports a redirect after any server's 401 if the URL contains a password.
+    assert [line for line in complaints(output) if not line.startswith("warning: redirecting to ")] == []
 
 
 @pytest.mark.git_defaults
