@@ -84,7 +84,7 @@ def test_a_new_repository_can_be_followed_hosted_and_converted_as_advised(git_3_
         [advice] = re.findall(r"Convert it first: (.*)", refusal)
         run(["sh", "-c", advice], cwd=git_3_home)
         surehook(*import_command)
-        surehook("repo", "follow", str(upstream), "--name", "followed")
+        surehook("repo", "follow", upstream.as_uri(), "--name", "followed")
         surehook("repo", "create", "hosted", "--object-format", "sha256")
         token = surehook("token", "create", "--push", "hosted")["token"]
         surehook("endpoint", "add", "ci", "--repo", "*", "--format", "github", "--url", url, "--allow-private")
