@@ -205,13 +205,16 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
 async fn the_dashboard_adds_an_endpoint_for_its_owners_events_and_lets_it_catch_up() {
     let Application { test, receiver, .. } = Application::new().await;
     let browser = Browser::sign_in(&test).await;
-    let form = format!("name=hook&events=on&owner=acme&repository=&allow_private=on&url={}", receiver.url("/"));
+    let page = browser.page("/-/add-endpoint?events=on").await;
+    let csrf = page.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
+    let form =
+        format!("csrf={csrf}&name=hook&events=on&owner=acme&repository=&allow_private=on&url={}", receiver.url("/"));
     browser.submit("/-/add-endpoint", &form).await;
     test.execute("UPDATE endpoints SET state = 'paused', disabled_at = now()").await;
     test.execute("SELECT outbox_enqueue('Paid', 'globex/1', '1'), outbox_enqueue('Paid', 'acme/1', '2')").await;
     assert!(browser.page("/-/endpoints/hook").await.contains("/catch-up"));
 
-    browser.submit("/-/endpoints/hook/catch-up", "").await;
+    browser.submit("/-/endpoints/hook/catch-up", &format!("csrf={csrf}")).await;
     let _worker = test.start_worker();
     test.run_jobs().await;
     test.drained().await;
