@@ -26,8 +26,6 @@ pytestmark = pytest.mark.organization
 
 CI_SECRET = "0123456789abcdef" * 4
 DAY_S = 24 * 60 * 60
-# This Gitea has no TLS, and every endpoint for pull requests warns about outsiders.
-UNEXPECTED_WARNING = re.compile("warning:(?!.*(sent unencrypted|outsiders can open))", re.IGNORECASE)
 
 
 def commands(step: int, heading: str = "") -> list[str]:
@@ -107,7 +105,8 @@ class Host:
         """Runs the blocks in one shell, and returns their output. They must not warn."""
         command = ["bash", "-eu", "-o", "pipefail", "-c", "exec 2>&1\n" + self.localize("".join(blocks))]
         output = run(command, status, cwd=self.root, env=self.variables | variables, input="")
-        assert not UNEXPECTED_WARNING.search(output), output
+        # This Gitea has no TLS.
+        assert not re.search("warning:(?! the token is sent unencrypted)", output.lower()), output
         return output
 
     def surehook(self, *arguments: str) -> Any:
