@@ -141,6 +141,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     let mut attempts = Vec::new();
     for webhook in webhooks {
         let now = database_time(database).await?;
+        let render_error = webhook.error().map(String::from);
         let delivery = Delivery {
             // A new id, so that the receiver drops neither the test nor the real delivery as a duplicate.
             delivery_id: Uuid::new_v4(),
@@ -156,7 +157,9 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
             aggregate_name: String::new(),
             body: None,
         };
-        attempts.push(TestAttempt::from(sender.inspect(&target, &delivery, webhook.body, now.as_second()).await));
+        let attempt = TestAttempt::from(sender.inspect(&target, &delivery, webhook.body, now.as_second()).await);
+        // The sender may only notice that a failed rendering has no body.
+        attempts.push(TestAttempt { error: render_error.or(attempt.error), ..attempt });
     }
     let failed = attempts.iter().find(|attempt| !attempt.accepted);
     Ok(TestReport {

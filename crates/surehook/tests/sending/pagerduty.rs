@@ -40,7 +40,7 @@ async fn a_test_says_that_it_pages_nobody() {
 
     world.sql.batch_execute("SELECT outbox_enqueue('surehook.alert', 'alert', '{}'::bytea)").await.unwrap();
     let error = super::failure(&world, &["endpoint", "test", "pager", "--latest"]);
-    assert!(error.contains("Nothing was sent") && !error.contains("receiver"), "{error}");
+    assert!(error.contains("Nothing was sent") && error.contains("cannot render"), "{error}");
     let incident = pager.incident("");
     assert_eq!((incident.triggers.len(), incident.resolves), (0, 1));
 }
