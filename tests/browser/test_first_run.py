@@ -44,7 +44,7 @@ def add_endpoint(page, receiver_url):
     fill(page, "URL", f"{receiver_url}/200")
     page.get_by_label("Allow private addresses").check()
     press(page, "Add endpoint")
-    see(page, "Signing secret")
+    see(page, "Endpoint added")
 
 
 def choose(page, source):

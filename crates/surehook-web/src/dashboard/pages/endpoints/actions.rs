@@ -14,12 +14,16 @@ use crate::dashboard::ui::{self, Tone};
 pub(super) async fn create(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let form = visit.params();
+    let mut settings = fields::changes(form)?;
+    if form.has("events") && !form.has("repository") && !form.has("owner") {
+        settings.repository = Some("*".into());
+    }
     let request = CreateEndpoint {
         name: form.text("name").into(),
         format: form.optional("format"),
         alerts: form.has("alerts"),
         backfill_since: None,
-        settings: fields::changes(form)?,
+        settings,
     };
     let mut saved = endpoints::create(app, request).await?;
     let record = &saved.detail.endpoint.record;

@@ -185,9 +185,13 @@ pub(super) fn repository(values: &Params, scopes: &[String]) -> Markup {
 /// Selects the events that an application publishes.
 pub(super) fn application() -> Markup {
     let scope = Field::new("repository", "Scope")
-        .hint("A glob of aggregate names, or * for all. With an owner, leave it empty for OWNER/*.");
+        .hint("A glob of aggregate names. Leave empty for all, or for OWNER/* if you enter an owner.");
     let types = Field::new("event_types", "Event types").hint("One per line. Leave empty for all.");
-    html! { (scope.input("")) (types.example("OrderPaid").textarea("")) }
+    html! {
+        input type="hidden" name="events" value="on";
+        (scope.input(""))
+        (types.example("OrderPaid").textarea(""))
+    }
 }
 
 pub(super) fn receiver(values: &Params, secret_hint: &str, needs_url: bool) -> Markup {
