@@ -84,7 +84,7 @@ impl LossyForge {
             "triggered" => test.run_triggered_polls().await,
             "scheduled" => test.run_scheduled_polls().await,
             "interrupted" => {
-                // As in a kill at the worst moment, the mirror's refs move and their events are not committed.
+                // The mirror's refs move, and the database rejects their events.
                 test.execute("ALTER TABLE outbox_events ADD CONSTRAINT interrupted CHECK (false) NOT VALID").await;
                 test.run_scheduled_polls().await;
                 test.execute("ALTER TABLE outbox_events DROP CONSTRAINT interrupted").await;

@@ -252,3 +252,22 @@ async fn pushes_beyond_the_limits_on_reports_are_rendered() {
     reports.site.fetch(APP).await;
     assert_eq!(Vec::from_iter(reports.received().await.iter().map(is_marked)), [false, false, true]);
 }
+
+#[tokio::test]
+async fn updates_that_the_database_rejected_for_a_while_are_sent_once() {
+    let reports = ReportSite::new(json!({}), &["old-1", "old-2", "old-3"]).await;
+    let test = &reports.site.test;
+    let first = reports.commit("main", "first");
+    let second = reports.commit(&first, "second");
+    let hooks = [reports.update(TAG, &first), reports.update(TAG, &second)].concat();
+    reports.send(&hooks).await;
+    reports.send(&reports.update("refs/heads/abandoned", &first)).await;
+
+    test.execute("ALTER TABLE outbox_events ADD CONSTRAINT rejected CHECK (false) NOT VALID").await;
+    test.run_scheduled_polls().await;
+    reports.send(&reports.update("refs/heads/abandoned", NULL_ID)).await;
+    test.run_scheduled_polls().await;
+    test.execute("ALTER TABLE outbox_events DROP CONSTRAINT rejected").await;
+    test.run_scheduled_polls().await;
+    reports.assert_received_exactly(&hooks).await;
+}

@@ -128,7 +128,46 @@ impl Replay<'_> {
         Ok(())
     }
 
-    async fn plan(&self, listed: &RefValues, evidence: EvidenceByRef) -> Result<ReplayPlan, PollError> {
+    /// Those of these refs whose last update the database has rejected, with their values in the mirror.
+    async fn uncaptured(&self, names: Vec<Vec<u8>>) -> Result<RefValues, PollError> {
+        let rows = cursors::read_named_refs(&self.session().await?, self.remote.repository.repository_id, &names).await;
+        let mut rows = rows.map_err(PollError::local)?;
+        rows.retain(|_, row| row.set_aside.is_some());
+        let mut uncaptured = RefValues::new();
+        if rows.is_empty() {
+            return Ok(uncaptured);
+        }
+        let mirrored = self.mirror.refs().await?;
+        for (name, row) in rows {
+            let value = mirrored.get(&name).copied().unwrap_or(self.mirror.hash.null());
+            if value != row.cursor.value {
+                uncaptured.insert(name, value);
+            }
+        }
+        Ok(uncaptured)
+    }
+
+    /// An uncaptured ref keeps its value. The reports that led there are still pending, and would be applied again.
+    async fn plan(&self, listed: &RefValues, mut evidence: EvidenceByRef) -> Result<ReplayPlan, PollError> {
+        let uncaptured = self.uncaptured(evidence.keys().cloned().collect()).await?;
+        let excluded = EvidenceByRef::from_iter(uncaptured.keys().filter_map(|name| evidence.remove_entry(name)));
+        let mut targets = listed.clone();
+        targets.extend(uncaptured.clone());
+        targets.retain(|_, value| !value.is_null());
+        let mut plan = self.audit(&targets, evidence).await?;
+        for (name, value) in uncaptured {
+            if listed.contains_key(&name) || value.is_null() {
+                plan.deferred.insert(name, value);
+            } else {
+                // Deleting it in the forge is the remedy for a ref that can never be captured.
+                plan.discarded.extend(excluded[&name].reports.iter().map(|report| report.report_id));
+                plan.awaited.insert(name, None);
+            }
+        }
+        Ok(plan)
+    }
+
+    async fn audit(&self, listed: &RefValues, evidence: EvidenceByRef) -> Result<ReplayPlan, PollError> {
         let mirrored = self.mirror.refs().await?;
         // A ref that cannot be stored has nothing to wait for.
         let listed = Plan::new(&mirrored, listed, Prune::Always).apply(&mirrored);
@@ -181,6 +220,7 @@ impl Replay<'_> {
     }
 
     /// Applies and captures the steps. If Git rejects one, the rest of its ref waits, or else is reconstructed.
+    /// If the database rejects one, the rest of its ref waits.
     async fn apply_steps(&self, plan: &mut ReplayPlan) -> Result<Synced, PollError> {
         let mut replayed = Synced::default();
         let mut rejected: BTreeSet<Vec<u8>> = BTreeSet::new();
@@ -190,7 +230,12 @@ impl Replay<'_> {
             self.assign(&round).await.map_err(PollError::local)?;
             let values = round.iter().map(|step| (step.ref_name.clone(), step.after)).collect();
             let synced = self.mirror.apply(self.git, &Plan::setting(values), None).await?;
-            self.poller.capture(self.remote.repository.repository_id, PollMode::Fetch).await?;
+            let captured = self.poller.capturer.capture_push(self.remote.repository.repository_id).await;
+            if captured.map_err(PollError::local)?.set_aside > 0 {
+                let uncaptured = self.uncaptured(round.iter().map(|step| step.ref_name.clone()).collect()).await?;
+                rejected.extend(uncaptured.keys().cloned());
+                plan.deferred.extend(uncaptured);
+            }
             replayed.updated += synced.updated;
             replayed.deleted += synced.deleted;
             if synced.set_aside.is_none() {
