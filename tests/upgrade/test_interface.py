@@ -35,7 +35,13 @@ class Interface(unittest.TestCase):
         scenario = Scenario(formats.numbers()[-1], self.site)
         scenario.populate()
         scenario.inspect()
-        current = interface.describe(self.site, scenario.operate(*scenario.drain()))
+        server, address = scenario.drain()
+        # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
+        page = self.site.cli("delivery list --event-type surehook.alert")[0]
+        self.assertIsInstance(page["alert"], str)
+        self.site.cli(f"event list --aggregate {page['aggregate_id']}")
+        self.site.cli(f"event show {page['event_id']}")
+        current = interface.describe(self.site, scenario.operate(server, address))
         released = formats.facts("interface.txt")
         missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))
         self.assertEqual(missing, [])
