@@ -130,6 +130,9 @@ impl Replay<'_> {
 
     /// Those of these refs whose last update the database has rejected, with their values in the mirror.
     async fn uncaptured(&self, names: Vec<Vec<u8>>) -> Result<RefValues, PollError> {
+        if names.is_empty() {
+            return Ok(RefValues::new());
+        }
         let rows = cursors::read_named_refs(&self.session().await?, self.remote.repository.repository_id, &names).await;
         let mut rows = rows.map_err(PollError::local)?;
         rows.retain(|_, row| row.set_aside.is_some());
@@ -150,6 +153,9 @@ impl Replay<'_> {
     /// An uncaptured ref keeps its value. The reports that led there are still pending, and would be applied again.
     async fn plan(&self, listed: &RefValues, mut evidence: EvidenceByRef) -> Result<ReplayPlan, PollError> {
         let uncaptured = self.uncaptured(evidence.keys().cloned().collect()).await?;
+        if uncaptured.is_empty() {
+            return self.audit(listed, evidence).await;
+        }
         let excluded = EvidenceByRef::from_iter(uncaptured.keys().filter_map(|name| evidence.remove_entry(name)));
         let mut targets = listed.clone();
         targets.extend(uncaptured.clone());
