@@ -84,7 +84,7 @@ pub(super) async fn edit(visit: Visit) -> PageResult {
             div hidden[is_for_alerts] { (repository(&values, &scopes)) }
             (receiver(&values, "Leave empty to keep the current one.", is_for_alerts))
         }))
-        div hidden[is_for_alerts] { (filters(&values)) (builds(&values)) }
+        div.stack hidden[is_for_alerts] { (filters(&values)) (builds(&values)) }
         (request(&values, endpoint.record.format == "template"))
         (retries(&values))
         div hidden[is_for_alerts] { (ui::collapsed("Customer", owner(&values))) }
