@@ -45,6 +45,7 @@ def add_endpoint(page, receiver_url):
     page.get_by_label("Allow private addresses").check()
     press(page, "Add endpoint")
     see(page, "Endpoint added")
+    see(page, "whsec_")
 
 
 def choose(page, source):
