@@ -219,10 +219,12 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
             signature = hmac.new(SECRET.encode(), request.body, hashlib.sha256).hexdigest()
             assert request.headers["x-gitea-signature"] == signature
             assert "old-" not in request.payload.get("ref", ""), request.payload
-        # The native endpoint for all repositories did not select pull requests, and Gitea's own pushes are not relayed.
+        # The native endpoint for all repositories did not select pull requests.
         assert {request.headers["x-event-type"] for request in follower.requests} == {"RepositoryPushed"}
-        pushes = {hook.body for hook, _ in hooks if hook.headers["x-gitea-event"] != "pull_request"}
-        assert not pushes & set(bodies.values())
+        # Gitea's own push bodies are passed on, each under one delivery id.
+        pushes = {hook.body for hook, _ in hooks if hook.headers["x-gitea-event"] == "push"}
+        passed_on = [body for body in bodies.values() if body in pushes]
+        assert passed_on and len(passed_on) == len(set(passed_on))
 
         # A deletion needs confirmation unless its hook arrived.
         deleted = [f"acme/r{20 + number}" for number in range(ROUNDS)]
