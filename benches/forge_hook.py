@@ -108,8 +108,8 @@ def measure(clients: dict[str, Client], pushes: int) -> dict[str, list[Sample]]:
 def report(title: str, samples: list[Sample]) -> None:
     delays = [sample.delay_ms for sample in samples]
     print("delays", *(f"{delay:.0f}" for delay in delays), file=sys.stderr)
-    delay_ms = statistics.median(delays)
-    push_ms = statistics.median(sample.push_ms for sample in samples)
+    delay_ms = round(statistics.median(delays))
+    push_ms = round(statistics.median(sample.push_ms for sample in samples))
     ratio = round(delay_ms / push_ms, 2)
     row(
         title,

@@ -147,13 +147,13 @@ def create_history(directory: Path, count: int) -> list[str]:
     return run("git", "-C", directory, "rev-list", "--reverse", "main").split()[HISTORY_COMMITS - 1 :]
 
 
-def surehook(servers: Servers, receiver: str) -> Contender:
+def surehook(servers: Servers, receiver: str, label: str = "surehook") -> Contender:
     def create(name: str) -> tuple[str, str]:
         servers.surehook("repo", "create", name)
-        servers.surehook("endpoint", "add", name, "--repo", name, "--url", f"{receiver}/surehook", "--allow-private")
+        servers.surehook("endpoint", "add", name, "--repo", name, "--url", f"{receiver}/{label}", "--allow-private")
         return f"{servers.url}/{name}.git", f"Bearer {servers.surehook('token', 'create', '--push', name)['token']}"
 
-    return Contender("surehook", create, "surehook")
+    return Contender(label, create, label)
 
 
 def http_backend(servers: Servers, receiver: str, hook: str | None) -> Contender:
@@ -270,13 +270,13 @@ def report_cpu(servers: Servers, contender: Contender, pushes: int) -> None:
 
 def report(contenders: list[Contender]) -> None:
     def print_row(title: str, metric: str, unit: str, target: Callable[[float], str]) -> None:
-        medians = {each.name: statistics.median(each.samples[metric]) for each in contenders if metric in each.samples}
+        measured = [each for each in contenders if metric in each.samples]
+        medians = {each.name: round(statistics.median(each.samples[metric]), 1) for each in measured}
         ours = medians.pop("surehook")
-        # The machine's speed drifts, so each round is compared with the same round of the peer.
-        own, peer, *_ = (each.samples[metric] for each in contenders if metric in each.samples)
-        ratio = round(statistics.median(one / other for one, other in zip(own, peer, strict=True)), 2)
-        others = "; ".join(f"{name} {value:.{0 if value >= 10 else 1}f}" for name, value in medians.items())
-        row(title, f"{ours:.0f}{unit}", others if PLAIN in medians else f"{PLAIN} {others}", ratio, target(ratio))
+        peer, *_ = medians.values()
+        ratio = round(ours / peer, 2)
+        others = "; ".join(f"{name} {value}" for name, value in medians.items())
+        row(title, f"{ours}{unit}", others if PLAIN in medians else f"{PLAIN} {others}", ratio, target(ratio))
 
     verdict = {True: "met", False: "missed"}
     print_row("A one-commit push", "push", " ms", lambda ratio: f"at most 1.05: {verdict[ratio <= 1.05]}")
@@ -300,10 +300,12 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--baseline", type=Path, help="another surehook binary, to measure in the same rounds")
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
-    for program in ("git", "curl", "lighttpd", arguments.binary.absolute()):
+    binaries = [binary.absolute() for binary in (arguments.binary, arguments.baseline) if binary]
+    for program in ("git", "curl", "lighttpd", *binaries):
         if not shutil.which(program, path=ENVIRONMENT["PATH"]):
             parser.error(f"cannot find {program}")
     with ExitStack() as stack:
@@ -314,6 +316,10 @@ def main() -> None:
         receiver = stack.enter_context(start_receiver())
         servers = stack.enter_context(start_servers(arguments.binary.absolute(), root))
         contenders = [surehook(servers, receiver), *(http_backend(servers, receiver, hook) for hook in (None, "curl"))]
+        if arguments.baseline:
+            (root / "baseline").mkdir()
+            baseline = stack.enter_context(start_servers(arguments.baseline.absolute(), root / "baseline"))
+            contenders.append(surehook(baseline, receiver, "baseline"))
         if shutil.which(arguments.gitea.absolute()):
             contenders.append(stack.enter_context(gitea(arguments.gitea.absolute(), root / "gitea", receiver)))
         else:

@@ -1,4 +1,7 @@
-"""Runs the headline benchmarks and prints the table of docs/performance.md."""
+"""Runs the headline benchmarks and prints the table of docs/performance.md.
+
+Figures are rounded before they are divided, so that a reader can check each ratio.
+"""
 
 import argparse
 import json
@@ -79,14 +82,15 @@ def backlogs(programs: Programs) -> list[str]:
 
 def latency(programs: Programs) -> list[str]:
     medians = programs.scenario("steady", "--seconds", "10", "--only", "surehook,river")
-    ours, river = ([medians[name][key] for key in ("p50_ms", "p99_ms", "max_ms")] for name in ("surehook", "river"))
+    keys = ("p50_ms", "p99_ms", "max_ms")
+    ours, river = ([round(medians[name][key], 1) for key in keys] for name in ("surehook", "river"))
     ratios = [own / other for own, other in zip(ours, river, strict=True)]
 
     def join(values: list[float], digits: int) -> str:
         return " / ".join(f"{value:.{digits}f}" for value in values)
 
     title = "From `COMMIT` to arrival at 200 events/s, p50 / p99 / max"
-    own_ms, river_ms = (medians[name]["postgresql_cpu_us"] / 1000 for name in ("surehook", "river"))
+    own_ms, river_ms = (round(medians[name]["postgresql_cpu_us"] / 1000, 2) for name in ("surehook", "river"))
     cost = "PostgreSQL CPU for each of those events"
     return [
         row(title, f"{join(ours, 1)} ms", f"River {join(river, 1)}", join(ratios, 2)),
@@ -103,7 +107,7 @@ def scoped(programs: Programs) -> list[str]:
 
 def waiting(programs: Programs) -> list[str]:
     figures = programs.scenario("waiting")["surehook"]
-    alone, beside = figures["alone_s"], figures["beside_s"]
+    alone, beside = round(figures["alone_s"], 2), round(figures["beside_s"], 2)
     title = "500 deliveries to five 200 ms receivers, beside 1,000 endpoints that await a retry"
     return [row(title, f"{beside:.2f} s", f"{alone:.2f} s alone", f"{beside / alone:.2f}")]
 
