@@ -157,9 +157,14 @@ def open_a_burst(team, clone):
         clone.git("switch", "--create", branch, "main")
         clone.commit(f"Update dependency {number}", "dependencies.lock")
         commits[branch] = head(clone)
+    # The webhooks must arrive together. A slow Gitea would spread them so far that no queue forms.
+    for endpoint in teams.CI_ENDPOINTS:
+        team.surehook("endpoint", "pause", endpoint)
     for branch in commits:
         clone.git("push", "origin", branch)
         open_pull_request(team.developer, clone.directory.name, branch)
+    for endpoint in teams.CI_ENDPOINTS:
+        team.surehook("endpoint", "resume", endpoint)
     return list(commits.values())
 
 
