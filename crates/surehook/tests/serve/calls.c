@@ -23,8 +23,8 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
     note("process", arguments[count > 1]);
 }
 
-int fsync(int file) { return note("sync", ""), REAL(fsync)(file); }
-int fdatasync(int file) { return note("sync", ""), REAL(fdatasync)(file); }
+int fsync(int file) { return note("sync", program_invocation_short_name), REAL(fsync)(file); }
+int fdatasync(int file) { return note("sync", program_invocation_short_name), REAL(fdatasync)(file); }
 
 ssize_t send(int socket, const void *bytes, size_t length, int flags) {
     char id[16];

@@ -44,20 +44,20 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
     let work = world.checkout(&world.repository(&server, "app")).await;
     let id = world.sql.query_one("SELECT uuid_send(repository_id) FROM repositories", &[]).await.unwrap();
     std::fs::write(world.data().join("calls.log.id"), id.get::<_, &[u8]>(0)).unwrap();
-    let (mut pushes, mut least) = (0, [usize::MAX; 5]);
+    let (mut pushes, mut least) = (0, [usize::MAX; 6]);
     // Git runs receive-pack, unpack-objects and rev-list, and `true` in place of for-each-ref. It syncs three objects and
-    // the ref. The capture syncs the ref, its directory, its reflog and the two marks. Other loops send statements all the
-    // time, so only those about the repository are counted.
-    let most = [4, 0, 0, 4 + 5, 9];
+    // the ref, and git 2.56 also a temporary file. The capture syncs the ref, its directory, its reflog and the two marks.
+    // Other loops send statements all the time, so only those about the repository are counted.
+    let most = [4, 0, 0, 5, 5, 9];
     let is_cheap = try_eventually(DEADLINE, async || {
         pushes += 1;
         work.commit("file", &pushes.to_string()).await;
         calls.take();
         work.ok(["push", "--quiet", "origin", "main"]).await;
         let log = calls.take();
-        let counts = ["process", "process --git-dir", "fork surehook", "sync", "with the id"]
+        let counts = ["process", "process --git-dir", "fork surehook", "sync git", "sync surehook", "with the id"]
             .map(|kind| log.matches(kind).count());
-        assert!(log.contains("process unpack-objects") && counts[3] >= 9 && counts[4] > 0, "{log}");
+        assert!(log.contains("process unpack-objects") && counts[3] >= 4 && counts[4] >= 5 && counts[5] > 0, "{log}");
         least = std::array::from_fn(|at| least[at].min(counts[at]));
         least.iter().zip(most).all(|(count, most)| *count <= most).then_some(())
     })
