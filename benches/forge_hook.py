@@ -123,7 +123,6 @@ def report(title: str, samples: list[Sample]) -> None:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--pushes", type=int, default=PUSHES)
-    parser.add_argument("--baseline", type=Path, help="another surehook binary to measure in the same run")
     arguments = parser.parse_args()
     if arguments.pushes < 1:
         parser.error("--pushes must be at least 1")

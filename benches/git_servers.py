@@ -293,6 +293,7 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
     installed = shutil.which("gitea") or f"{tools}/gitea/bin/gitea"
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--gitea", type=Path, default=installed, help="default: on PATH, or that of tests/interop/run")
+    parser.add_argument("--baseline", type=Path, help="another surehook binary to measure in the same run")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     return parser
 
@@ -300,7 +301,6 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--baseline", type=Path, help="another surehook binary, to measure in the same rounds")
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
