@@ -2,6 +2,7 @@
 
 import json
 import socket
+import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import IncompleteRead
 from uuid import uuid4
@@ -16,6 +17,7 @@ from harness.processes import TIMEOUT_S, run, wait_for
 pytestmark = pytest.mark.limits
 HOOK_BYTES = LIMITS["Inbound hook body"]
 EVENT_BYTES = LIMITS["Event payload"]
+MEMORY_WAIT_S = 60
 
 
 def together(*actions):
@@ -187,15 +189,22 @@ def test_a_manifest_of_tiny_values_is_not_parsed(api, limit, start, item, end):
 @pytest.mark.slow
 def test_a_route_that_declares_nothing_is_bounded(surehook, api):
     """No code of the audit log knows about memory."""
+
+    def page_length():
+        started = time.monotonic()
+        response = api.send("GET", "/audit?limit=10")
+        if response.status == 200:
+            return len(response.json["items"])
+        # The requests take turns, so on a slow machine the last ones reach the limit on waiting.
+        response.assert_problem(503)
+        assert time.monotonic() - started >= MEMORY_WAIT_S
+        return None
+
     add = f"""INSERT INTO audit_log (actor, channel, action, target, details)
               SELECT 'test', 'api', 'large', '', jsonb_build_object('text', repeat('x', {MIB})) FROM generate_series(1, 600)"""
     run(["psql", database_url(surehook), "-c", add])
     try:
         api.send("GET", "/audit?limit=600").assert_problem(422)
-        responses = together(*[lambda: api.send("GET", "/audit?limit=10")] * 32)
-        # The requests take turns, so on a slow machine the last ones reach the limit on waiting.
-        served = [response for response in responses if "too many large requests" not in response.text]
-        assert len(served) > 1
-        assert all(len(response.json["items"]) == 10 for response in served)
+        assert together(*[lambda: wait_for("a page", page_length)] * 32) == [10] * 32
     finally:
         run(["psql", database_url(surehook), "-c", "DELETE FROM audit_log WHERE action = 'large'"])
