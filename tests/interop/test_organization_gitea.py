@@ -225,6 +225,9 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
         pushes = {hook.body for hook, _ in hooks if hook.headers["x-gitea-event"] == "push"}
         passed_on = [body for body in bodies.values() if body in pushes]
         assert passed_on and len(passed_on) == len(set(passed_on))
+        not_selected = {"create", "fork", "repository"}
+        withheld = {hook.body for hook, _ in hooks if hook.headers["x-gitea-event"] in not_selected}
+        assert withheld and withheld.isdisjoint(bodies.values())
 
         # A deletion needs confirmation unless its hook arrived.
         deleted = [f"acme/r{20 + number}" for number in range(ROUNDS)]
