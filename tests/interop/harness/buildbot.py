@@ -18,6 +18,7 @@ from .gitea import Gitea
 from .processes import RECEIVERS, TIMEOUT_S, environment, free_port, installed, run, server, wait_for
 from .web import call
 
+AWAITS_BUILDS = "build(s) to finish"
 WORKERS = ["first", "second", "third"]
 
 
@@ -60,9 +61,15 @@ class Buildbot:
         log = self.directory / "twistd.log"
         log.write_text("")
         command = [installed("buildbot") / "bin/buildbot", "start", "--nodaemon", self.directory]
-        with server(command, self.port, self.directory / "log", env=self.environment):
+        with server(command, self.port, self.directory / "log", env=self.environment) as process:
             wait_for("Buildbot to start", lambda: "BuildMaster is running" in log.read_text())
-            yield self
+            try:
+                yield self
+            finally:
+                # A clean shutdown can wait forever for a build whose worker was killed.
+                process.terminate()
+                wait_for("Buildbot to stop", lambda: process.poll() is not None or AWAITS_BUILDS in log.read_text())
+                process.kill()
 
     @contextmanager
     def workers(self) -> Iterator[subprocess.Popen[bytes]]:
