@@ -1,5 +1,5 @@
 # surehook with git, ssh and its embedded PostgreSQL server. See docs/guides/deployment.md#containers.
-# `./test container` builds it on bases from debootstrap. NOT RUN: the official bases, and `cargo build` to its end.
+# `./test container` builds it on bases from debootstrap. NOT RUN: the official bases.
 FROM rust:1.95.0-bookworm AS build
 WORKDIR /src
 COPY . .
