@@ -150,6 +150,11 @@ class Organization:
         return {name: pair for name, pair in pairs.items() if pair[0] != pair[1]}
 
 
+def change_of(request):
+    """One pull request can have several events: Gitea closes it when its branch is deleted."""
+    return request.payload.get("pull_request", {}).get("id"), request.payload.get("action")
+
+
 def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
     with (
         gitea.start(tmp_path / "gitea.log") as forge,
@@ -190,11 +195,8 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
             def relayed(hook):
                 """A reconstructed event replaces a webhook that Gitea sends very late."""
                 same = [request for request in requests if request.body == hook.body]
-                pull_id = hook.payload["pull_request"]["id"]
                 reconstructed = [request for request in requests if "x-event-reconstructed" in request.headers]
-                same += [
-                    request for request in reconstructed if request.payload.get("pull_request", {}).get("id") == pull_id
-                ]
+                same += [request for request in reconstructed if change_of(request) == change_of(hook)]
                 return {request.headers["x-gitea-delivery"] for request in same}
 
             def is_complete():
@@ -243,3 +245,4 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
             assert after[f"acme/renamed{number}"]["repository_id"] == before[f"acme/r{10 + number}"]["repository_id"]
         assert not surehook("dlq", "list")
         print(f"\n{len(acknowledged())} of {acme.pull_requests} pull requests acknowledged, {len(bodies)} webhooks")
+        print("reconstructed:", [change_of(sent) for sent in requests if "x-event-reconstructed" in sent.headers])
