@@ -206,13 +206,16 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
             wait_for("the first webhook", lambda: surehook("endpoint", "retry", "ci") and requests)
             with follower.killed():
                 pass
-            with suppress(AssertionError):
+            # The refs can differ again for a moment, between the creation and the deletion of a short-lived branch.
+            try:
                 wait_for("every ref and pull request", is_complete)
-            assert acme.differences(list(requests)) == {}
+            except AssertionError as error:
+                pytest.fail(f"{error}; differences: {acme.differences(list(requests))}")
             # Gitea may send further hooks from its queue at any time.
             final = acknowledged()
             wait_for("the acknowledged hooks", lambda: all(map(relayed, final)))
             assert [len(relayed(hook)) for hook in final] == [1] * len(final)
+            wait_for("the deletions of the short-lived refs", is_complete)
 
         assert {status for _, status in hooks} <= {202, 502, 503} and len(acknowledged()) >= 3 + ROUNDS - 2
         bodies = {}
