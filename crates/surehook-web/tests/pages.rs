@@ -76,8 +76,8 @@ async fn a_forge_is_added_without_showing_its_token() {
     let copyable = Vec::from_iter(added.split("<pre tabindex=\"0\">").skip(1).map(|rest| rest.split("</pre>").next()));
     assert_eq!(copyable[0], Some(forge.hook_url.as_str()));
     assert!(copyable[1].is_some_and(|secret| secret.len() > 30 && !secret.contains(' ')), "{copyable:?}");
-    let without_random_values = added.replace(csrf, "").replace(copyable[1].unwrap(), "");
-    assert!(!without_random_values.contains("--"), "the page names no flags: {added}");
+    // The random CSRF token can contain two hyphens.
+    assert!(!added.replace(csrf, "").contains("--"), "the page names no flags: {added}");
     for step in ["ALLOWED_HOST_LIST", "every push is built twice"] {
         assert!(added.contains(step), "{step}: {added}");
     }

@@ -44,7 +44,8 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
     let work = world.checkout(&world.repository(&server, "app")).await;
     let id = world.sql.query_one("SELECT uuid_send(repository_id) FROM repositories", &[]).await.unwrap();
     std::fs::write(world.data().join("calls.log.id"), id.get::<_, &[u8]>(0)).unwrap();
-    let (mut pushes, mut least) = (0, [usize::MAX; 6]);
+    let mut pushes = 0;
+    let mut least = [usize::MAX; 6];
     // Git runs receive-pack, unpack-objects and rev-list, and `true` in place of for-each-ref. It syncs three objects and
     // the ref, and git 2.56 also a temporary file. The capture syncs the ref, its directory, its reflog and the two marks.
     // Other loops send statements all the time, so only those about the repository are counted.
