@@ -90,4 +90,26 @@ macro_rules! in_scopes {
     };
 }
 
-pub(super) use {events_where, has_owner_key, in_scopes, is_built_in, owner_key, scope_keys};
+/// True if `outbox_matching_endpoints` returns endpoint `$1` for event `e`; otherwise false or NULL.
+///
+/// That function evaluates the scopes of every candidate, which is too slow to repeat for each event of a locked lane.
+/// Only surehook's own events use it here. `outbox_is_excluded` tests whether any scope in a list matches.
+macro_rules! is_selected {
+    () => {
+        r#"CASE WHEN starts_with(e.event_type, 'surehook.') AND NOT starts_with(e.event_type, 'surehook.relay.')
+                THEN $1::uuid IN (SELECT endpoint_id FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name))
+                ELSE (SELECT outbox_subscribes_to(p.event_types, p.format, e.event_type)
+                             AND CASE left(outbox_scope_key(p.state, p.aggregate_id, p.aggregate_group, p.scopes), 1)
+                                 WHEN '*' THEN true
+                                 WHEN '=' THEN p.aggregate_id = e.aggregate_id
+                                 WHEN '/' THEN starts_with(lower(e.aggregate_name COLLATE "C"), lower(p.aggregate_group COLLATE "C") || '/')
+                                      AND (starts_with(e.aggregate_name, p.aggregate_group || '/') OR outbox_ignores_case(e.aggregate_name))
+                                 WHEN '' THEN outbox_is_excluded(p.scopes, e.aggregate_id, e.aggregate_name)
+                                      AND NOT (p.scopes @> '[{"aggregate_id": "(exclusions)"}]'
+                                               AND outbox_is_excluded(p.excluded_scopes, e.aggregate_id, e.aggregate_name))
+                                 END
+                        FROM endpoints AS p WHERE p.endpoint_id = $1::uuid) END"#
+    };
+}
+
+pub(super) use {events_where, has_owner_key, in_scopes, is_built_in, is_selected, owner_key, scope_keys};

@@ -4,4 +4,5 @@ mod fixture;
 mod interruption;
 mod order;
 mod owners;
+mod scopes;
 mod selection;

@@ -51,9 +51,9 @@ macro_rules! event_order {
 macro_rules! wanted {
     () => {
         concat!(
-            "NOT e.is_erased AND (SELECT true FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name) AS m
-               WHERE m.endpoint_id = $1::uuid LIMIT 1)
-             AND CASE WHEN e.event_type = 'RepositoryPushed' AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
+            "NOT e.is_erased AND ",
+            crate::store::scoped_events::is_selected!(),
+            " AND CASE WHEN e.event_type = 'RepositoryPushed' AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
                       THEN ((SELECT current_setting('surehook.newest_pushes')::jsonb) -> ",
             fragments::push_subject!(),
             ")::numeric > ",

@@ -11,7 +11,7 @@ use super::events::{Event, EventFilter};
 use crate::model::endpoint::Endpoint;
 use crate::store::history::{self, DeliverySelection};
 use crate::store::session::Params;
-use crate::store::{Database, DatabaseError, Plan};
+use crate::store::{Database, DatabaseError, Plan, scoped_events};
 
 /// The largest page size. Paged lists allow one more row, which shows whether another page follows.
 pub const LIMIT_MAX: i64 = 10_000;
@@ -67,12 +67,15 @@ pub async fn list_subscribed_events(
     limit: i64,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     // OFFSET 0 sorts first, so that subscriptions are evaluated only until the limit is reached.
-    let sql = "SELECT e.event_id
-                 FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call FROM outbox_events
-                        WHERE ($2::text IS NULL OR aggregate_id = $2) AND ($3::uuid IS NULL OR event_id = $3)
-                        ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
-                WHERE $1 IN (SELECT endpoint_id FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name))
-                ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $4";
+    let sql = concat!(
+        "SELECT e.event_id
+           FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call FROM outbox_events
+                  WHERE ($2::text IS NULL OR aggregate_id = $2) AND ($3::uuid IS NULL OR event_id = $3)
+                  ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
+          WHERE ",
+        scoped_events::is_selected!(),
+        " ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $4"
+    );
     let session = database.session().await?;
     let rows = session.query(sql, &[&endpoint.endpoint_id, &endpoint.aggregate_id, &only, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
