@@ -183,6 +183,7 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
         wait_for("the first pull requests", lambda: len(acknowledged()) >= acme.pull_requests)
         with follower.killed():
             acme.change(1)
+            wait_for("the lost closing", lambda: any(hook.payload.get("action") == "closed" for hook, _ in hooks))
         for number in range(2, ROUNDS):
             count, changing = len(acknowledged()), background.submit(acme.change, number)
             wait_for("a pull request", lambda count=count: len(acknowledged()) > count)
@@ -192,11 +193,17 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
 
         with recorder(port) as (_, requests):
 
+            def reconstructed():
+                pulls = [request for request in requests if request.headers["x-gitea-event"] == "pull_request"]
+                return [request for request in pulls if "x-event-reconstructed" in request.headers]
+
+            def reconstructed_changes():
+                return {(sent.payload["pull_request"]["title"], sent.payload["action"]) for sent in reconstructed()}
+
             def relayed(hook):
                 """A reconstructed event replaces a webhook that Gitea sends very late."""
                 same = [request for request in requests if request.body == hook.body]
-                reconstructed = [request for request in requests if "x-event-reconstructed" in request.headers]
-                same += [request for request in reconstructed if change_of(request) == change_of(hook)]
+                same += [request for request in reconstructed() if change_of(request) == change_of(hook)]
                 return {request.headers["x-gitea-delivery"] for request in same}
 
             def is_complete():
@@ -211,13 +218,17 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
                 wait_for("every ref and pull request", is_complete)
             except AssertionError as error:
                 pytest.fail(f"{error}; differences: {acme.differences(list(requests))}")
+            wait_for("the closing", lambda: any(sent.payload.get("action") == "closed" for sent in requests))
             # Gitea may send further hooks from its queue at any time.
             final = acknowledged()
             wait_for("the acknowledged hooks", lambda: all(map(relayed, final)))
-            assert [len(relayed(hook)) for hook in final] == [1] * len(final)
+            assert [len(relayed(hook)) for hook in final] == [1] * len(final), reconstructed_changes()
             wait_for("the deletions of the short-lived refs", is_complete)
 
         assert {status for _, status in hooks} <= {202, 502, 503} and len(acknowledged()) >= 3 + ROUNDS - 2
+        # Only the pull request whose branch was deleted has changed since its opening.
+        later_changes = {(title, action) for title, action in reconstructed_changes() if action != "opened"}
+        assert later_changes == {("Änderung topic-1", "closed")}
         bodies = {}
         for request in requests:
             assert bodies.setdefault(request.headers["x-gitea-delivery"], request.body) == request.body
@@ -248,4 +259,4 @@ def test_refs_and_acknowledged_hooks_survive_kills(tmp_path):
             assert after[f"acme/renamed{number}"]["repository_id"] == before[f"acme/r{10 + number}"]["repository_id"]
         assert not surehook("dlq", "list")
         print(f"\n{len(acknowledged())} of {acme.pull_requests} pull requests acknowledged, {len(bodies)} webhooks")
-        print("reconstructed:", [change_of(sent) for sent in requests if "x-event-reconstructed" in sent.headers])
+        print("reconstructed:", reconstructed_changes())
