@@ -49,7 +49,8 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
     // Git runs receive-pack, unpack-objects and rev-list, and `true` in place of for-each-ref. It syncs three objects and
     // the ref, and git 2.56 also a temporary file. The capture syncs the ref, its directory, its reflog and the two marks.
     // Other loops send statements all the time, so only those about the repository are counted.
-    let most = [4, 0, 0, 5, 5, 9];
+    let git_syncs = if world.git.ok(["version"]).await.starts_with("git version 2.39.") { 4 } else { 5 };
+    let most = [4, 0, 0, git_syncs, 5, 9];
     let is_cheap = try_eventually(DEADLINE, async || {
         pushes += 1;
         work.commit("file", &pushes.to_string()).await;
