@@ -50,15 +50,12 @@ pub(super) async fn repository_id(app: &App, name: &str) -> Result<Uuid, AppErro
     Err(AppError::unknown_name("repository", name, &names, "surehook repo list"))
 }
 
-/// Accepts what the `repo` commands do: a name, that of a forge's repository in any case, or an id.
+/// Accepts the same names and ids as the `repo` commands, and those of deleted repositories.
 async fn find_repository(app: &App, name: &str) -> Result<Option<Uuid>, AppError> {
     if let Some(id) = lookup::repository_id(&app.database, name).await? {
         return Ok(Some(id));
     }
-    let found = match name.parse() {
-        Ok(id) => surehook_store::repositories::find_by_id(&app.database, id).await?,
-        Err(_) => super::repositories::find_in_any_case(app, name).await?,
-    };
+    let found = super::repositories::find_by_name_or_id(app, name).await?;
     Ok(found.map(|repository| repository.repository_id))
 }
 

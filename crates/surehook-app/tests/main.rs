@@ -15,6 +15,7 @@ mod operations;
 mod pager;
 mod pushed_deliveries;
 mod redeliveries;
+mod repository_ids;
 mod routing;
 mod sending;
 mod upgrades;

@@ -18,7 +18,7 @@ pub use self::confirmation::{
 };
 use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
-    show, unknown, without_suffix,
+    show, without_suffix,
 };
 use crate::{App, AppError, WithWarnings, forges};
 
@@ -198,7 +198,18 @@ async fn deletion_target(
     }
     match find_trashed(app, name).await?.into_iter().next() {
         Some(Deleted { repository_id, name, .. }) if purge => Ok((DeletionPreview { repository_id, name }, None)),
-        _ => Err(unknown(app, name).await),
+        _ => Err(not_deletable(app, name).await),
+    }
+}
+
+/// Only its exact name deletes a repository that is in use, so a purge by an id from the trash cannot erase a restored one.
+async fn not_deletable(app: &App, name_or_id: &str) -> AppError {
+    match find(app, name_or_id).await {
+        Ok(Repository { name, .. }) => {
+            AppError::not_found(format!("{name_or_id} refers to {name}, which can be deleted only by that name."))
+                .hint(format!("To delete it, run: surehook repo delete {name}"))
+        }
+        Err(error) => error,
     }
 }
 

@@ -19,7 +19,7 @@ use surehook_git::name::RepoName;
 use surehook_git::protection;
 use surehook_store::forges::identities;
 use surehook_store::identity::{self, Overrides, RepositoryIdentity};
-use surehook_store::repositories::{self, Repository};
+use surehook_store::repositories::{self, Repository, RepositoryState};
 use surehook_store::repository_access::{self, AccessSettings};
 use surehook_store::{lookup, remotes, scopes, tokens};
 use utoipa::ToSchema;
@@ -210,13 +210,22 @@ pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<
     show(app, name).await
 }
 
-/// Finds a repository by its name, with or without `.git`.
-pub(super) async fn find(app: &App, name: &str) -> Result<Repository, AppError> {
-    let name = without_suffix(name);
-    match find_in_any_case(app, name).await? {
-        Some(repository) => Ok(repository),
-        None => Err(unknown(app, name).await),
+/// Finds a repository by its name, with or without `.git`, or by its id. Deleted and detached ones are unknown.
+pub(super) async fn find(app: &App, name_or_id: &str) -> Result<Repository, AppError> {
+    let name_or_id = without_suffix(name_or_id);
+    match find_by_name_or_id(app, name_or_id).await? {
+        Some(found) if !matches!(found.state, RepositoryState::Deleted | RepositoryState::Detached) => Ok(found),
+        _ => Err(unknown(app, name_or_id).await),
     }
+}
+
+/// A name takes precedence. An id also finds a deleted or detached repository.
+pub(super) async fn find_by_name_or_id(app: &App, name_or_id: &str) -> Result<Option<Repository>, AppError> {
+    if let Some(repository) = find_in_any_case(app, name_or_id).await? {
+        return Ok(Some(repository));
+    }
+    let Ok(id) = name_or_id.parse() else { return Ok(None) };
+    Ok(repositories::find_by_id(&app.database, id).await?)
 }
 
 /// The repository with this name, or else the only one of a forge connection that has it in another case.

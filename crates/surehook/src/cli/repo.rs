@@ -48,7 +48,7 @@ pub enum RepoCommand {
     #[command(after_help = "Example:\n  surehook repo detach team/app\n\n\
         The repository is not deleted. Its recorded events are kept and still delivered.")]
     Detach {
-        /// Repository name
+        /// Repository name or id
         name: String,
         /// Do not wait for running pushes; their webhooks may be lost
         #[arg(long)]
@@ -70,7 +70,7 @@ pub enum RepoCommand {
     /// Show a repository
     #[command(after_help = "Example:\n  surehook repo show team/app")]
     Show {
-        /// Repository name
+        /// Repository name or id
         name: String,
     },
     /// Change a repository's default branch, access rules, or the URLs and id in its payloads
@@ -91,7 +91,7 @@ pub enum RepoCommand {
         Refs appeared without a push, as in a migration. Sends each of them as created.\n\n\
         The token of a forge connection no longer sees the repository. Marks it as gone, and sends nothing.")]
     Confirm {
-        /// Repository name
+        /// Repository name or id
         name: String,
         /// Send nothing for the refs that appeared, disappeared or went back without a push
         #[arg(long)]
@@ -104,7 +104,7 @@ pub enum RepoCommand {
     #[command(after_help = "Example:\n  surehook repo rename app team/app\n\n\
         Its id, history, endpoints and token grants stay with it. The old URL stops working.")]
     Rename {
-        /// Current name
+        /// Current name or id
         name: String,
         /// New name
         new_name: String,
@@ -145,7 +145,7 @@ pub enum RepoCommand {
         If its whole storage is lost, run `surehook storage forget` first. Without --from, the repository is empty. \
         Restoring sends no webhooks, nor does pushing the values that its refs last had.")]
     Restore {
-        /// Repository name
+        /// Repository name or id
         #[arg(required_unless_present = "all")]
         name: Option<String>,
         /// Restore every repository of the forgotten storages
@@ -165,7 +165,7 @@ pub enum RepoCommand {
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
 #[non_exhaustive]
 pub struct SetArgs {
-    /// Repository name
+    /// Repository name or id
     pub name: String,
     /// The branch that clones check out and payloads report
     #[arg(long, value_name = "BRANCH", group = "change")]

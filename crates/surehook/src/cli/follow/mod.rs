@@ -36,7 +36,7 @@ pub enum FollowCommand {
     /// Fetch a followed repository now
     #[command(after_help = "Example:\n  surehook repo fetch team/app")]
     Fetch {
-        /// Repository name
+        /// Repository name or id
         name: String,
         /// Apply deletions even if all or most refs are missing upstream
         #[arg(long)]
@@ -47,7 +47,7 @@ pub enum FollowCommand {
         This deletes the stored credentials. To stop temporarily, use `repo set-remote --paused true`. To remove the \
         mirror too, use `repo delete`.")]
     Unfollow {
-        /// Repository name
+        /// Repository name or id
         name: String,
     },
 }
@@ -90,7 +90,7 @@ pub struct RemotesArgs {
 /// Options of `repo set-remote`.
 #[derive(Debug, Args)]
 pub struct SetRemoteArgs {
-    /// Repository name
+    /// Repository name or id
     name: String,
     /// New clone URL; for another server, pass the credentials again
     #[arg(long)]
