@@ -91,7 +91,8 @@ impl Simulation {
             "expect_result_within_s": BUILD_DEADLINE_S,
         });
         let deploy = json!({ "event_types": pushes, "max_attempts": 100, "retry_max_delay_ms": 28_000 });
-        let orders = json!({ "event_types": sources, "max_attempts": 1 });
+        // The oracle expects a dead letter for each failure here. By default, a 404 after a success is retried.
+        let orders = json!({ "event_types": sources, "max_attempts": 1, "not_found": "reject" });
         for (name, mut options) in [(CI, ci), (DEPLOY, deploy), (ORDERS, orders)] {
             options["repository"] = "*".into();
             test.add_endpoint(name, &host.url(&format!("/{name}")), options).await;
