@@ -18,6 +18,7 @@ pytestmark = pytest.mark.limits
 HOOK_BYTES = LIMITS["Inbound hook body"]
 EVENT_BYTES = LIMITS["Event payload"]
 MEMORY_WAIT_S = 60
+CONNECTION_WAIT_S = 10
 
 
 def together(*actions):
@@ -195,9 +196,11 @@ def test_a_route_that_declares_nothing_is_bounded(surehook, api):
         response = api.send("GET", "/audit?limit=10")
         if response.status == 200:
             return len(response.json["items"])
-        # The requests take turns, so on a slow machine the last ones reach the limit on waiting.
+        # The requests take turns, so on a slow machine the last ones reach a limit on waiting.
         response.assert_problem(503)
-        assert time.monotonic() - started >= MEMORY_WAIT_S
+        detail = response.json["detail"]
+        wait_s = CONNECTION_WAIT_S if "all connections of the pool are busy" in detail else MEMORY_WAIT_S
+        assert time.monotonic() - started >= wait_s, detail
         return None
 
     add = f"""INSERT INTO audit_log (actor, channel, action, target, details)
