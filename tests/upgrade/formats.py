@@ -14,9 +14,21 @@ def numbers():
 
 
 def facts(file_name):
-    """Maps each line of that file, in any format, to the first format that has it."""
-    files = {number: (directory(number) / file_name).read_text() for number in reversed(numbers())}
-    return {line: number for number, text in files.items() for line in text.splitlines()}
+    """Maps each line of that file, in any format, to its format."""
+    return {line: number for number in reversed(numbers()) for line in read_lines(number, file_name)}
+
+
+def additions(number, file_name, lines):
+    """The lines that a format stores: those that no earlier format has."""
+    return set(lines).difference(*(read_lines(earlier, file_name) for earlier in range(1, number)))
+
+
+def read_lines(number, file_name):
+    return (directory(number) / file_name).read_text().splitlines()
+
+
+def write_lines(number, file_name, lines):
+    (directory(number) / file_name).write_text("".join(f"{line}\n" for line in sorted(lines)))
 
 
 def missing(released, holds):

@@ -56,7 +56,7 @@ def record_fixture(binary, number):
         expected["requests"] = site.receiver.requests[already_sent:]
         lines = interface.describe(site, scenario.operate(*server))
         (directory / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
-        (directory / "interface.txt").write_text("".join(f"{line}\n" for line in sorted(lines)))
+        formats.write_lines(number, "interface.txt", formats.additions(number, "interface.txt", lines))
 
 
 def record_probed_data(binary, number):

@@ -1,7 +1,7 @@
 """Checks the public Rust API against that of each release, using rustdoc's JSON output.
 
     rust_api.py DOC_DIRECTORY             fails if a released line is missing
-    rust_api.py DOC_DIRECTORY --print     prints the API, to record a snapshot
+    rust_api.py DOC_DIRECTORY --record    stores the additions to the API in the last format
 
 Each line is one fact that a program may rely on: an importable path with its signature, an implemented trait, or the
 complete member list of a type that can be constructed or matched exhaustively. An item may be hidden, moved or renamed
@@ -271,8 +271,10 @@ def main(directory, option=None):
     def read(crates):
         return [json.loads((Path(directory) / f"{crate}.json").read_text()) for crate in crates]
 
-    if option == "--print":
-        print(*Api(read(CRATES)).snapshot(), sep="\n")
+    if option == "--record":
+        number = formats.numbers()[-1]
+        added = formats.additions(number, "rust-api.txt", Api(read(CRATES)).snapshot())
+        formats.write_lines(number, "rust-api.txt", added)
         return 0
     released = formats.facts("rust-api.txt")
     missing = formats.missing(released, Api(read(CRATES), read(INTERNAL_CRATES)).checker(released))
