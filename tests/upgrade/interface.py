@@ -4,25 +4,19 @@ import json
 import re
 
 import openapi
+import sql_objects
 from installation import DATABASES
 
 WEBHOOK_ENDPOINTS = ("rotating", "alerts", "pager", "github", "gitea", "gitlab", "slack", "invoices", "notices")
-SQL_OBJECTS = """
-SELECT format('sql function %s(%s) returns %s', proname, pg_get_function_arguments(oid), pg_get_function_result(oid))
-  FROM pg_proc WHERE pronamespace = 'public'::regnamespace;
-SELECT format('sql column %s.%s %s', relname, attname, format_type(atttypid, atttypmod))
-  FROM pg_class c JOIN pg_attribute ON attrelid = c.oid
- WHERE relnamespace = 'public'::regnamespace AND relkind IN ('r', 'p', 'v') AND NOT relispartition
-   AND attnum > 0 AND NOT attisdropped;
-SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations;
-"""
+MIGRATIONS = "SELECT format('sql migration %s %s %s', component, name, text_hash) FROM surehook_migrations"
 
 
 def describe(site, metrics):
     """The interface that the scenario exercised in `site`."""
     lines = {*command_line(site), *metric_names(metrics)}
+    lines.update(sql_objects.promised_by(sql_objects.read_catalog(site)).permanent)
     for database in DATABASES:
-        lines.update(site.sql(SQL_OBJECTS, database).splitlines())
+        lines.update(site.sql(MIGRATIONS, database).splitlines())
     for line, output in site.outputs:
         lines.update(output_facts(line, output))
     for endpoint in WEBHOOK_ENDPOINTS:

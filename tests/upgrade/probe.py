@@ -12,13 +12,14 @@ import scenario_2
 import scenario_3
 import scenario_4
 import scenario_5
+import scenario_6
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
-# One has a detached repository, and one is disabled. The others select only the events of a failure.
-UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", *scenario_2.FAILING}
+# One has a detached repository, and one is disabled. The others select only failures, or withhold their webhooks.
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", *scenario_2.FAILING, *scenario_6.WITHHOLDING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
     "safe-block": '{% set build %}{"ref": "{{ ref_name }}"}{% endset %}{"build": {{ build | safe }}}',
@@ -56,6 +57,8 @@ def add_cases(site, number):
             add_endpoint(site, f"ci-{org}", f"--repo {org}/app {events} {deadline}")
             site.receiver.forge.update(f"{org}/app", **scenario_4.public_clone_urls(f"{org}/app"))
             site.cli(f"forge sync {org}")
+    if number >= 6:
+        add_endpoint(site, "rescuing", "--repo imported --expect-status ci/* --expect-within 1s --send if-missing")
 
 
 def wait_for_deliveries(site):
@@ -127,6 +130,8 @@ class Probe:
             steps += [partial(self.work_on_forge, f"{org}/app") for org in scenario_3.FORGES]
         if self.number >= 4:
             steps.append(partial(self.work_on_forge, scenario_4.REVIEWED))
+        if self.number >= 6:
+            steps += [partial(self.push_hosted, scenario_6.WITHHELD), self.push_with_report]
         return steps
 
     def push(self, url, name, options=()):
@@ -150,13 +155,23 @@ class Probe:
         scenario_3.create_upstream(self.site, name, is_empty=True, **listed)
         self.push_on_disk(name)
 
+    def wait_for_poll(self, name):
+        """A payload then follows from this binary's listing, and no overdue poll finds a push before its webhook."""
+        caught_up = f"""remotes AS m JOIN repositories AS r USING (repository_id) JOIN forges AS f USING (connection_id)
+            WHERE r.name = '{name}' AND least(m.last_success_at, f.last_success_at) > '{self.started_at}'"""
+        self.site.wait_for_rows(1, caught_up)
+
+    def push_with_report(self):
+        site, name = self.site, scenario_6.REPORTED
+        self.wait_for_poll(name)
+        before = site.run("git", "-C", f"{name}.git", "rev-parse", "main")
+        body = scenario_6.push_body(site, "main", before, self.push_on_disk(name))
+        scenario_6.report_push(site, self.address, body)
+
     def work_on_forge(self, name):
         """A push whose build passes, and a pull request that is not built."""
         site = self.site
-        # The payload then follows from this binary's listing, and no overdue poll finds the push before its webhook.
-        caught_up = f"""remotes AS m JOIN repositories AS r USING (repository_id) JOIN forges AS f USING (connection_id)
-            WHERE r.name = '{name}' AND least(m.last_success_at, f.last_success_at) > '{self.started_at}'"""
-        site.wait_for_rows(1, caught_up)
+        self.wait_for_poll(name)
         commit = self.push_on_disk(name)
         with site.receiver.forge.edit() as state:
             passed = {"id": 1, "state": "success", "status": "success", "context": "ci/test", "name": "ci/test"}
@@ -176,3 +191,5 @@ class Probe:
         if self.number >= 5:
             for owner in scenario_5.OWNERS:
                 scenario_5.publish(self.site, owner, 3)
+        if self.number >= 6:
+            scenario_5.publish(self.site, "returning", 3)

@@ -15,6 +15,7 @@ import behavior
 import formats
 import interface
 import probe
+import sql_objects
 from fixture import INSTALLATION_ARCHIVE, Fixture, save
 from installation import Installation
 from scenario import Scenario
@@ -57,6 +58,8 @@ def record_fixture(binary, number):
         lines = interface.describe(site, scenario.operate(*server))
         (directory / "expected.json").write_text(json.dumps(expected, indent=1) + "\n")
         formats.write_lines(number, "interface.txt", formats.additions(number, "interface.txt", lines))
+        internal = sql_objects.promised_by(sql_objects.read_catalog(site)).internal
+        formats.write_lines(number, sql_objects.INTERNAL_FILE, internal)
 
 
 def record_probed_data(binary, number):

@@ -93,7 +93,7 @@ def relocate(_site, _old_root):
 
 
 def resume(site, _address):
-    site.wait_for_rows(2, "outbox_purges WHERE state = 'done'")
+    site.wait_for_rows(2, "outbox_purges WHERE endpoint_id IS NOT NULL AND state = 'done'")
 
 
 def operate(site, address):

@@ -7,6 +7,7 @@ import formats
 import interface
 from installation import Installation
 from scenario import Scenario
+from scenario_2 import WATCHED
 
 
 class Interface(unittest.TestCase):
@@ -35,6 +36,10 @@ class Interface(unittest.TestCase):
         scenario = Scenario(formats.numbers()[-1], self.site)
         scenario.populate()
         scenario.inspect()
+        # The entries of the earlier scenarios are no longer on the first page.
+        self.site.cli("audit list --limit 200")
+        watched_push = self.site.cli(f"event list --repo {WATCHED}")[0]
+        self.site.cli(f"event show {watched_push['event_id']}")
         server, address = scenario.drain()
         # Only an alert has the field `alert`, and timing decides whether one is on an unfiltered first page.
         page = self.site.cli("delivery list --event-type surehook.alert")[0]
