@@ -1,16 +1,14 @@
-//! Compares the worker with one that POSTs inside its claiming transaction. Also measures takeover time and the cost of
-//! NOTIFY in the producer's transaction.
+//! Compares the worker with one that POSTs inside its claiming transaction. Also measures the cost of NOTIFY in
+//! the producer's transaction.
 //!
-//! `cargo run -p surehook-outbox --example measure_claims` takes about six minutes. It runs its own PostgreSQL on disk,
+//! `cargo run -p surehook-outbox --example measure_claims` takes a few minutes. It runs its own PostgreSQL on disk,
 //! with fsync on.
-#![expect(clippy::disallowed_methods, reason = "a measurement runs SQL, starts tasks and a worker process to kill")]
+#![expect(clippy::disallowed_methods, reason = "a measurement runs SQL and starts tasks")]
 
 #[path = "measure/notify.rs"]
 mod notify;
 #[path = "measure/plain.rs"]
 mod plain;
-#[path = "measure/takeover.rs"]
-mod takeover;
 
 use std::error::Error;
 use std::time::{Duration, Instant};
@@ -34,23 +32,9 @@ pub(crate) const WORKER: &str = "worker";
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => measure().await,
-        // The program starts itself as the worker process to be killed.
-        ["plain-worker", url] => plain::work(url, takeover::DEADLINE).await,
-        ["surehook-worker", url] => {
-            let _worker = start(&Database::connect(url, WORKER, 8)?, Wake::default());
-            std::future::pending().await
-        }
-        _ => Err("this program takes no arguments".into()),
-    }
-}
-
-async fn measure() -> Result<()> {
     let cluster = Cluster::start(Settings { durable: true, ..Settings::default() }).await;
     let admin = postgres::connect(&cluster.url("postgres")).await;
-    for name in ["plain", "surehook", "takeover_plain", "takeover_surehook", "notify"] {
+    for name in ["plain", "surehook", "notify"] {
         admin.batch_execute(&format!("CREATE DATABASE {name}")).await?;
     }
     println!("{EVENTS} events for an endpoint that hangs (deadline {DEADLINE:?}), {EVENTS} for a healthy one.\n");
@@ -58,7 +42,6 @@ async fn measure() -> Result<()> {
     println!("|---|---|---|---|---|---|");
     tell("POST inside the claiming transaction", beside_a_hanging_one_plain(&cluster.url("plain")).await?);
     tell("surehook", beside_a_hanging_one_surehook(&cluster.url("surehook")).await?);
-    takeover::measure(&cluster.url("takeover_plain"), &cluster.url("takeover_surehook")).await?;
     notify::measure(&cluster.url("notify")).await
 }
 
