@@ -2,7 +2,7 @@
 
 use super::references::{resolves, root};
 
-/// The alert kinds of 0.5.0, which include those of earlier releases.
+/// The alert kinds of 0.6.0, which include those of earlier releases.
 const ALERT_KINDS: [&str; 49] = [
     "alert_endpoint_failing",
     "build_missing",
@@ -55,7 +55,7 @@ const ALERT_KINDS: [&str; 49] = [
     "workers_away",
 ];
 
-/// Links in the Prometheus rules of 0.1.0 to 0.5.0, other than those to alert kinds.
+/// Links in the Prometheus rules of 0.1.0 to 0.6.0, other than those to alert kinds.
 const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/operating.md#a-loop-that-died",
     "docs/operating.md#retention",
@@ -82,7 +82,7 @@ fn links_in_released_alerts_and_prometheus_rules_resolve() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// Each line has a page of the manual of 0.4.0 or 0.5.0, and then its anchors.
+/// Each line has a page of the manual of 0.4.0 to 0.6.0, and then its anchors.
 const ANCHORS: &str = include_str!("released-anchors.txt");
 
 #[test]
