@@ -1,11 +1,9 @@
 //! Erases an owner: its tokens, its endpoints with their log, and the payloads of the events under `OWNER/`.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
-use surehook_outbox::internal::{admission, purges, workers_before};
+use surehook_outbox::internal::{admission, purges};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_store::{audit, tokens};
 use utoipa::ToSchema;
@@ -13,9 +11,6 @@ use uuid::Uuid;
 
 use crate::jobs::{self, StartedJob};
 use crate::{App, AppError, filters};
-
-/// Workers of earlier releases cannot read a purge that has no endpoint.
-const FIRST_RELEASE: &str = "0.6.0";
 
 /// An erasure that has begun.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -34,11 +29,6 @@ pub struct ErasedOwner {
 /// Revokes an owner's tokens, removes its endpoints, and starts its purge. The owner needs neither. May be repeated.
 pub async fn erase(app: &App, owner: &str) -> Result<ErasedOwner, AppError> {
     filters::check_owner(Some(owner))?;
-    let older = workers_before(&app.database.session().await?, FIRST_RELEASE, Duration::ZERO).await?;
-    if let Some((node, _)) = older.first() {
-        let problem = format!("{node} runs a release before {FIRST_RELEASE}, which cannot erase an owner.");
-        return Err(AppError::conflict(problem).hint("Upgrade or stop that process first."));
-    }
     app.audited("owner.erase", owner, json!({}), start_erasure(app, owner)).await
 }
 

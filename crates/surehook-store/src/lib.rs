@@ -133,6 +133,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0118_app_setup",
     "m0120_build_rescues",
     "m0123_owner_erasure",
+    "m0130_outdated_reports",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -129,13 +129,8 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
     ] {
         assert!(set(&test, invalid.clone()).await.is_err(), "{invalid}");
     }
-    test.execute("INSERT INTO outbox_workers (worker_id, node, version) VALUES (gen_random_uuid(), 'old', '0.5.0')")
-        .await;
-    let if_missing = json!({ "url": receiver.url("/"), "send": "if-missing" });
-    assert!(set(&test, if_missing.clone()).await.unwrap_err().to_string().contains("old runs a release"));
-    test.execute("DELETE FROM outbox_workers WHERE node = 'old'").await;
 
-    set(&test, if_missing).await.unwrap();
+    set(&test, json!({ "url": receiver.url("/"), "send": "if-missing" })).await.unwrap();
     assert_eq!(check.states_after(2).await, "missing missing");
     assert!(redeliver(&test, &older, false).await.unwrap_err().to_string().contains("newer commit"));
     redeliver(&test, &lost, true).await.unwrap();

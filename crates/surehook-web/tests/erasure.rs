@@ -213,13 +213,8 @@ async fn the_erasure_of_an_owner_refuses_mistakes_and_names_the_events_that_it_k
     let _receiver = app.add_customer("acme").await;
     assert_eq!(app.call("DELETE", "owners/acme*").await.status, 422);
     assert_eq!(app.call("DELETE", "owners/acme?dry_run=true").await.status, 400);
-    app.test
-        .execute("INSERT INTO outbox_workers (worker_id, node, version) VALUES (gen_random_uuid(), 'old', '0.5.0')")
-        .await;
-    assert_eq!(app.call("DELETE", "owners/acme").await.status, 409);
     assert_eq!(app.ok("GET", "endpoints/acme").await["state"], "active");
 
-    app.test.execute("DELETE FROM outbox_workers").await;
     let erased = app.ok("DELETE", "owners/acme").await;
     assert!(erased["warnings"].to_string().contains("outside acme/"), "{erased}");
     assert_eq!(app.ok("DELETE", "owners/acme").await["purge"]["job_id"], erased["purge"]["job_id"]);

@@ -114,7 +114,6 @@ impl EndpointPatch {
     pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
         self.check_exclusions()?;
         self.reject_masked_values()?;
-        super::sending::check_workers(app, self.send.as_deref()).await?;
         if let Some(Err(reason)) = self.expect_status.as_deref().map(ContextGlob::parse) {
             return Err(AppError::invalid(format!("The expected status is not a valid glob: {reason}."))
                 .about(Setting::ExpectStatus)

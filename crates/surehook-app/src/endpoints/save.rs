@@ -270,7 +270,6 @@ impl CreateEndpoint {
         settings.url = settings.url.or_else(|| (format == Format::PagerDuty).then(|| PAGERDUTY_URL.into()));
         if settings.url.is_none() && settings.expect_status.is_some() && !self.alerts {
             settings.send.get_or_insert_with(|| SendMode::Never.as_str().into());
-            sending::check_workers(app, settings.send.as_deref()).await?;
         }
         if settings.url.is_none() && settings.send.as_deref() != Some(SendMode::Never.as_str()) {
             let pagerduty = Part::Value(Setting::Format, PAGERDUTY.into());

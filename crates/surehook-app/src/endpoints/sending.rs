@@ -1,20 +1,15 @@
-//! The checks and warnings for the options `send` and `expect_status`.
-
-use std::time::Duration;
+//! The errors and warnings for the options `send` and `expect_status`.
 
 use surehook_core::message;
 use surehook_core::model::forge::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning};
 use surehook_outbox::Sql;
-use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};
-use surehook_outbox::internal::workers_before;
+use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::target::NATIVE;
 use surehook_store::relay;
 
-use crate::{App, AppError};
+use crate::AppError;
 
-/// The workers of earlier releases send every delivery.
-const FIRST_RELEASE: &str = "0.6.0";
 /// States of a build, which are easily mistaken for the value of `expect_status`.
 const STATE_WORDS: [&str; 7] = ["success", "pending", "failure", "error", "passed", "failed", "ok"];
 
@@ -22,18 +17,6 @@ const STATE_WORDS: [&str; 7] = ["success", "pending", "failure", "error", "passe
 pub(crate) fn lacks_url(name: &str) -> AppError {
     AppError::conflict(format!("Endpoint {name} has no URL, and only alerts."))
         .hint(format!("Start the build in the CI server, or add a URL with: surehook endpoint set {name} --url URL"))
-}
-
-/// Refuses a value of `send` that a running worker would ignore.
-pub(super) async fn check_workers(app: &App, send: Option<&str>) -> Result<(), AppError> {
-    if send.and_then(SendMode::from_word).is_none_or(|mode| mode == SendMode::Always) {
-        return Ok(());
-    }
-    let older = workers_before(&app.database.session().await?, FIRST_RELEASE, Duration::ZERO).await?;
-    let Some((node, _)) = older.first() else { return Ok(()) };
-    Err(AppError::conflict(format!("{node} runs a release before {FIRST_RELEASE}, which sends every webhook."))
-        .about(Setting::Send)
-        .hint("Upgrade or stop that process first."))
 }
 
 /// Warns about a new endpoint that has no URL yet, and whose format will not suit a forge's CI server.

@@ -214,17 +214,35 @@ async fn a_relayed_event_is_sent_although_its_push_is_never_fetched() {
 }
 
 #[tokio::test]
-async fn reports_that_the_previous_release_has_ignored_send_nothing() {
+async fn a_pusher_that_an_old_release_stored_counts_only_if_its_ref_was_not_captured_since() {
     let reports = ReportSite::new(json!({}), &[]).await;
-    for value in [&reports.commit("main", "tagged"), NULL_ID] {
-        reports.send(&reports.update(TAG, value)).await;
-        reports.site.fetch(APP).await;
-    }
-    assert_eq!(reports.site.events().await.len(), 2);
-    let ignored = "UPDATE forge_reports SET is_pending = true, event_id = NULL; DELETE FROM forge_captured_updates";
-    reports.site.test.execute(ignored).await;
-    reports.site.fetch(APP).await;
-    reports.site.assert_no_events().await;
+    let site = &reports.site;
+    let store_pusher = async |name: &str, commit: &str| {
+        let sql = format!(
+            "INSERT INTO forge_pushers (connection_id, upstream_id, ref, value, name)
+             SELECT connection_id, upstream_id, '{name}', decode('{commit}', 'hex'), 'alice' FROM remotes"
+        );
+        site.test.execute(&sql).await;
+    };
+    let passed = reports.commit("main", "passed");
+    store_pusher(MAIN, &passed).await;
+    reports.update(MAIN, &reports.commit(&passed, "captured"));
+    reports.update("refs/heads/topic", &passed);
+    site.fetch(APP).await;
+    site.events().await;
+    let uncaptured = reports.commit(&passed, "uncaptured");
+    reports.update("refs/heads/topic", &uncaptured);
+    store_pusher("refs/heads/topic", &uncaptured).await;
+
+    let earlier_migration = "
+        DELETE FROM forge_captured_updates;
+        INSERT INTO forge_reports (connection_id, upstream_id, ref, kind, new_value, is_identified, received_at)
+        SELECT connection_id, upstream_id, ref, 'push', value, false, received_at FROM forge_pushers";
+    site.test.execute(earlier_migration).await;
+    site.test.execute(include_str!("../../../surehook-store/migrations/m0130_outdated_reports.sql")).await;
+    assert_eq!(site.test.count("SELECT count(*) FROM forge_reports WHERE ref = 'refs/heads/topic'").await, 1);
+    site.push(APP).await;
+    assert_eq!(site.events().await, ["acme/app updated main", "acme/app updated topic"]);
 }
 
 #[tokio::test]
@@ -257,9 +275,15 @@ async fn pushes_beyond_the_limits_on_reports_are_rendered() {
 async fn updates_that_the_database_rejected_for_a_while_are_sent_once() {
     let reports = ReportSite::new(json!({}), &["old-1", "old-2", "old-3"]).await;
     let test = &reports.site.test;
+    // The branch then has an event that is too old for `forge_captured_updates`.
+    let earlier = reports.push("earlier");
+    reports.send(&earlier).await;
+    reports.site.fetch(APP).await;
+    test.execute("DELETE FROM forge_captured_updates").await;
+
     let first = reports.commit("main", "first");
     let second = reports.commit(&first, "second");
-    let hooks = [reports.update(TAG, &first), reports.update(TAG, &second)].concat();
+    let hooks = [reports.push("later"), reports.update(TAG, &first), reports.update(TAG, &second)].concat();
     reports.send(&hooks).await;
     reports.send(&reports.update("refs/heads/abandoned", &first)).await;
 
@@ -269,5 +293,5 @@ async fn updates_that_the_database_rejected_for_a_while_are_sent_once() {
     test.run_scheduled_polls().await;
     test.execute("ALTER TABLE outbox_events DROP CONSTRAINT rejected").await;
     test.run_scheduled_polls().await;
-    reports.assert_received_exactly(&hooks).await;
+    reports.assert_received_exactly(&[earlier, hooks].concat()).await;
 }

@@ -69,7 +69,6 @@ impl Replay<'_> {
         if self.reporter.passes_bodies {
             self.end_reported_holds().await?;
         }
-        audit::remove_bypassed(&self.session().await?, id).await.map_err(PollError::local)?;
         let evidence = audit::evidence(&self.session().await?, repository).await.map_err(PollError::local)?;
         let known = evidence.keys().cloned().collect();
         self.request_overwritten(upstream, &evidence).await?;

@@ -105,20 +105,6 @@ pub async fn evidence(client: &impl Sql, repository: &Repository) -> Result<Evid
     Ok(found)
 }
 
-/// Deletes the reports that release 0.5.0 has captured past, as the active server of a rolling upgrade. It leaves no
-/// row in `forge_captured_updates`.
-pub async fn remove_bypassed(client: &impl Sql, repository_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "DELETE FROM forge_reports WHERE report_id = ANY (ARRAY(
-             SELECT p.report_id FROM {PENDING}
-               JOIN repository_refs AS r ON r.repository_id = $1 AND r.ref = p.ref
-              WHERE r.seq > 0 AND r.updated_at BETWEEN p.received_at AND now()
-                AND NOT EXISTS (SELECT FROM forge_captured_updates AS c
-                                 WHERE c.repository_id = $1 AND c.ref = r.ref AND c.seq = r.seq)))"
-    );
-    client.execute(&sql, &[&repository_id]).await.map(drop)
-}
-
 /// Which of `create` and `delete` an endpoint of the repository selects in the forge's own format.
 pub async fn selected_kinds(
     client: &impl Sql,
