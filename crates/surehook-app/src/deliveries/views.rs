@@ -128,12 +128,13 @@ pub fn has_delivered(attempt: &Attempt) -> bool {
     attempt.ends.as_deref() == Some(DeliveryStatus::Published.into())
 }
 
-/// Whether this attempt skipped its webhook because of the endpoint's `send`.
+/// Whether this attempt skipped its webhook because of the endpoint's `send`. The released [`Attempt`] lacks the
+/// stored code, but a worker skips for no other reason.
 pub(crate) fn has_withheld(attempt: &Attempt) -> bool {
-    attempt.error.as_deref() == Some(WITHHELD)
+    attempt.ends.as_deref() == Some(DeliveryStatus::Skipped.into()) && attempt.worker.is_some()
 }
 
-/// Whether the delivery's last attempt did so.
+/// Whether the delivery's last attempt did so, for display. The released [`Delivery`] has only its text.
 pub(crate) fn is_withheld(delivery: &Delivery) -> bool {
     delivery.status == DeliveryStatus::Skipped && delivery.last_error.as_deref() == Some(WITHHELD)
 }

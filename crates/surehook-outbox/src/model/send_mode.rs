@@ -1,13 +1,12 @@
 //! The endpoint option `send`, and the deliveries that it withholds.
 
 use strum::{EnumString, IntoStaticStr, VariantNames};
-use uuid::Version;
 
-use super::delivery::Delivery;
 use super::sql_enum::impl_sql_enum;
 
-/// The `error` of the attempt that withholds a delivery. It separates that from an operator's skip, also in
-/// `outbox_status`, so it must not change.
+/// The `cause_code` of the attempt that withholds a delivery. The SQL function `outbox_is_withheld` reads it.
+pub(crate) const WITHHELD_CODE: &str = "withheld";
+/// The `error` of that attempt. It must not change: 0.6.0 and readers of `outbox_status` have only this text.
 pub const WITHHELD: &str = "withheld: the CI server gets this event from the forge";
 
 /// When an endpoint's webhooks are sent.
@@ -16,7 +15,7 @@ pub const WITHHELD: &str = "withheld: the CI server gets this event from the for
 pub enum SendMode {
     /// For every event.
     Always,
-    /// When a build has not started by its deadline.
+    /// A repository's event when its build has not started by its deadline, and every other event at once.
     IfMissing,
     /// Only when an operator asks for one.
     Never,
@@ -24,10 +23,13 @@ pub enum SendMode {
 impl_sql_enum!(SendMode);
 
 impl SendMode {
-    /// Whether a worker ends this delivery without a request. Replays and redeliveries are always sent.
-    pub(crate) fn withholds(self, delivery: &Delivery) -> bool {
-        // A redelivery under a new id is not marked as a replay. All other ids are derived from their event.
-        let is_requested = delivery.replay || delivery.delivery_id.get_version() == Some(Version::Random);
-        self != Self::Always && !is_requested
+    /// Whether such an event is sent only by a replay or a redelivery.
+    pub(crate) fn withholds(self, event_type: &str) -> bool {
+        match self {
+            Self::Always => false,
+            // Every push, because the CI server of a hosted or watched repository can also poll or have its own hook.
+            Self::IfMissing => event_type == "RepositoryPushed" || event_type.starts_with("surehook.relay."),
+            Self::Never => true,
+        }
     }
 }

@@ -78,17 +78,19 @@ const REMAINING_LETTERS: &str = "
 /// again and moves the cursor past the old rows; `outbox_status` shows only the last row of a delivery.
 ///
 /// It skips a lane with a request in flight. A delivery that may have arrived becomes a replay, for which 409 is a success.
+/// An endpoint that withholds webhooks is exempt from that, because it sends every replay.
 const SORT_LANES: &str = "
     WITH pending AS MATERIALIZED (
         SELECT l.lane_id, l.last_seq, d.delivery_id, d.event_id, d.event_created_at, d.webhook_name, d.aggregate_id,
-               e.place,
-               d.replay OR l.owner IS NOT NULL OR d.seq <= coalesce(l.uncertain_seq, 0)
-                   OR d.seq = l.done_seq + 1 AND l.may_have_arrived AS replay,
+               d.has_new_id, e.place,
+               d.replay OR (SELECT send = 'always' FROM endpoints WHERE endpoint_id = l.endpoint_id)
+                   AND (l.owner IS NOT NULL OR d.seq <= coalesce(l.uncertain_seq, 0)
+                        OR d.seq = l.done_seq + 1 AND l.may_have_arrived) AS replay,
                l.last_seq - l.done_seq AS lane_length,
                d.seq - l.done_seq AS old_rank,
                row_number() OVER (PARTITION BY l.lane_id ORDER BY d.event_created_at, e.position_in_call, d.seq) AS new_rank
           FROM outbox_lanes AS l
-         CROSS JOIN LATERAL (SELECT seq, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, replay
+         CROSS JOIN LATERAL (SELECT seq, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, replay, has_new_id
                                FROM outbox_deliveries WHERE lane_id = l.lane_id AND seq > l.done_seq OFFSET 0) AS d
           LEFT JOIN LATERAL (SELECT ctid AS place, position_in_call FROM outbox_events
                               WHERE event_id = d.event_id AND created_at = d.event_created_at LIMIT 1) AS e ON true
@@ -98,9 +100,9 @@ const SORT_LANES: &str = "
          GROUP BY lane_id, lane_length HAVING bool_or(old_rank <> new_rank) AND count(*) = lane_length
     ), appended AS (
         INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name,
-                                       aggregate_id, replay, created_at)
+                                       aggregate_id, replay, has_new_id, created_at)
         SELECT lane_id, last_seq + new_rank, delivery_id, event_id, event_created_at, place, webhook_name,
-               aggregate_id, replay, (SELECT clock_timestamp())
+               aggregate_id, replay, has_new_id, (SELECT clock_timestamp())
           FROM pending JOIN unsorted USING (lane_id)
     )
     UPDATE outbox_lanes AS l
@@ -110,7 +112,7 @@ const SORT_LANES: &str = "
       FROM unsorted AS u WHERE l.lane_id = u.lane_id";
 
 /// Resumes an endpoint, replays its dead letters, and backfills the time for which it was disabled at `rate` events per
-/// second. Outdated pushes are left out. Atomic, and may be repeated.
+/// second. Outdated events are left out. Atomic, and may be repeated.
 pub async fn catch_up(
     database: &Database,
     endpoint_id: Uuid,

@@ -83,6 +83,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0119_send_mode",
     "m0121_worker",
     "m0122_owner_events",
+    "m0127_withheld",
 ];
 
 /// From this migration on, `functions.sql` applies.

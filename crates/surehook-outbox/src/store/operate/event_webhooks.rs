@@ -6,7 +6,6 @@ use uuid::Uuid;
 
 use super::DeliveryStatus;
 use crate::model::routing::{Webhook, private_name};
-use crate::model::send_mode::WITHHELD;
 use crate::store::routing::subscription;
 use crate::store::{Database, DatabaseError, Plan, Sql, read_row};
 
@@ -29,13 +28,13 @@ pub struct EventWebhook {
 pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<Vec<EventWebhook>, DatabaseError> {
     let sql = "
         SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
-               coalesce(a.ends = 'skipped' AND a.error = $3, false) AS is_withheld
+               outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld
           FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
                   FROM (SELECT delivery_id, status, lane_id, seq, webhook_name, endpoint_id
                           FROM outbox_status WHERE event_id = $2 OFFSET 0) AS of_event
                  WHERE endpoint_id = $1
                  ORDER BY webhook_name, lane_id DESC, seq DESC) AS s
-          LEFT JOIN LATERAL (SELECT created_at, ends, error, response_headers FROM outbox_attempts
+          LEFT JOIN LATERAL (SELECT created_at, ends, cause_code, worker, response_headers FROM outbox_attempts
                               WHERE lane_id = s.lane_id AND seq = s.seq AND ends IS NOT NULL
                               ORDER BY created_at DESC LIMIT 1) AS a ON true
          ORDER BY s.lane_id, s.seq";
@@ -43,7 +42,7 @@ pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Res
         let response_headers = String::from_utf8_lossy(row.try_get("response_headers")?).into_owned();
         Ok(read_row!(row => EventWebhook { delivery_id, status, is_withheld, ended_at; response_headers }))
     };
-    Plan::Indexed.query(database, sql, &[&endpoint_id, &event_id, &WITHHELD]).await?.iter().map(read).collect()
+    Plan::Indexed.query(database, sql, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
 }
 
 /// Turns a pending redelivery into an ordinary delivery, which the worker then withholds. Unlike a skip, that works at

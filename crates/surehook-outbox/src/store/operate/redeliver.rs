@@ -5,7 +5,7 @@ use uuid::Uuid;
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
-use crate::store::{Database, DatabaseError, Transaction, read_row};
+use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
 ///
@@ -47,6 +47,19 @@ pub async fn redeliver_in(
         (None, Some(entry)) if entry.pending => Replayed::AlreadyReplaying,
         (None, Some(entry)) => append(transaction, &entry, settings).await?,
     })
+}
+
+/// Whether the delivery at this position is a redelivery under a new id.
+pub(crate) async fn has_new_id(database: &Database, lane_id: i64, seq: i64) -> Result<bool, DatabaseError> {
+    // 0.6.0 does not set the column, so its redeliveries are recognized by their originals.
+    let sql = "
+        SELECT FROM outbox_deliveries AS d
+         WHERE d.lane_id = $1 AND d.seq = $2 AND (d.has_new_id OR EXISTS (
+               SELECT FROM (SELECT lane_id, seq, webhook_name, delivery_id FROM outbox_deliveries
+                             WHERE event_id = d.event_id OFFSET 0) AS original
+                WHERE original.lane_id = d.lane_id AND original.seq < d.seq
+                  AND original.webhook_name = d.webhook_name AND original.delivery_id <> d.delivery_id))";
+    Ok(!Plan::Indexed.query(database, sql, &[&lane_id, &seq]).await?.is_empty())
 }
 
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.
@@ -99,9 +112,9 @@ async fn append(
     // Under a new id it is not a replay: the receiver cannot have seen it, so a 409 must not count as success.
     let sql = "WITH added AS (
                    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place,
-                                                  webhook_name, aggregate_id, replay, created_at)
+                                                  webhook_name, aggregate_id, replay, has_new_id, created_at)
                    SELECT d.lane_id, $3, $4, d.event_id, d.event_created_at, e.ctid,
-                          d.webhook_name, d.aggregate_id, d.delivery_id = $4, clock_timestamp()
+                          d.webhook_name, d.aggregate_id, d.delivery_id = $4, d.delivery_id <> $4, clock_timestamp()
                      FROM outbox_deliveries AS d
                      JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
                     WHERE d.lane_id = $1 AND d.seq = $2

@@ -2,6 +2,7 @@
 
 mod body;
 mod report;
+mod withholding;
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -307,8 +308,13 @@ impl LaneRun {
                 "its row is missing",
             ));
         };
-        if self.target.settings().send_mode().withholds(&delivery) {
-            return Some(self.withhold(&delivery, *head));
+        if !delivery.replay && self.target.settings().send_mode().withholds(&delivery.event_type) {
+            if let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await {
+                return Some(step);
+            }
+            if !self.may_send().await {
+                return None;
+            }
         }
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";

@@ -7,7 +7,7 @@ use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
-use crate::model::send_mode::WITHHELD;
+use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
 use crate::worker::reports::Report;
@@ -87,7 +87,9 @@ impl LaneRun {
         // This may have been the probe, and the next request can be weeks away.
         self.shared.limiter.close_circuit(self.target.endpoint_id);
         let attempts = vec![self.unsent_attempt(delivery, head, Ends::Skipped, WITHHELD)];
-        self.advance(delivery.seq, Report { attempts, ..Report::default() })
+        let extra = Extra { cause: None, code: Some(WITHHELD_CODE), response_headers: None };
+        let extras = [((self.lane.lane_id, delivery.seq, head.attempts + 1), extra)].into();
+        self.advance(delivery.seq, Report { attempts, extras, ..Report::default() })
     }
 
     fn unsent_attempt(&self, delivery: &Delivery, head: Head, ends: Ends, message: &str) -> Attempt {

@@ -1,0 +1,36 @@
+//! Skips the deliveries that the endpoint's `send` withholds.
+
+use std::ops::ControlFlow;
+use std::time::Duration;
+
+use super::{LaneRun, Step};
+use crate::error::error_chain;
+use crate::model::delivery::Delivery;
+use crate::model::retry::Head;
+use crate::store::operate::redeliver::has_new_id;
+use crate::store::record::Release;
+use crate::worker::reports::Report;
+
+/// The pause of a lane whose delivery could not be read.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+
+impl LaneRun {
+    /// Withholds a delivery that is not a replay, unless it is a redelivery under a new id. The released [`Delivery`]
+    /// cannot gain a field for that, so it is read here.
+    pub(super) async fn withhold_unless_requested(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step> {
+        match has_new_id(&self.shared.database, self.lane.lane_id, delivery.seq).await {
+            Ok(true) => ControlFlow::Continue(()),
+            Ok(false) => ControlFlow::Break(self.withhold(delivery, head)),
+            Err(error) => {
+                tracing::warn!(
+                    endpoint = %self.target.name, delivery_id = %delivery.delivery_id, error = %error_chain(&error),
+                    "cannot read whether a delivery is withheld; retrying"
+                );
+                if !self.lease.is_lost() {
+                    self.report(delivery.seq - 1, head, None, Report::default(), Some(Release::After(RETRY_AFTER)));
+                }
+                ControlFlow::Break(Step::Released)
+            }
+        }
+    }
+}
