@@ -21,7 +21,7 @@ use super::{App, AppError, deliveries};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ReplayOptions {
-    /// Send it even if a newer push to the same ref was delivered or is pending, or an earlier replay was delivered.
+    /// Send it even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered.
     pub force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates processes it again.
     pub new_id: bool,
@@ -112,7 +112,7 @@ pub async fn one(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRe
 pub async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<QueuedRedelivery, AppError> {
     let change = async {
         let mut outcome = Replayed::Unknown;
-        for delivery_id in Box::pin(prepare_redelivery(&app.database, id, options.force)).await? {
+        for delivery_id in Box::pin(prepare_redelivery(&app.database, id)).await? {
             let result = operate::redeliver(&app.database, delivery_id, &ReplaySettings::from(&options)).await?;
             if delivery_id == id {
                 outcome = result;
@@ -156,6 +156,11 @@ pub async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, Ap
     })
 }
 
+/// Describes the newer delivery of [`Replayed::Outdated`].
+pub(crate) fn newer_state(is_published: bool) -> &'static str {
+    if is_published { "was delivered" } else { "is pending or was left to the forge" }
+}
+
 /// Returns the queued id and the number of deliveries ahead of it, or `None` for an unknown id.
 fn queued(
     id: Uuid,
@@ -178,7 +183,7 @@ fn queued(
             format!("See: surehook dlq show {}", by.unwrap_or(id)),
         ),
         Replayed::Outdated { by, published, subject } => {
-            let state = if published { "was delivered" } else { "is pending" };
+            let state = newer_state(published);
             (
                 format!("A newer event for {subject} {state} (delivery {by}), so this one would arrive out of order."),
                 force,

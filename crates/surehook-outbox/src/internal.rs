@@ -23,7 +23,7 @@ pub use crate::store::operate::causes::{Failure, attempt_causes, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
-pub use crate::store::operate::outdated::mark_outdated_letters;
+pub use crate::store::operate::outdated::marking::mark_outdated_letters;
 pub use crate::store::unmatched::unmatched_events;
 pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;
@@ -86,6 +86,7 @@ pub fn skip_pooler_check(database: &crate::Database) {
 pub mod event_webhooks {
     pub use crate::model::send_mode::WITHHELD;
     pub use crate::store::operate::event_webhooks::{EventWebhook, list, replace_body, withdraw};
+    pub use crate::store::operate::outdated::rule::outdating_event;
     pub use crate::store::operate::redeliver::redeliver_in;
 }
 

@@ -132,7 +132,7 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
 
     set(&test, json!({ "url": receiver.url("/"), "send": "if-missing" })).await.unwrap();
     assert_eq!(check.states_after(2).await, "missing missing");
-    assert!(redeliver(&test, &older, false).await.unwrap_err().to_string().contains("newer commit"));
+    assert!(redeliver(&test, &older, false).await.unwrap_err().to_string().contains("newer event"));
     redeliver(&test, &lost, true).await.unwrap();
     let withheld = deliver_commit(&test, &checkout, "topic", "3").await;
     set(&test, json!({ "send": "always" })).await.unwrap();

@@ -18,6 +18,7 @@ use utoipa::ToSchema;
 use waiting::Waiting;
 
 use super::deliveries::is_withheld;
+use super::replay::newer_state;
 use super::wording::{count, when};
 use super::{App, AppError, dead_letters, endpoints};
 
@@ -159,7 +160,7 @@ pub(super) async fn of_dead_letter(
     match operate::replay_refusal(&app.database, delivery_id, Some(subject_of)).await? {
         None => diagnosis.actions.push(Action::Replay { delivery_id, force: false }),
         Some(Replayed::Outdated { by, published, subject }) => {
-            let state = if published { "was delivered" } else { "is pending" };
+            let state = newer_state(published);
             diagnosis.notes.push(format!("A newer event for {subject} {state} (delivery {by})."));
             diagnosis.actions.push(Action::Replay { delivery_id, force: true });
         }

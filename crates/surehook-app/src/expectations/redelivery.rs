@@ -1,25 +1,21 @@
 //! Prepares a redelivery so that it starts the expected build.
 
-use jiff::Timestamp;
 use surehook_capture::routing::preview;
 use surehook_core::model::build::ExpectationState;
-use surehook_core::model::build::rescue::Successor;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::operate::{self, DeliveryStatus};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_checks;
 use surehook_store::expected_builds::{self, ExpectedBuild};
 use uuid::Uuid;
 
-use super::rescue::successor;
 use crate::AppError;
 use crate::endpoints::sending::lacks_url;
 
 /// Returns the deliveries to queue for an operator who asks for `id`, in order. The withheld webhooks of an event go
 /// together, because some CI servers build a tag only for `create`.
-pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid, force: bool) -> Result<Vec<Uuid>, AppError> {
+pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<Vec<Uuid>, AppError> {
     let delivery = operate::show_delivery(database, id).await?;
     let Some(delivery) = delivery.filter(|delivery| delivery.status != DeliveryStatus::Pending) else {
         return Ok(vec![id]);
@@ -30,16 +26,6 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid, force: boo
     let Some(build) = expected_builds::find(database, delivery.endpoint_id, delivery.event_id).await? else {
         return Ok(vec![id]);
     };
-    // The outbox compares only with webhooks that were sent.
-    let read_until = build_checks::checked_at(database).await?.unwrap_or(Timestamp::MAX);
-    let was_withheld = !build.is_sent || build.rescued_at.is_some();
-    if was_withheld && !force && successor(database, &build, read_until).await? != Successor::None {
-        let name = &build.push.ref_name;
-        return Err(AppError::conflict(format!("{name} has a newer commit, whose build this webhook could cancel."))
-            .hint(format!(
-                "Redeliver the newest one. To send this one anyway, run: surehook delivery redeliver {id} --force"
-            )));
-    }
     if build.expectation.state == ExpectationState::Missing || !build.is_sent {
         use_current_name(database, &build).await?;
     }

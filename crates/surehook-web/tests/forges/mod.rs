@@ -10,6 +10,7 @@ mod builds;
 mod filtered_builds;
 mod hooks;
 mod lossy_hooks;
+mod outdated_pull_requests;
 mod poll_requests;
 mod pull_request_builds;
 mod pull_requests;

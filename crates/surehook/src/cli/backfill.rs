@@ -21,7 +21,7 @@ pub struct BackfillArgs {
     /// Count the deliveries without creating them
     #[arg(long)]
     dry_run: bool,
-    /// Also send a push if a newer push to the same ref was delivered or is pending. The CI may then deploy the older commit
+    /// Also send an event that is outdated by a newer one of its ref or pull request. The CI may then deploy the older commit
     #[arg(long)]
     force: bool,
     /// Maximum deliveries to enqueue per second
@@ -62,15 +62,15 @@ pub(super) async fn run(client: Client<'_>, args: BackfillArgs, out: Out) -> Res
 fn warn_outdated(items: i64, verb: &str) {
     if items > 0 {
         warn(&format!(
-            "{} {verb} skipped, because a newer push to the same ref was delivered or is pending. To send outdated pushes too, add --force.",
-            count(items, "push", "pushes")
+            "{} {verb} skipped, because the same ref or pull request has a newer event. To send outdated events too, add --force.",
+            count(items, "event", "events")
         ));
     }
 }
 
 fn describe_preview(name: &str, preview: &BackfillPreview) -> String {
     if preview.items == 0 {
-        let missed = if preview.outdated > 0 { "only outdated pushes" } else { "nothing" };
+        let missed = if preview.outdated > 0 { "only outdated events" } else { "nothing" };
         return format!("Endpoint {name} has missed {missed} since then.");
     }
     let mut table = table(&["EVENT TYPE", "DELIVERIES", "REPOSITORIES", "OLDEST"]);

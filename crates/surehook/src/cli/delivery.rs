@@ -115,7 +115,7 @@ pub enum DeliveryCommand {
         /// Use a new delivery id, so that a receiver that drops duplicates builds again
         #[arg(long)]
         new_id: bool,
-        /// Send it even if a newer push of the same ref was delivered or is pending
+        /// Send it even if it is outdated by a newer event of its ref or pull request
         #[arg(long = "force", alias = "anyway")]
         anyway: bool,
     },

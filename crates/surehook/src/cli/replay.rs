@@ -21,7 +21,7 @@ pub struct ReplayArgs {
     /// The dead letters to replay.
     #[command(flatten)]
     chosen: ChosenArgs,
-    /// Replay even if a newer push to the same ref, or an earlier replay, was delivered
+    /// Replay even if it is outdated by a newer event of its ref or pull request, or an earlier replay was delivered
     #[arg(long, alias = "anyway")]
     force: bool,
     /// Use a new delivery id, so that a receiver that drops duplicates builds again
@@ -110,7 +110,9 @@ fn preview_text(preview: &ReplayPreview) -> String {
 fn skipped_lines(verb: &str, skipped: &BTreeMap<String, i64>) -> impl Iterator<Item = String> {
     skipped.iter().map(move |(reason, letters)| {
         let reason = match reason.as_str() {
-            "outdated" => "outdated by a newer push to the same ref (--force replays these too)".into(),
+            "outdated" => {
+                "outdated by a newer event of the same ref or pull request (--force replays these too)".into()
+            }
             other => other.replace('_', " "),
         };
         format!("{verb} {letters}: {reason}.")

@@ -58,7 +58,8 @@ macro_rules! wanted {
             fragments::push_subject!(),
             ")::numeric > ",
             fragments::event_order!(),
-            " END IS NOT TRUE"
+            " WHEN starts_with(e.event_type, 'surehook.relay.') AND (SELECT current_setting('surehook.newest_pushes', true) <> '')
+              THEN (SELECT current_setting('surehook.newest_pushes')::jsonb) ? e.event_id::text END IS NOT TRUE"
         )
     };
 }

@@ -1,15 +1,19 @@
-//! Keeps a backfill from sending a push after a newer one to the same ref, which could roll a deployment back.
+//! Keeps a backfill from sending an event that is outdated by the `OutdatedRule`, which could roll a deployment back.
 //!
-//! The newest push of each ref is found once and stored with the job. A transaction applies it as a local setting, and
-//! `fragments::wanted!` then rejects older pushes in every query.
+//! The newest push of each ref and the outdated events of pull requests are found once, and stored with the job. A
+//! transaction applies them as a local setting, and `fragments::wanted!` then rejects outdated events in every query.
 
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::fragments;
+use crate::store::operate::outdated::rule::{Counted, OutdatedRule, SubjectKind};
 use crate::store::{DatabaseError, Transaction, scoped_events};
 
-/// How a backfill treats a push if the endpoint has a published or pending delivery of a newer push to the same ref.
+const EVENTS: &str = scoped_events::in_scopes!("e.created_at >= $2::timestamptz");
+const IS_WANTED: &str = fragments::wanted!();
+
+/// How a backfill treats an outdated event of a ref or pull request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutdatedPushes {
     /// Leaves it out, and counts it as `outdated`.
@@ -24,25 +28,47 @@ pub(super) async fn find_newest(
     endpoint_id: Uuid,
     since: Timestamp,
 ) -> Result<String, DatabaseError> {
-    const NEWEST: &str = concat!(
-        "SELECT coalesce(jsonb_object_agg(subject, newest), '{}')::text FROM (SELECT ",
-        fragments::push_subject!(),
-        " AS subject, max(",
-        fragments::event_order!(),
-        ") AS newest FROM ",
-        scoped_events::in_scopes!("e.created_at >= $2::timestamptz"),
-        " AS e WHERE e.event_type = 'RepositoryPushed' AND CASE WHEN ",
-        fragments::wanted!(),
-        " THEN (SELECT true FROM outbox_status AS s
-                 WHERE s.event_id = e.event_id AND s.created_at >= e.created_at AND s.endpoint_id = $1::uuid
-                   AND s.status IN ('published', 'pending') LIMIT 1) END
-           GROUP BY 1) AS refs WHERE subject IS NOT NULL"
+    let rule = OutdatedRule::read(transaction).await?;
+    let mut entries = vec![newest_pushes(rule)];
+    if rule.covers(SubjectKind::PullRequest) {
+        entries.push(outdated_pull_request_events(rule));
+    }
+    let sql = format!(
+        "SELECT coalesce(jsonb_object_agg(key, value), '{{}}')::text FROM ({}) AS entry (key, value) WHERE key IS NOT NULL",
+        entries.join(" UNION ALL ")
     );
     fragments::disable_jit(transaction).await?;
-    Ok(transaction.query_one(NEWEST, &[&endpoint_id, &since]).await?.try_get(0)?)
+    Ok(transaction.query_one(&sql, &[&endpoint_id, &since]).await?.try_get(0)?)
 }
 
-/// Hides outdated pushes from the rest of the transaction. Returns whether there can be any.
+/// A query for each ref, and the order of its newest push that outdates the others.
+fn newest_pushes(rule: OutdatedRule) -> String {
+    let subject = fragments::push_subject!();
+    let order = fragments::event_order!();
+    let delivery = rule.counted_delivery(Counted::All);
+    format!(
+        "SELECT {subject}, max({order}) FROM {EVENTS} AS e
+          WHERE e.event_type = 'RepositoryPushed' AND CASE WHEN {IS_WANTED} THEN (
+                SELECT true FROM (SELECT $1::uuid AS endpoint_id) AS own,
+                                 (SELECT e.event_id, e.created_at AS queued_since) AS newer,
+                                 LATERAL ({delivery}) AS counted) END
+          GROUP BY 1"
+    )
+}
+
+/// A query for the id of each outdated event of a pull request that the endpoint has no delivery of.
+fn outdated_pull_request_events(rule: OutdatedRule) -> String {
+    let enqueued = fragments::enqueued_webhooks!();
+    let outdating = rule.outdating_deliveries(SubjectKind::PullRequest, Counted::All, None, 1);
+    format!(
+        "SELECT e.event_id::text, NULL::numeric FROM {EVENTS} AS e
+          WHERE starts_with(e.event_type, 'surehook.relay.') AND CASE WHEN {IS_WANTED} AND {enqueued} = '{{}}' THEN (
+                SELECT true FROM (SELECT $1::uuid AS endpoint_id, e.event_id, e.created_at) AS own,
+                                 LATERAL ({outdating}) AS outdating) END"
+    )
+}
+
+/// Hides outdated events from the rest of the transaction. Returns whether there can be any.
 pub(super) async fn hide(transaction: &Transaction<'_>, newest: Option<&str>) -> Result<bool, DatabaseError> {
     let Some(newest) = newest.filter(|newest| *newest != "{}") else { return Ok(false) };
     transaction.execute("SELECT FROM set_config('surehook.newest_pushes', $1, true)", &[&newest]).await?;

@@ -5,6 +5,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::deliveries::DeliveryStatus;
+use super::outdated::is_blocker_outdated;
 use crate::store::{Database, DatabaseError, Transaction, undelivered};
 
 /// The outcome of [`retry_now`] or [`skip`].
@@ -31,7 +32,8 @@ pub enum HeadOutcome {
 }
 
 /// Makes the head of a lane due now. Its attempt counts are kept, unless it is a dead letter that blocks the lane
-/// (`on_dead = block`). Atomic and safe to repeat.
+/// (`on_dead = block`). Such a dead letter counts as [ended](HeadOutcome::Ended) if it is an outdated push or pull
+/// request, which only a forced replay sends. Atomic and safe to repeat.
 pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOutcome, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -40,6 +42,9 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOut
         Err(refused) => return Ok(refused),
     };
     if lane.blocked {
+        if is_blocker_outdated(&transaction, delivery_id).await? {
+            return Ok(HeadOutcome::Ended(DeliveryStatus::Failed));
+        }
         transaction
             .execute(
                 "UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp()

@@ -114,13 +114,15 @@ impl Simulation {
             return Ok(None);
         };
         let key = (letter.endpoint_id, letter.ordering_key, topic.subject.clone());
-        if !(row.try_get::<_, bool>("blocks_lane")? && topic.is_ordered()) {
-            if let Some(&(_, by)) = self.queued.get(&key).filter(|(position, _)| *position > topic.position) {
-                return Ok(Some(Replayed::Outdated { by, published: false, subject: topic.subject }));
-            }
-            if let Some(outdated) = topic.outdated_by(client, 0).await? {
-                return Ok(Some(outdated));
-            }
+        let refusal = if row.try_get::<_, bool>("blocks_lane")? && topic.is_ordered() {
+            topic.outdated_at_head_by(client).await?
+        } else if let Some(&(_, by)) = self.queued.get(&key).filter(|(position, _)| *position > topic.position) {
+            Some(Replayed::Outdated { by, published: false, subject: topic.subject })
+        } else {
+            topic.outdated_by(client, 0).await?
+        };
+        if refusal.is_some() {
+            return Ok(refusal);
         }
         self.queued.insert(key, (topic.position, letter.delivery_id));
         Ok(None)

@@ -9,7 +9,7 @@ use crate::crash::point;
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
-/// subject. An event without a subject is never outdated.
+/// subject. An event without a subject is never outdated, unless it is a pull request's that a surehook server relayed.
 pub type SubjectOf = fn(&[u8]) -> Option<String>;
 
 /// Replay options.
@@ -46,11 +46,11 @@ pub enum Replayed {
         /// The other id.
         by: Option<Uuid>,
     },
-    /// Refused: a newer event with the same subject was delivered or is pending.
+    /// Refused: a newer event with the same subject was delivered, is pending, or was withheld because the forge sends it.
     Outdated {
         /// The newer delivery.
         by: Uuid,
-        /// Whether the newer delivery is published rather than pending.
+        /// Whether the newer delivery is published rather than pending or withheld.
         published: bool,
         /// The common subject.
         subject: String,
@@ -135,11 +135,9 @@ pub(in crate::store) async fn replay_in(
         DeadLetterState::Delivered if settings.subject_of.is_some() => return Ok(Replayed::AlreadyDelivered),
         DeadLetterState::Delivered | DeadLetterState::Dismissed | DeadLetterState::Dead => {}
     }
-    // A dead letter that blocks an ordered lane is sent before everything newer, so it cannot be outdated.
-    if let Some((outdated, topic, compared_until)) =
-        guard.filter(|(_, topic, _)| !(lane.is_blocked_by_dead_letter && topic.is_ordered()))
-    {
+    if let Some((outdated, topic, compared_until)) = guard {
         let outdated = match outdated {
+            _ if lane.is_blocked_by_dead_letter && topic.is_ordered() => topic.outdated_at_head_by(transaction).await?,
             None if lane.last_seq > compared_until => topic.outdated_by(transaction, compared_until).await?,
             outdated => outdated,
         };

@@ -86,7 +86,7 @@ fn needed_rows(Partition { parent, name, week: PartitionRange { starts_at, ends_
 }
 
 /// Selects, in this order: pending deliveries, dead letters, deliveries that ended lately, and each ref's last
-/// delivered push after a dead letter. Without the last, a replay of that dead letter would not be refused as outdated.
+/// delivered and last withheld push after a dead letter. Without those, its replay would not be refused as outdated.
 fn needed_deliveries(partition: &str, ends_at: Timestamp) -> String {
     format!(
         "SELECT d.lane_id, d.seq FROM outbox_lanes AS l JOIN {partition} AS d ON d.lane_id = l.lane_id AND d.seq > l.done_seq
@@ -104,10 +104,11 @@ fn needed_deliveries(partition: &str, ends_at: Timestamp) -> String {
          SELECT d.lane_id, max(d.seq)
            FROM (SELECT q.lane_id, min(q.seq) AS seq FROM {OPEN_LETTERS} AS q WHERE q.event_created_at < '{ends_at}' GROUP BY 1) AS dead
            JOIN {partition} AS d ON d.lane_id = dead.lane_id AND d.seq > dead.seq
-           JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq AND a.ends = 'published'
+           JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
+                AND (a.ends = 'published' OR outbox_is_withheld(a.ends, a.cause_code, a.worker))
            JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
           WHERE e.event_type = 'RepositoryPushed' AND e.created_at < '{ends_at}'
-          GROUP BY d.lane_id, outbox_push_ref(e.payload)"
+          GROUP BY d.lane_id, a.ends, outbox_push_ref(e.payload)"
     )
 }
 

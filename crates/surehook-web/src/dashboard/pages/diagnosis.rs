@@ -37,7 +37,7 @@ fn control(visit: &Visit, action: &Action) -> Markup {
             visit.form(&on_delivery(delivery_id, "replay"), html! { button.primary { (label) } })
         }
         Action::Replay { delivery_id, force: true } => {
-            let question = "Send this push after a newer one? The receiver may build or deploy the older commit.";
+            let question = "Send this event after a newer one? The receiver may build or deploy the older commit.";
             visit.danger_button(&on_delivery(delivery_id, "replay?force=on"), label, question)
         }
         Action::ShowEndpoint { endpoint } => edit(endpoint, "Edit the endpoint"),

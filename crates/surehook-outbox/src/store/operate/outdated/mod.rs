@@ -1,0 +1,220 @@
+//! Checks whether a delivery that is about to be sent again is outdated.
+//!
+//! `rule` decides for pushes and pull requests. Other subjects, such as an alert's, are compared within the lane.
+
+pub(crate) mod marking;
+pub(crate) mod rule;
+
+use jiff::Timestamp;
+use rule::{Counted, OutdatedRule, SubjectKind};
+use uuid::Uuid;
+
+use super::dead_letters::{DeadLetter, find_dead_letter};
+use super::replay::{Replayed, SubjectOf};
+use crate::store::bodies::is_inspected;
+use crate::store::session::Params;
+use crate::store::{DatabaseError, Sql};
+
+/// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push
+/// or a pull request's event is compared with all newer ones about its ref or pull request, in any lane.
+pub const COMPARED_MAX: i64 = 1_000;
+/// Payloads read per query, to bound memory use.
+const PAGE: usize = 20;
+/// The pushes to the same ref whose payloads are compared, if the subject is not simply that ref.
+const PUSHES_COMPARED_MAX: u32 = 100;
+
+/// The payload, the position, and the ref of a push.
+const EVENT: &str = concat!(
+    "SELECT CASE WHEN ",
+    is_inspected!("payload", "event_type"),
+    " THEN payload END, position_in_call, CASE WHEN event_type = 'RepositoryPushed' THEN outbox_push_ref(payload) END
+       FROM outbox_events WHERE event_id = $1 AND created_at = $2"
+);
+
+/// The columns of [`EVENT`], from a dead letter. It counts as the last of its enqueue call.
+const LETTER_OF_EXPIRED_EVENT: &str = concat!(
+    "SELECT CASE WHEN ",
+    is_inspected!("body", "event_type"),
+    " THEN body END, 2147483647, NULL::text FROM outbox_dlq WHERE delivery_id = $1"
+);
+
+/// The events of the lane's deliveries after position `$7`. Age is that of the event, not the lane position, because a
+/// replay is queued behind newer events.
+const LATER_IN_LANE: &str = "
+    WITH newest AS (
+        SELECT d.delivery_id, d.event_id, d.event_created_at, d.seq
+          FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id
+         WHERE l.endpoint_id = $1 AND l.ordering_key = $2 AND d.event_id <> $5
+           AND d.seq > greatest($7, (SELECT min(mine.seq) FROM outbox_deliveries AS mine
+                                      WHERE mine.delivery_id = $3 AND mine.lane_id = l.lane_id AND NOT mine.replay))
+           AND d.event_created_at >= $4
+         ORDER BY d.seq DESC LIMIT $6)
+    SELECT n.event_id, n.event_created_at FROM newest AS n
+     WHERE (SELECT q.state FROM outbox_dlq AS q WHERE q.delivery_id = n.delivery_id) IS DISTINCT FROM 'dead'
+     ORDER BY n.seq DESC";
+
+/// The delivery that is about to be sent again.
+#[derive(Clone)]
+pub(super) struct Original {
+    pub(super) delivery_id: Uuid,
+    pub(super) endpoint_id: Uuid,
+    pub(super) ordering_key: String,
+    pub(super) event_id: Uuid,
+    pub(super) event_created_at: Timestamp,
+}
+
+impl From<&DeadLetter> for Original {
+    fn from(letter: &DeadLetter) -> Self {
+        let DeadLetter { delivery_id, endpoint_id, event_id, event_created_at, .. } = *letter;
+        Self { delivery_id, endpoint_id, ordering_key: letter.ordering_key.clone(), event_id, event_created_at }
+    }
+}
+
+impl Original {
+    /// Whether newer events share its lane. An unordered endpoint has a lane for each event.
+    fn is_ordered(&self) -> bool {
+        self.ordering_key != self.event_id.to_string()
+    }
+}
+
+/// Whether a dead letter that blocks its lane is an outdated event of a repository.
+pub(super) async fn is_blocker_outdated(client: &impl Sql, delivery_id: Uuid) -> Result<bool, DatabaseError> {
+    let Some(letter) = find_dead_letter(client, delivery_id).await? else { return Ok(false) };
+    let counted = if Original::from(&letter).is_ordered() { Counted::AheadOfLane } else { Counted::All };
+    let rule = OutdatedRule::read(client).await?;
+    Ok(rule.newest_event(client, letter.endpoint_id, letter.event_id, counted).await?.is_some())
+}
+
+/// How the newer events with the same subject are found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SubjectSearch {
+    /// The database knows the subject.
+    Rule(SubjectKind),
+    /// By the payloads in the lane.
+    Lane,
+    /// Also by those of the ref's pushes. The subject is not the indexed ref, for example because that is not UTF-8.
+    LaneAndRef,
+}
+
+/// The subject of a delivery and the position of its event.
+pub(super) struct Topic {
+    letter: Original,
+    subject_of: SubjectOf,
+    pub(super) subject: String,
+    /// Orders the events of one enqueue call, which share a timestamp.
+    pub(super) position: i32,
+    rule: OutdatedRule,
+    search: SubjectSearch,
+}
+
+impl Topic {
+    /// Returns `None` if the event has no subject.
+    pub(super) async fn read(
+        client: &impl Sql,
+        letter: Original,
+        subject_of: SubjectOf,
+    ) -> Result<Option<Self>, DatabaseError> {
+        let row = match client.query_opt(EVENT, &[&letter.event_id, &letter.event_created_at]).await? {
+            Some(event) => Some(event),
+            None => client.query_opt(LETTER_OF_EXPIRED_EVENT, &[&letter.delivery_id]).await?,
+        };
+        let Some(row) = row else { return Ok(None) };
+        let rule = OutdatedRule::read(client).await?;
+        let indexed_ref = row.try_get::<_, Option<&str>>(2)?.filter(|_| rule.covers(SubjectKind::Ref));
+        let (subject, search) = match (row.try_get::<_, Option<&[u8]>>(0)?.and_then(subject_of), indexed_ref) {
+            (Some(subject), Some(name)) if subject == name => (subject, SubjectSearch::Rule(SubjectKind::Ref)),
+            (Some(subject), Some(_)) => (subject, SubjectSearch::LaneAndRef),
+            (Some(subject), None) => (subject, SubjectSearch::Lane),
+            (None, _) if rule.covers(SubjectKind::PullRequest) => {
+                let sql = "SELECT ref FROM pull_request_changes WHERE event_id = $1";
+                let Some(change) = client.query_opt(sql, &[&letter.event_id]).await? else { return Ok(None) };
+                (change.try_get(0)?, SubjectSearch::Rule(SubjectKind::PullRequest))
+            }
+            (None, _) => return Ok(None),
+        };
+        Ok(Some(Self { letter, subject_of, subject, position: row.try_get(1)?, rule, search }))
+    }
+
+    pub(super) fn is_ordered(&self) -> bool {
+        self.letter.is_ordered()
+    }
+
+    /// Returns the refusal if the delivery is outdated. The lane's payloads up to `after_seq` are not compared again.
+    pub(super) async fn outdated_by(
+        &self,
+        client: &impl Sql,
+        after_seq: i64,
+    ) -> Result<Option<Replayed>, DatabaseError> {
+        if let SubjectSearch::Rule(kind) = self.search {
+            return self.apply_rule(client, kind, Counted::All).await;
+        }
+        let Original { delivery_id, endpoint_id, ordering_key, event_id, event_created_at } = &self.letter;
+        let mut later = Vec::new();
+        if self.search == SubjectSearch::LaneAndRef && after_seq == 0 {
+            let own = (*endpoint_id, *event_id);
+            let pushes = self.rule.find(client, own, SubjectKind::Ref, Counted::All, PUSHES_COMPARED_MAX).await?;
+            later.extend(pushes.iter().map(|push| (push.event_id, push.event_created_at)));
+        }
+        let params: Params<'_> =
+            &[endpoint_id, ordering_key, delivery_id, event_created_at, event_id, &COMPARED_MAX, &after_seq];
+        for row in client.query(LATER_IN_LANE, params).await? {
+            later.push((row.try_get(0)?, row.try_get(1)?));
+        }
+        self.compare_payloads(client, &later).await
+    }
+
+    /// Like [`Self::outdated_by`], for a dead letter that blocks an ordered lane and is sent before the rest of it.
+    pub(super) async fn outdated_at_head_by(&self, client: &impl Sql) -> Result<Option<Replayed>, DatabaseError> {
+        match self.search {
+            SubjectSearch::Rule(kind) => self.apply_rule(client, kind, Counted::AheadOfLane).await,
+            SubjectSearch::LaneAndRef => self.apply_rule(client, SubjectKind::Ref, Counted::AheadOfLane).await,
+            SubjectSearch::Lane => Ok(None),
+        }
+    }
+
+    async fn apply_rule(
+        &self,
+        client: &impl Sql,
+        kind: SubjectKind,
+        counted: Counted,
+    ) -> Result<Option<Replayed>, DatabaseError> {
+        let own = (self.letter.endpoint_id, self.letter.event_id);
+        let newest = self.rule.find(client, own, kind, counted, 1).await?.pop();
+        Ok(newest.map(|newer| self.refusal(newer.delivery_id, newer.is_published)))
+    }
+
+    /// Finds the first of these events that is newer, counts by the rule, and has the same subject.
+    async fn compare_payloads(
+        &self,
+        client: &impl Sql,
+        events: &[(Uuid, Timestamp)],
+    ) -> Result<Option<Replayed>, DatabaseError> {
+        let delivery = self.rule.counted_delivery(Counted::All);
+        let is_inspected = is_inspected!("e.payload", "e.event_type");
+        // No forge sends an application's event that `never` has withheld.
+        let sql = format!(
+            "SELECT counted.delivery_id, e.payload, counted.state = 'published'
+               FROM (SELECT $1::uuid AS endpoint_id) AS own
+              CROSS JOIN unnest($2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS newer (event_id, queued_since, nth)
+               JOIN outbox_events AS e ON e.event_id = newer.event_id AND e.created_at = newer.queued_since
+              CROSS JOIN LATERAL ({delivery}) AS counted
+              WHERE (e.created_at > $4 OR e.position_in_call > $5) AND {is_inspected}
+                AND (counted.state <> 'withheld' OR e.event_type = 'RepositoryPushed')
+              ORDER BY newer.nth"
+        );
+        let Original { endpoint_id, event_created_at, .. } = &self.letter;
+        for page in events.chunks(PAGE) {
+            let (ids, times): (Vec<Uuid>, Vec<Timestamp>) = page.iter().copied().unzip();
+            for row in client.query(&sql, &[endpoint_id, &ids, &times, event_created_at, &self.position]).await? {
+                if (self.subject_of)(row.try_get(1)?).as_deref() == Some(self.subject.as_str()) {
+                    return Ok(Some(self.refusal(row.try_get(0)?, row.try_get(2)?)));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn refusal(&self, by: Uuid, published: bool) -> Replayed {
+        Replayed::Outdated { by, published, subject: self.subject.clone() }
+    }
+}
