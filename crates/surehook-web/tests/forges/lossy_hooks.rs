@@ -14,7 +14,9 @@ use surehook_testkit::rng::SeededRng;
 use super::new_site;
 
 const APP: &str = "acme/app";
-const REFS: [&str; 3] = ["refs/heads/a", "refs/heads/b", "refs/tags/v1"];
+/// This branch is advanced and rewritten, and never returns to a value.
+const ORDERED_REF: &str = "refs/heads/a";
+const REFS: [&str; 3] = [ORDERED_REF, "refs/heads/b", "refs/tags/v1"];
 /// With these tags, a deletion never takes most of the refs, which would need a confirmation.
 const OLD_TAGS: [&str; 3] = ["old-1", "old-2", "old-3"];
 
@@ -43,9 +45,9 @@ impl LossyForge {
         let earlier = Vec::from_iter(history.iter().filter(|value| **value != before).cloned());
         let commit_on = |parent| mock.git(APP, ["commit-tree", "main^{tree}", "-p", parent, "-m", &number.to_string()]);
         let after = match self.rng.below(6) {
-            0 if !earlier.is_empty() => self.rng.pick(&earlier).clone(),
+            0 if name != ORDERED_REF && !earlier.is_empty() => self.rng.pick(&earlier).clone(),
             _ if before == NULL_ID => commit_on("main"),
-            1 => NULL_ID.to_owned(),
+            1 if name != ORDERED_REF => NULL_ID.to_owned(),
             2 => commit_on("main"),
             _ => commit_on(&before),
         };
@@ -114,6 +116,11 @@ impl LossyForge {
             let values = received.remove(name).unwrap_or_default();
             let context = format!("{name} had {history:#?}, and the receiver got {values:#?}");
             // Once a ref returns to a value, late webhooks no longer show the order of the values in between.
+            if name == ORDERED_REF {
+                assert!(values.len() >= 3, "too few values to show an order: {context}");
+                let positions = values.iter().map(|value| history.iter().position(|real| real == value));
+                assert!(positions.is_sorted(), "reordered: {context}");
+            }
             for value in &values {
                 let count = |list: &[String]| list.iter().filter(|each| *each == value).count();
                 assert!(count(&values) <= count(history), "{value} has two ids: {context}");

@@ -17,6 +17,8 @@ use super::*;
 
 const BRANCH: &[u8] = b"refs/heads/main";
 const TAG: &[u8] = b"refs/tags/v1";
+/// The prefixes of their words.
+const BOTH_REFS: &[&str] = &["", "t:"];
 const WAIT: SignedDuration = SignedDuration::from_secs(100);
 const SECOND: SignedDuration = SignedDuration::from_secs(1);
 
@@ -301,10 +303,10 @@ fn history(seed: u64, prefix: &str, fates: &[u8]) -> (String, String) {
     (format!("{} {poll} ... ... ...", words.join(" ")), values[1..].iter().collect())
 }
 
-/// Checks the values that are sent against those of many histories.
-fn assert_histories(fates: &[u8], is_right: impl Fn(&str, &str) -> bool) {
+/// Checks the values that are sent against those of many histories of each of these refs.
+fn assert_histories(prefixes: &[&str], fates: &[u8], is_right: impl Fn(&str, &str) -> bool) {
     let mut failures = Vec::new();
-    for (seed, prefix) in (0..1000).flat_map(|seed| [(seed, ""), (seed, "t:")]) {
+    for (seed, prefix) in (0..1000).flat_map(|seed| prefixes.iter().map(move |prefix| (seed, prefix))) {
         let (script, values) = history(seed, prefix, fates);
         let events = Script::run(&script, false);
         let sent = String::from_iter(events.split(' ').filter_map(|event| event.chars().nth(prefix.len() + 1)));
@@ -318,13 +320,26 @@ fn assert_histories(fates: &[u8], is_right: impl Fn(&str, &str) -> bool) {
 
 #[test]
 fn reports_that_lag_behind_the_fetches_give_the_exact_history() {
-    assert_histories(b"q", |sent, values| sent == values);
+    assert_histories(BOTH_REFS, b"q", |sent, values| sent == values);
 }
 
 #[test]
 fn lost_and_delayed_reports_never_repeat_an_update() {
-    assert_histories(b"sssdll", |sent, values| {
+    assert_histories(BOTH_REFS, b"sssdll", |sent, values| {
         let is_repeated = |value: char| sent.matches(value).count() > values.matches(value).count();
         !sent.chars().any(is_repeated) && values.ends_with(sent.chars().last().unwrap_or('a'))
     });
+}
+
+#[test]
+fn a_ref_that_never_returns_to_a_value_keeps_its_order() {
+    let keeps_order = |sent: &str, values: &str| {
+        let returns = values.contains('a') || BTreeSet::from_iter(values.chars()).len() < values.len();
+        returns || sent.chars().map(|value| values.find(value)).is_sorted()
+    };
+    assert_histories(BOTH_REFS, b"ssl", keeps_order);
+    // Gitea's report of a moved tag or a deleted branch lacks the old value, so a late one has no known place.
+    for fates in [b"sssdll".as_slice(), b"qql"] {
+        assert_histories(&[""], fates, |sent, values| values.contains('0') || keeps_order(sent, values));
+    }
 }
