@@ -57,6 +57,11 @@ fn a_redeployment_sends_nothing_and_alternating_errors_send_one_page() {
 }
 
 #[test]
+fn a_404_after_a_success_is_retried_and_pages_only_if_it_lasts() {
+    check(1, stories::stopped_receiver("app"), simulation::run);
+}
+
+#[test]
 #[ignore = "takes minutes"]
 fn the_rules_hold_for_any_faults_at_once() {
     check(30, stories::together(["app", "web", "shop"].map(stories::any_story).into()), simulation::run);

@@ -29,6 +29,8 @@ struct Fault {
     /// The commit, or the number of the event.
     id: String,
     since: Seconds,
+    /// The latest attempt of a delivery.
+    attempted_at: Seconds,
     page_by: Seconds,
     until: Option<Seconds>,
 }
@@ -52,16 +54,24 @@ impl Oracle {
     }
 
     pub(super) fn record_failure(&mut self, affected: Affected, id: &str, status: u16, now: Seconds) {
+        let known = self.faults.iter().position(|fault| fault.affected == affected && fault.id == id);
+        let attempted_at = known.map(|index| self.faults[index].attempted_at);
+        let is_transient = status == 404 && self.may_be_stopped(&affected.endpoint, attempted_at, now);
+        let is_dead_letter = affected.endpoint == ORDERS && !is_transient;
         let patience_s = match status {
-            _ if affected.endpoint == ORDERS => 0,
+            _ if is_dead_letter => 0,
             // This may be a redeployment, until the fourth attempt has failed.
             404 | 500 => 180,
             _ => 60,
         };
-        match self.faults.iter_mut().find(|fault| fault.affected == affected && fault.id == id) {
-            Some(fault) => fault.page_by = fault.page_by.max(fault.since + patience_s + NOTICE_S),
-            None => self.add_fault(affected, id, now, patience_s),
-        }
+        let Some(index) = known else { return self.add_fault(affected, id, now, patience_s) };
+        let fault = &mut self.faults[index];
+        fault.attempted_at = now;
+        fault.page_by = if is_dead_letter {
+            fault.page_by.min(now + NOTICE_S)
+        } else {
+            fault.page_by.max(fault.since + patience_s + NOTICE_S)
+        };
     }
 
     /// The result of a build ahead can restart the deadline.
@@ -111,8 +121,16 @@ impl Oracle {
         Ok(())
     }
 
+    /// The manual's rule for a 404: the endpoint has had a success, but none since the delivery's previous attempt.
+    fn may_be_stopped(&self, endpoint: &str, attempted_at: Option<Seconds>, now: Seconds) -> bool {
+        let successes = Vec::from_iter(self.successes.iter().filter(|(affected, _)| affected.endpoint == endpoint));
+        let between_attempts = attempted_at.unwrap_or(now) + 1..now;
+        !successes.is_empty() && !successes.iter().any(|(_, at)| between_attempts.contains(at))
+    }
+
     fn add_fault(&mut self, affected: Affected, id: &str, since: Seconds, patience_s: Seconds) {
-        self.faults.push(Fault { affected, id: id.into(), since, page_by: since + patience_s + NOTICE_S, until: None });
+        let page_by = since + patience_s + NOTICE_S;
+        self.faults.push(Fault { affected, id: id.into(), since, attempted_at: since, page_by, until: None });
     }
 
     fn read<'a>(&'a self, incident: &'a Incident) -> ShownPage<'a> {

@@ -91,8 +91,7 @@ impl Simulation {
             "expect_result_within_s": BUILD_DEADLINE_S,
         });
         let deploy = json!({ "event_types": pushes, "max_attempts": 100, "retry_max_delay_ms": 28_000 });
-        // The oracle expects a dead letter for each failure here. By default, a 404 after a success is retried.
-        let orders = json!({ "event_types": sources, "max_attempts": 1, "not_found": "reject" });
+        let orders = json!({ "event_types": sources, "max_attempts": 1 });
         for (name, mut options) in [(CI, ci), (DEPLOY, deploy), (ORDERS, orders)] {
             options["repository"] = "*".into();
             test.add_endpoint(name, &host.url(&format!("/{name}")), options).await;
@@ -169,7 +168,10 @@ impl Simulation {
             worker.stop().await;
         }
         self.pager.read_messages(self.now);
-        for request in self.host.requests().split_off(self.requests_read) {
+        let mut requests = self.host.requests().split_off(self.requests_read);
+        // They were concurrent, so surehook may have seen any of the successes before a failure.
+        requests.sort_by_key(|request| status_for(&self.responses, &parse(request).0) != 200);
+        for request in requests {
             self.requests_read += 1;
             let (affected, id) = parse(&request);
             let status = status_for(&self.responses, &affected);

@@ -140,6 +140,17 @@ pub(super) fn redeployment(source: &'static str) -> BoxedStrategy<Story> {
     })
 }
 
+/// A receiver that has worked is stopped behind a proxy, for 45 s and then for long. Nobody replays its events.
+///
+/// It cannot overlap with other stories, whose successes would make its 404 a rejection.
+pub(super) fn stopped_receiver(source: &'static str) -> BoxedStrategy<Story> {
+    generate(source, 1, 1..=3_usize, |story, successes| {
+        story.then(Publish(successes)).wait(30);
+        story.fail(ORDERS, 404).wait(45).then(Respond(ORDERS, 200)).wait(LASTING_S);
+        story.fail(ORDERS, 404).wait(LASTING_S).then(Respond(ORDERS, 200));
+    })
+}
+
 /// The error of one delivery changes every half minute.
 pub(super) fn alternating_errors(source: &'static str) -> BoxedStrategy<Story> {
     generate(source, 1, Just(vec![400, 401, 404, 500, 502]).prop_shuffle(), |story, statuses| {
