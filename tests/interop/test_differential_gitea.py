@@ -14,7 +14,7 @@ import pytest
 from harness import actions, gitea, lossy, watch
 from harness.actions import Project
 from harness.history import ZERO
-from harness.processes import environment, wait_for
+from harness.processes import wait_for
 from harness.team import Account
 from harness.web import Request, recorder
 
@@ -228,9 +228,7 @@ def compare(site: Site, plan: list[actions.Action]) -> None:
 
 
 @pytest.mark.differential
-def test_a_few_actions_send_giteas_own_webhooks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    # This test shares the machine with others, so Gitea's queue can be slower than surehook's wait.
-    monkeypatch.setenv("TEST_TIMINGS", f"{environment()['TEST_TIMINGS']} report_wait=60000")
+def test_a_few_actions_send_giteas_own_webhooks(tmp_path: Path) -> None:
     plan = [actions.push_stack, actions.repeat_tag, actions.publish_release, actions.use_temporary_branch]
     with start(tmp_path, ["public"]) as site:
         compare(site, [*plan, actions.push_many_commits])
