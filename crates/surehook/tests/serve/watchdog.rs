@@ -40,7 +40,6 @@ async fn with_cluster() -> (World, Cluster) {
 }
 
 #[tokio::test]
-#[ignore = "long: waits until a frozen database times out"]
 async fn database_outage_pages_and_resolves_on_recovery() {
     let (mut world, cluster) = with_cluster().await;
     world.enable_loop_control();
