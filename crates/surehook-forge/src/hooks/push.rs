@@ -97,20 +97,25 @@ fn pusher(dialect: &dyn Dialect, body: &Value) -> Option<Pusher> {
 }
 
 fn branch(body: &Value) -> Option<PushedBranch> {
-    // Only a push has the full name.
+    // Only a creation or a deletion has this field.
+    if body["ref_type"].is_string() {
+        return None;
+    }
     let branch = body["ref"].as_str()?.strip_prefix("refs/heads/")?;
     let default_branch = body["project"]["default_branch"].as_str().or(body["repository"]["default_branch"].as_str());
     let is_default = default_branch.is_none_or(|default| default == branch);
     Some(if is_default { PushedBranch::Default } else { PushedBranch::Other })
 }
 
+/// Forgejo sends the full name, and the other forges the short one.
 fn full_ref(body: &Value) -> Option<String> {
     let name = text(&body["ref"])?;
-    match body["ref_type"].as_str()? {
-        "branch" => Some(format!("refs/heads/{name}")),
-        "tag" => Some(format!("refs/tags/{name}")),
-        _ => None,
-    }
+    let prefix = match body["ref_type"].as_str()? {
+        "branch" => "refs/heads/",
+        "tag" => "refs/tags/",
+        _ => return None,
+    };
+    Some(if name.starts_with(prefix) { name.to_owned() } else { format!("{prefix}{name}") })
 }
 
 fn text(value: &Value) -> Option<&str> {

@@ -116,6 +116,27 @@ async fn a_form_is_read_like_json_and_anything_else_is_an_error() {
 }
 
 #[test]
+fn forgejos_creations_and_deletions_have_full_ref_names() {
+    for (event, ref_type, name, expected) in [
+        ("create", "branch", "refs/heads/topic", "refs/heads/topic"),
+        ("delete", "branch", "refs/heads/topic", "refs/heads/topic"),
+        ("create", "tag", "refs/tags/v1", "refs/tags/v1"),
+        ("delete", "tag", "refs/tags/v1", "refs/tags/v1"),
+        ("create", "branch", "refs/heads/refs/heads/topic", "refs/heads/refs/heads/topic"),
+        // A webhook of the type Gitea has short names.
+        ("create", "branch", "topic", "refs/heads/topic"),
+        ("create", "branch", "refs/tags/v1", "refs/heads/refs/tags/v1"),
+    ] {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-forgejo-event", HeaderValue::from_static(event));
+        let repository = json!({ "id": 7, "full_name": APP, "default_branch": "main" });
+        let body = json!({ "ref": name, "ref_type": ref_type, "sha": SHA, "repository": repository }).to_string();
+        let push = ReceivedHook::read(ForgeKind::Gitea, &headers, body.as_bytes()).unwrap().push.unwrap();
+        assert_eq!((push.ref_name.as_deref(), push.branch), (Some(expected), None), "{event} {body}");
+    }
+}
+
+#[test]
 fn every_relayed_event_can_be_selected_by_its_name() {
     for kind in ForgeKind::ALL {
         let hooks = &Profile::of(kind).hooks;
