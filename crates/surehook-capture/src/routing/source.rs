@@ -103,7 +103,7 @@ impl<'a> Source<'a> {
 
     /// The webhooks for a push in this format. Those that the forge itself sent keep their order.
     pub(super) fn forge_events(&self, forge: ForgeKind, push: &PushEvent) -> Vec<ForgeEvent> {
-        let usual = forge.events_for(push);
+        let usual = if self.origin == Some(forge) { forge.own_events_for(push) } else { forge.events_for(push) };
         let mut events = Vec::new();
         for reported in self.reported.iter().filter(|_| self.origin == Some(forge)) {
             events

@@ -14,6 +14,8 @@ impl MockForge {
         let dialect = self.state.lock().dialect;
         let repository = self.repository_json(full_name);
         let is_tag = ref_name.starts_with("refs/tags/");
+        // Gitea reports a moved tag as created.
+        let before = if dialect == Dialect::Gitea && is_tag && after != NULL_ID { NULL_ID } else { before };
         let head = (after != NULL_ID).then(|| self.commit_json(full_name, after));
         let commits = Vec::from_iter(head.iter().filter(|_| !is_tag));
         let mut push = json!({ "ref": ref_name, "before": before, "after": after, "commits": commits });

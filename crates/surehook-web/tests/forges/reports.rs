@@ -155,6 +155,22 @@ async fn lost_pushes_are_reconstructed_once_with_the_forges_facts() {
 }
 
 #[tokio::test]
+async fn a_moved_tag_has_giteas_events_whichever_of_them_are_lost() {
+    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let mut expected = Vec::new();
+    for arriving in ["push", "create", "neither"] {
+        let mut hooks = reports.update(TAG, &reports.commit("main", arriving));
+        expected.extend(hooks.iter().map(|(event, body)| json!([event, body["sha"], *event != arriving])));
+        hooks.retain(|(event, _)| *event == arriving);
+        reports.send(&hooks).await;
+        reports.site.test.run_scheduled_polls().await;
+    }
+    let describe =
+        |request: &Request| json!([request.header("x-gitea-event"), body(request)["sha"], is_marked(request)]);
+    assert_eq!(Vec::from_iter(reports.received().await.iter().map(describe)), expected);
+}
+
+#[tokio::test]
 async fn a_body_with_another_address_or_commit_is_rendered_instead() {
     let reports = ReportSite::new(json!({}), &[]).await;
     let test = &reports.site.test;

@@ -18,6 +18,8 @@ pub(crate) trait ForgeFormat {
     fn events(self) -> &'static [ForgeEvent];
     /// The events that the forge sends for this update, in order.
     fn events_for(self, push: &PushEvent) -> &'static [ForgeEvent];
+    /// The same for a repository on that forge, whose own webhooks are passed on.
+    fn own_events_for(self, push: &PushEvent) -> &'static [ForgeEvent];
     /// Renders one event. `reconstructed` becomes a header, because strict receivers reject unknown fields.
     fn render(self, kind: ForgeEvent, push: &Push) -> Webhook;
     /// The request of `endpoint test`. `push` supplies the repository.
@@ -76,6 +78,14 @@ impl ForgeFormat for ForgeKind {
             _ if push.created => &[Create, Push],
             _ if push.deleted => &[Push, Delete],
             Self::Github | Self::Gitea => &[Push],
+        }
+    }
+
+    fn own_events_for(self, push: &PushEvent) -> &'static [ForgeEvent] {
+        match self {
+            // Gitea reports a moved tag as created, and Woodpecker builds a tag only for `create`.
+            Self::Gitea if push.tag().is_some() && !push.deleted => &[ForgeEvent::Push, ForgeEvent::Create],
+            _ => self.events_for(push),
         }
     }
 
