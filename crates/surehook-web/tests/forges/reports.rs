@@ -127,6 +127,29 @@ async fn the_forges_webhooks_arrive_unchanged_and_in_order_also_without_the_mirr
 }
 
 #[tokio::test]
+async fn a_webhook_that_precedes_its_ref_is_sent_when_the_ref_appears() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let ForgeSite { test, mock, .. } = &reports.site;
+    let hooks = reports.push("early");
+    let [before, after] = ["before", "after"].map(|field| hooks[0].1[field].as_str().unwrap());
+    mock.git(APP, ["update-ref", MAIN, before]);
+    let object =
+        format!("{}/objects/{}/{}", mock.git(APP, ["rev-parse", "--absolute-git-dir"]), &after[..2], &after[2..]);
+    let commit = std::fs::read(&object).unwrap();
+    std::fs::remove_file(&object).unwrap();
+    reports.send(&hooks).await;
+    test.execute("UPDATE forge_reports SET received_at = received_at - interval '20 seconds'").await;
+    test.run_triggered_polls().await;
+    reports.site.assert_no_events().await;
+
+    std::fs::write(&object, commit).unwrap();
+    mock.git(APP, ["update-ref", MAIN, after]);
+    test.execute("UPDATE remotes SET next_poll_at = next_poll_at - interval '8 seconds'").await;
+    test.run_triggered_polls().await;
+    reports.assert_received_exactly(&hooks).await;
+}
+
+#[tokio::test]
 async fn reported_creations_and_deletions_are_not_held() {
     let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
     let reports = ReportSite::new(json!({}), &Vec::from_iter(tags.iter().map(String::as_str))).await;

@@ -11,8 +11,8 @@ use super::{AwaitedValue, ReplayPlan, ReplayStep, ReportAudit};
 
 /// The updates that a search tries besides one pass in the order of arrival.
 const EXTRA_TRIES_MAX: usize = 2000;
-/// The reports that start a circle are kept for this many waits. No fetch can replace them, and they delay no other push.
-const CIRCLE_WAITS: i32 = 8;
+/// The reports that lead away from the fetched value are kept for this many waits. They delay no other push.
+const KEPT_WAITS: i32 = 8;
 
 /// The part of the way that is known, or that can wait no longer.
 pub(super) struct Route<'a> {
@@ -103,13 +103,17 @@ impl<'a> Route<'a> {
         }
         let mut ends: Vec<Timestamp> = Vec::new();
         ends.extend(self.awaited.and_then(|awaited| self.audit.end_of_wait(awaited.awaited_since)));
+        let early = self.early_updates();
         for (index, (update, is_used)) in self.updates.iter().zip(&self.is_used).enumerate() {
+            let is_early = early.contains(&index);
             match self.audit.end_of_wait(update.received_at) {
-                _ if !is_used && blocked.is_empty() && self.has_passed(index) => {
+                _ if !is_used && !is_early && blocked.is_empty() && self.has_passed(index) => {
                     plan.discarded.extend(&update.report_ids);
                 }
                 Some(end) if !is_used || !blocked.is_empty() => ends.push(end),
-                None if self.may_be_in_circle(update) => ends.extend(self.audit.end_of_wait(self.audit.listed_at)),
+                None if is_early || self.may_be_in_circle(update) => {
+                    ends.extend(self.audit.end_of_wait(self.audit.listed_at))
+                }
                 None if !is_used && awaited.is_none() => plan.discarded.extend(&update.report_ids),
                 _ => {}
             }
@@ -131,9 +135,26 @@ impl<'a> Route<'a> {
     fn may_be_in_circle(&self, update: &ReportedUpdate) -> bool {
         let leaves =
             |first: &ReportedUpdate| first.novelty != Novelty::Doubtful && self.can_follow(first, self.value());
-        self.legs.is_empty()
-            && self.audit.listed_at.duration_since(update.received_at) < self.audit.wait * CIRCLE_WAITS
-            && self.updates.iter().any(leaves)
+        self.legs.is_empty() && self.is_recent(update) && self.updates.iter().any(leaves)
+    }
+
+    /// The updates that continue from the end of the way. A forge can report a push before it serves its ref and commits.
+    fn early_updates(&self) -> BTreeSet<usize> {
+        let value = self.value();
+        let after_last_used = self.is_used.iter().rposition(|is_used| *is_used).map_or(0, |last| last + 1);
+        let may_be_new = |index: &usize| {
+            let update = &self.updates[*index];
+            // The novelty of an update is unknown until the mirror has its commit.
+            self.is_recent(update) && (update.novelty != Novelty::Doubtful || update.after.is_none())
+        };
+        let candidates = BTreeSet::from_iter((after_last_used..self.updates.len()).filter(may_be_new));
+        let leaves = |index: &usize| self.updates[*index].before.is_none_or(|before| self.audit.denotes(before, value));
+        let has_returned = self.updates.last().is_some_and(|last| last.after == Some(value));
+        if candidates.iter().any(leaves) && !has_returned { candidates } else { BTreeSet::new() }
+    }
+
+    fn is_recent(&self, update: &ReportedUpdate) -> bool {
+        self.audit.listed_at.duration_since(update.received_at) < self.audit.wait * KEPT_WAITS
     }
 
     /// The legs up to the last reported one. A gap has the position of the report that follows it.

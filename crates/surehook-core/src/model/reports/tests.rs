@@ -1,5 +1,5 @@
 //! Each case is a script. A value is one character: `0` for no ref, a lowercase letter for a commit of a linear
-//! history, its uppercase letter for an annotated tag of it, and `x` for a commit that the mirror lacks.
+//! history, its uppercase letter for an annotated tag of it, and `x` for a commit that the mirror has only while a fetch lists it.
 //!
 //! | Word | Meaning |
 //! |---|---|
@@ -22,11 +22,13 @@ const BOTH_REFS: &[&str] = &["", "t:"];
 const WAIT: SignedDuration = SignedDuration::from_secs(100);
 const SECOND: SignedDuration = SignedDuration::from_secs(1);
 
-struct Alphabet;
+struct Alphabet {
+    has_x: bool,
+}
 
 impl MirrorObjects for Alphabet {
     fn contains(&self, value: ObjectId) -> bool {
-        value != id(b'x')
+        self.has_x || value != id(b'x')
     }
 
     fn peel(&self, value: ObjectId) -> ObjectId {
@@ -111,7 +113,7 @@ impl Script {
             mirrored: &self.mirrored,
             listed: &self.listed,
             evidence: &self.evidence,
-            objects: &Alphabet,
+            objects: &Alphabet { has_x: self.listed.values().any(|value| *value == id(b'x')) },
             needed_kinds: &needed_kinds,
             null: id(b'0'),
             listed_at: self.now,
@@ -232,6 +234,21 @@ fn a_late_repeated_or_false_report_sends_nothing() {
         ("a replayed deletion", "- 0b =b - =c ...", "a0 0b bc~"),
         ("a value that the ref does not have", "ab =a ... ... ... ... ... ... ... ... ba =a ...", ""),
         ("a commit that the mirror lacks", "ax xa =a ...", ""),
+    ];
+    assert_cases(false, &cases);
+}
+
+#[test]
+fn a_report_that_precedes_its_ref_is_kept() {
+    let cases = [
+        ("a known commit", "ab =a ... ... =b", "ab"),
+        ("a new commit", "ax =a ... ... =x", "ax"),
+        ("a new branch", "- =0 +x 0x =0 ... ... =x", "a0 0x*"),
+        ("a moved tag", "t:0x t:+x =a ... ... t:=x", "t:ax*"),
+        ("the refs follow one by one", "ab bc =a ... =b ... =c", "ab bc"),
+        ("after a gap", "=b ... bc cx =c ... ... =x", "ab~ bc cx"),
+        ("another ref goes on", "ax =a t:0b t:=b", "t:ab"),
+        ("too early", "ax =a ... ... ... ... ... ... ... ... =x ...", "ax~"),
     ];
     assert_cases(false, &cases);
 }
