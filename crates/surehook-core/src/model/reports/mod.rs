@@ -15,7 +15,7 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use self::route::Route;
-use self::updates::ReportedUpdate;
+use self::updates::{ClassifiedReports, ReportedUpdate};
 
 type ValuesByRef = BTreeMap<Vec<u8>, ObjectId>;
 
@@ -129,7 +129,7 @@ pub struct ReplayPlan {
     pub awaited: BTreeMap<Vec<u8>, Option<ObjectId>>,
     /// The reports of updates that already have an event, each with that event.
     pub late: Vec<(i64, Uuid)>,
-    /// The reports that lead nowhere.
+    /// The reports that lead nowhere, or repeat another.
     pub discarded: Vec<i64>,
     /// When the first wait ends.
     pub due_at: Option<Timestamp>,
@@ -150,7 +150,8 @@ impl ReportAudit<'_> {
         let last_change_at = names.iter().filter_map(|name| self.unreported_since(name)).max();
         for name in names {
             let evidence = self.evidence.get(name).unwrap_or(&no_evidence);
-            let (late, updates) = updates::read(self, name, evidence);
+            let ClassifiedReports { copies, late, updates } = updates::read(self, name, evidence);
+            plan.discarded.extend(copies);
             plan.late.extend(late);
             let awaited = evidence.awaited.map(|awaited| self.postponed(awaited, last_change_at));
             routes.push(Route::find(self, name, updates, awaited));

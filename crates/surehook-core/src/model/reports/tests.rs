@@ -279,7 +279,7 @@ fn any_reports_leave_a_ref_at_its_fetched_value() {
 }
 
 /// Writes the script of a seeded history, and returns it with the values that the ref had.
-/// `fates` says what can happen to a report: it is `s`ent, `q`ueued in order, `d`elayed or `l`ost.
+/// `fates` says what can happen to a report: it is `s`ent, `q`ueued in order, queued `t`wice, `d`elayed or `l`ost.
 fn history(seed: u64, prefix: &str, fates: &[u8]) -> (String, String) {
     let mut state = seed;
     let mut below = |sides: usize| {
@@ -302,6 +302,7 @@ fn history(seed: u64, prefix: &str, fates: &[u8]) -> (String, String) {
         match fates[below(fates.len())] {
             b's' => words.push(report),
             b'q' => late.insert(0, report),
+            b't' => late = [vec![report; 2], late].concat(),
             b'd' => late.insert(below(late.len() + 1), report),
             _ => {}
         }
@@ -338,6 +339,18 @@ fn assert_histories(prefixes: &[&str], fates: &[u8], is_right: impl Fn(&str, &st
 #[test]
 fn reports_that_lag_behind_the_fetches_give_the_exact_history() {
     assert_histories(BOTH_REFS, b"q", |sent, values| sent == values);
+}
+
+#[test]
+fn reports_from_two_webhooks_give_the_exact_history() {
+    assert_histories(BOTH_REFS, b"t", |sent, values| sent == values);
+    let moves = "t:0b t:0b t:+b t:+b t:0c t:0c t:+c t:+c t:0d t:=d t:0d t:+d t:+d t:=d ...";
+    let cases = [
+        ("quick moves of a tag", moves, "t:ab* t:bc* t:cd*"),
+        ("a tag is named by its commit", "t:0b t:+b t:=B t:+b t:=B t:0c t:+c t:=c ...", "t:aB* t:Bc*"),
+        ("a tag loses its annotation", "t:0B t:+B t:=B t:0b t:+b t:=b", "t:aB* t:Bb*"),
+    ];
+    assert_cases(true, &cases);
 }
 
 #[test]

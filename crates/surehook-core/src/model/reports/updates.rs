@@ -31,16 +31,31 @@ pub(super) enum Novelty {
     Doubtful,
 }
 
-/// Returns the reports that belong to the ref's last event, and the updates that the others describe.
-pub(super) fn read(
-    audit: &ReportAudit<'_>,
-    name: &[u8],
-    evidence: &RefEvidence,
-) -> (Vec<(i64, Uuid)>, Vec<ReportedUpdate>) {
+/// The reports of a ref, by what they add to its events.
+pub(super) struct ClassifiedReports {
+    /// The ids of those that only repeat another, as when the forge has two webhooks for the repository.
+    pub(super) copies: Vec<i64>,
+    /// Those that belong to the ref's last event, each with that event.
+    pub(super) late: Vec<(i64, Uuid)>,
+    /// The updates that the others describe.
+    pub(super) updates: Vec<ReportedUpdate>,
+}
+
+pub(super) fn read(audit: &ReportAudit<'_>, name: &[u8], evidence: &RefEvidence) -> ClassifiedReports {
     let mut captured = evidence.captured.clone();
+    let last = captured.last_mut().filter(|last| last.after == audit.mirrored_value(name));
+    let mut originals = Vec::new();
+    let mut copies = Vec::new();
+    for report in &evidence.reports {
+        if is_copy(audit, name, report, &originals, last.as_deref()) {
+            copies.push(report.report_id);
+        } else {
+            originals.push(report);
+        }
+    }
     let mut late = Vec::new();
-    if let Some(last) = captured.last_mut().filter(|last| last.after == audit.mirrored_value(name)) {
-        for report in &evidence.reports {
+    if let Some(last) = last {
+        for report in &originals {
             if !is_missing_from(audit, report, last) {
                 break;
             }
@@ -50,7 +65,7 @@ pub(super) fn read(
     }
     let mut updates = Vec::new();
     let mut previous_after = Some(audit.mirrored_value(name));
-    for reports in pair(audit, &evidence.reports[late.len()..]) {
+    for reports in pair(audit, &originals[late.len()..]) {
         let mut update = describe(audit, name, &reports);
         let is_repeated = update.after.is_some() && update.after == previous_after;
         update.novelty = if is_repeated { Novelty::Doubtful } else { novelty(audit, &update, &reports, &captured) };
@@ -62,7 +77,34 @@ pub(super) fn read(
         resolve_tag(audit, awaited.value, updates.iter_mut().collect());
     }
     resolve_tag(audit, fetched, updates.iter_mut().rev().collect());
-    (late, updates)
+    ClassifiedReports { copies, late, updates }
+}
+
+/// Whether a report repeats an `earlier` one, or one of the `last` event, and none in between has named another value.
+fn is_copy(
+    audit: &ReportAudit<'_>,
+    name: &[u8],
+    report: &RefReport,
+    earlier: &[&RefReport],
+    last: Option<&CapturedUpdate>,
+) -> bool {
+    let Some(after) = report.after else { return false };
+    for other in earlier.iter().rev() {
+        if other.after != report.after {
+            return false;
+        }
+        if other.kind == report.kind && other.before == report.before {
+            return true;
+        }
+    }
+    let Some(last) = last else { return false };
+    let has_old_value = report.before.is_none_or(|before| {
+        audit.denotes(before, last.before) || (before.is_null() && name.starts_with(b"refs/tags/"))
+    });
+    // A report that names the commit of an annotated tag can also be that of a lightweight tag that replaces it.
+    let may_replace_tag = report.received_at > audit.listed_at || audit.listed_value(name) != last.after;
+    let has_new_value = after == last.after || (audit.denotes(after, last.after) && !may_replace_tag);
+    has_old_value && has_new_value && last.kinds.contains(&report.kind)
 }
 
 /// Whether a report fits an event that has none of its kind.
@@ -75,7 +117,7 @@ fn is_missing_from(audit: &ReportAudit<'_>, report: &RefReport, captured: &Captu
 }
 
 /// Joins each `create` or `delete` with its `push`.
-fn pair<'r>(audit: &ReportAudit<'_>, reports: &'r [RefReport]) -> Vec<Vec<&'r RefReport>> {
+fn pair<'r>(audit: &ReportAudit<'_>, reports: &[&'r RefReport]) -> Vec<Vec<&'r RefReport>> {
     let belongs_to = |other: &RefReport, push: &RefReport| {
         let Some(after) = push.after.filter(|_| push.kind == ReportKind::Push) else { return false };
         match other.kind {
@@ -88,7 +130,7 @@ fn pair<'r>(audit: &ReportAudit<'_>, reports: &'r [RefReport]) -> Vec<Vec<&'r Re
         }
     };
     let mut pairs: Vec<Vec<&RefReport>> = Vec::new();
-    for report in reports {
+    for &report in reports {
         let is_partner = |first: &RefReport| belongs_to(report, first) || belongs_to(first, report);
         match pairs.iter_mut().rfind(|pair| pair.len() == 1 && is_partner(pair[0])) {
             Some(pair) => pair.push(report),
