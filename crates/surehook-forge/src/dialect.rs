@@ -78,6 +78,11 @@ pub(crate) trait HookDialect {
         None
     }
 
+    /// Where the webhook is configured, if the forge says so and gives each webhook's copy of an event its own id.
+    fn level(&self, _headers: &HeaderMap) -> Option<&'static str> {
+        None
+    }
+
     /// Whether the webhook belongs to an app.
     fn is_from_app(&self, _headers: &HeaderMap) -> bool {
         false

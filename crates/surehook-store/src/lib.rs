@@ -134,6 +134,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0120_build_rescues",
     "m0123_owner_erasure",
     "m0130_outdated_reports",
+    "m0131_forge_bodies",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -66,6 +66,24 @@ pub async fn store_id(client: &impl Sql, connection_id: Uuid, delivery_id: &str)
     Ok(client.execute(sql, &[&connection_id, &delivery_id]).await? == 1)
 }
 
+/// Counts an event from the forge's webhook at `level`. Returns `false` for a copy: the webhook at another level has
+/// already sent it as often. An event that really recurs, or that somebody replays, is therefore no copy.
+pub async fn store_arrival(
+    client: &impl Sql,
+    connection_id: Uuid,
+    event_hash: &str,
+    level: &str,
+) -> Result<bool, DatabaseError> {
+    let sql = "
+        INSERT INTO forge_hooks AS h (connection_id, delivery_id, state, arrivals)
+        VALUES ($1, 'event ' || $2::text, 'stored', jsonb_build_object($3::text, 1))
+            ON CONFLICT (connection_id, delivery_id) DO UPDATE
+           SET arrivals = h.arrivals || jsonb_build_object($3::text, coalesce((h.arrivals -> $3)::integer, 0) + 1),
+               changed_at = now()
+        RETURNING NOT EXISTS (SELECT FROM jsonb_each(h.arrivals - $3) AS other WHERE other.value >= h.arrivals -> $3)";
+    Ok(client.query_one(sql, &[&connection_id, &event_hash, &level]).await?.try_get(0)?)
+}
+
 /// Marks a stored id whose event was not kept, so that a redelivery is judged again.
 pub async fn mark_dropped(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
     let sql = "UPDATE forge_hooks SET is_dropped = true WHERE connection_id = $1 AND delivery_id = $2";

@@ -222,7 +222,12 @@ async fn store(
     let id = forge.connection_id;
     let delivery_id = delivery_id(request, body);
     let relayed = Relayed::new(forge.settings.kind, &request.name, request.subtype);
-    let outcome = match (relay::store_id(transaction, id, &delivery_id).await?, relayed, target) {
+    let mut is_new = relay::store_id(transaction, id, &delivery_id).await?;
+    if is_new && let Some(level) = request.level {
+        let event_hash = hash(request, request.subtype, body);
+        is_new = relay::store_arrival(transaction, id, &event_hash, level).await?;
+    }
+    let outcome = match (is_new, relayed, target) {
         (false, ..) => HookOutcome::Duplicate,
         (true, Some(relayed), Some(target)) => {
             let event = RelayedEvent { name: &delivery_id, relayed, body, outline: &request.outline };
@@ -377,9 +382,12 @@ fn read<'a>(
 fn delivery_id(request: &ReceivedHook<'_>, body: &[u8]) -> String {
     match request.delivery_id {
         Some(id) if (1..=ID_BYTES_MAX).contains(&id.len()) => id.to_owned(),
-        id => {
-            let head = format!("{}\n{}\n", request.name, id.or(request.event_id).unwrap_or_default());
-            hex::encode(Sha256::new().chain_update(head).chain_update(body).finalize())
-        }
+        id => hash(request, id.or(request.event_id), body),
     }
+}
+
+/// The hash of an event's name, a header that separates equal bodies, and the body.
+fn hash(request: &ReceivedHook<'_>, header: Option<&str>, body: &[u8]) -> String {
+    let head = format!("{}\n{}\n", request.name, header.unwrap_or_default());
+    hex::encode(Sha256::new().chain_update(head).chain_update(body).finalize())
 }

@@ -1,5 +1,6 @@
 //! The webhooks of Gitea and Forgejo.
 
+use http::HeaderMap;
 use serde_json::Value;
 use surehook_core::model::comparison::PullAction;
 
@@ -44,6 +45,11 @@ impl HookDialect for Gitea {
     fn pusher<'a>(&self, body: &'a Value) -> PusherFields<'a> {
         let account = github::hooks::account(body);
         PusherFields { login: &account["login"], id: &account["id"], email: &account["email"] }
+    }
+
+    fn level(&self, headers: &HeaderMap) -> Option<&'static str> {
+        let level = headers.get("x-gitea-hook-installation-target-type")?;
+        ["repository", "organization", "user", "system"].into_iter().find(|known| level == *known)
     }
 
     fn pull_subtype(&self, action: PullAction) -> Option<&'static str> {

@@ -45,6 +45,8 @@ pub struct ReceivedHook<'a> {
     pub event_id: Option<&'a str>,
     /// Whether the webhook is configured for the whole organization. `None` if the forge does not say.
     pub is_from_organization: Option<bool>,
+    /// Where the webhook is configured, if one at another level can send the same event under another id.
+    pub level: Option<&'static str>,
     /// Whether the webhook belongs to an app.
     pub is_from_app: bool,
     /// `None` if this webhook does not show whether the forge has any.
@@ -98,6 +100,7 @@ impl<'a> ReceivedHook<'a> {
             delivery_id: first_header(headers, profile.delivery_id_headers),
             event_id: first_header(headers, profile.event_id_headers),
             is_from_organization: dialect.is_from_organization(headers),
+            level: dialect.level(headers),
             is_from_app: dialect.is_from_app(headers),
             site_headers: subject.as_ref().and_then(|subject| dialect.site_headers(headers, subject)),
             can_change_listing: profile.listing_events.contains(&name.as_str()),

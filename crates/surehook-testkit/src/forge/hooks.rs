@@ -54,7 +54,9 @@ pub(super) async fn send(
             state.lock().hook_source
         ),
         Dialect::Gitea => format!(
-            "{github}\r\nX-Gitea-Event: {event}\r\nX-Gitea-Event-Type: {event}\r\nX-Gitea-Delivery: {guid}\r\nX-Gitea-Signature: {signature}"
+            "{github}\r\nX-Gitea-Event: {event}\r\nX-Gitea-Event-Type: {event}\r\nX-Gitea-Delivery: {guid}\r\nX-Gitea-Signature: {signature}\r\n\
+             X-Gitea-Hook-Installation-Target-Type: {}",
+            state.lock().hook_source
         ),
         Dialect::Gitlab => format!(
             "X-Gitlab-Event: {event}\r\nIdempotency-Key: {guid}\r\nX-Gitlab-Event-UUID: {guid}\r\nX-Gitlab-Token: {secret}"

@@ -322,7 +322,7 @@ impl MockForge {
         self.state.lock().hook = Some((url.into(), secret.into()));
     }
 
-    /// Sets what GitHub says the hook belongs to: `organization`, `repository` or `integration`.
+    /// Sets what GitHub or Gitea says the hook belongs to: `organization`, `repository` or `integration`.
     pub fn set_hook_source(&self, source: &'static str) {
         self.state.lock().hook_source = source;
     }

@@ -150,6 +150,23 @@ async fn a_webhook_that_precedes_its_ref_is_sent_when_the_ref_appears() {
 }
 
 #[tokio::test]
+async fn two_webhooks_send_each_event_as_often_as_it_happened() {
+    let reports = ReportSite::new(json!({}), &["v1"]).await;
+    let [first, second] = ["first", "second"].map(|message| reports.commit("main", message));
+    let moves = [&first, &second, &first].map(|commit| reports.update(TAG, commit)).concat();
+    let mut hooks = [moves, reports.release()].concat();
+    for level in ["repository", "organization"] {
+        reports.site.mock.set_hook_source(level);
+        reports.send(&hooks).await;
+        reports.site.test.run_triggered_polls().await;
+    }
+    // Somebody replays the release at the second webhook.
+    reports.send(&reports.release()).await;
+    hooks.extend(reports.release());
+    reports.assert_received_exactly(&hooks).await;
+}
+
+#[tokio::test]
 async fn reported_creations_and_deletions_are_not_held() {
     let tags = Vec::from_iter((0..20).map(|number| format!("t{number}")));
     let reports = ReportSite::new(json!({}), &Vec::from_iter(tags.iter().map(String::as_str))).await;
