@@ -14,7 +14,7 @@ import pytest
 from harness import actions, gitea, lossy, watch
 from harness.actions import Project
 from harness.history import ZERO
-from harness.processes import wait_for
+from harness.processes import free_port, wait_for
 from harness.team import Account
 from harness.web import Request, recorder
 
@@ -23,6 +23,8 @@ ACTIONS = int(os.environ.get("DRILL_ACTIONS", "200"))
 ACTIONS_PER_KILL = 25
 REF_EVENTS = ["push", "create", "delete"]
 EVENTS = [*REF_EVENTS, "release", "pull_request"]
+# The default from Gitea 1.26 on.
+URL_DETECTION = "[server]\nPUBLIC_URL_DETECTION = auto\n"
 
 
 @dataclass
@@ -76,9 +78,9 @@ def by_ref(requests: list[Request], project: Project) -> dict[str, list[Webhook]
     return webhooks
 
 
-def add_hook(forge: gitea.Gitea, url: str, secret: str, events: list[str]) -> None:
+def add_hook(forge: gitea.Gitea, url: str, secret: str, events: list[str], owner: str = "orgs/acme") -> None:
     config = {"url": url, "content_type": "json", "secret": secret}
-    forge.post("orgs/acme/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
+    forge.post(f"{owner}/hooks", {"type": "gitea", "active": True, "events": events, "config": config})
 
 
 @dataclass
@@ -92,7 +94,7 @@ class Site:
     requests: dict[str, list[Request]]
     endpoint_url: str
 
-    def connect(self, hook_port: int, *options: str) -> None:
+    def connect(self, hook_port: int, *options: str, with_repository_hooks: bool = False) -> None:
         self.wait_for_main("direct")
         self.requests["direct"].clear()
         token = self.directory / "token"
@@ -103,6 +105,9 @@ class Site:
         self.follower.surehook("endpoint", "add", "ci", *target, *(f"--event-type={event}" for event in EVENTS))
         hook_url = f"http://127.0.0.1:{hook_port}{urlsplit(added['hook_url']).path}"
         add_hook(self.forge, hook_url, added["hook_secret"], [*EVENTS, "repository"])
+        if with_repository_hooks:
+            for project in self.projects:
+                add_hook(self.forge, hook_url, added["hook_secret"], EVENTS, f"repos/{project.name}")
 
     def perform(self, action: actions.Action) -> None:
         project = self.rng.choice(self.projects)
@@ -157,9 +162,11 @@ class Site:
 
 
 @contextmanager
-def start(directory: Path, repositories: list[str]) -> Iterator[Site]:
+def start(directory: Path, repositories: list[str], public_host: str = "127.0.0.1") -> Iterator[Site]:
+    """surehook and the developers always reach Gitea at 127.0.0.1."""
+    port = free_port()
     with (
-        gitea.start(directory / "gitea.log") as forge,
+        gitea.start(directory / "gitea.log", port, f"http://{public_host}:{port}", URL_DETECTION) as forge,
         watch.start(directory / "surehook.log") as follower,
         recorder() as (direct_url, direct),
         recorder() as (endpoint_url, ours),
@@ -215,8 +222,8 @@ def no_repeats_and_the_right_end(project: Project, ref: str, direct: list[Webhoo
     return None
 
 
-def compare(site: Site, plan: list[actions.Action]) -> None:
-    site.connect(site.follower.surehook.port)
+def compare(site: Site, plan: list[actions.Action], with_repository_hooks: bool = False) -> None:
+    site.connect(site.follower.surehook.port, with_repository_hooks=with_repository_hooks)
     # Until a first webhook arrives, surehook waits for none.
     site.forge.post("orgs/acme/repos", {"name": "empty"})
     wait_for("a webhook", lambda: site.follower.surehook("forge", "show", "acme")["last_hook_at"])
@@ -232,6 +239,13 @@ def test_a_few_actions_send_giteas_own_webhooks(tmp_path: Path) -> None:
     plan = [actions.push_stack, actions.repeat_tag, actions.publish_release, actions.use_temporary_branch]
     with start(tmp_path, ["public"]) as site:
         compare(site, [*plan, actions.push_many_commits])
+
+
+@pytest.mark.differential
+def test_an_internal_address_and_a_second_hook_change_nothing(tmp_path: Path) -> None:
+    plan = [actions.move_tag_with_main] * 4 + [actions.publish_release, actions.merge_pull_request]
+    with start(tmp_path, ["public"], public_host="localhost") as site:
+        compare(site, plan, with_repository_hooks=True)
 
 
 @pytest.mark.differential_long

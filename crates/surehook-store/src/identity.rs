@@ -65,13 +65,14 @@ impl RepositoryIdentity {
     }
 
     /// The values that a forge's body must have to be passed on.
-    pub(crate) fn addresses(&self) -> RepositoryAddresses<'_> {
+    pub(crate) fn addresses<'a>(&'a self, fetch_url: Option<&'a str>) -> RepositoryAddresses<'a> {
         RepositoryAddresses {
             forge_id: self.forge_id,
             full_name: self.full_name(),
             web_url: &self.web_url,
             clone_url: &self.clone_url,
             ssh_url: self.ssh_url.as_deref(),
+            fetch_url,
         }
     }
 

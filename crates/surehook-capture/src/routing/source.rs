@@ -45,6 +45,7 @@ impl<'a> Source<'a> {
     ) -> Result<Self, DatabaseError> {
         let has_format = |kind| subscriptions.iter().any(|to| Format::parse(&to.format) == Some(Format::Forge(kind)));
         let mut origin = None;
+        let mut reported = Vec::new();
         let push = match (event.event_type == EVENT_TYPE).then(|| serde_json::from_slice::<PushEvent>(event.payload)) {
             None => Err(format!("an event of type {} is not a push", event.event_type)),
             Some(Err(error)) => Err(format!("the payload is not a valid push: {error}")),
@@ -58,18 +59,15 @@ impl<'a> Source<'a> {
                 match identities[&id].clone() {
                     Some((repository, source)) => {
                         origin = source.as_ref().map(|source| source.kind);
+                        if let Some(source) = source.as_ref().filter(|source| has_format(source.kind)) {
+                            reported = bodies::of_event(client, push.event_id, &repository, source).await?;
+                        }
                         let facts = source.map(|source| source.facts).unwrap_or_default();
                         Ok(Push { event: push, repository, facts, recorded_at: event.created_at })
                     }
                     None => Err(format!("repository {id} is unknown")),
                 }
             }
-        };
-        let reported = match &push {
-            Ok(push) if origin.is_some_and(has_format) => {
-                bodies::of_event(client, push.event.event_id, &push.repository).await?
-            }
-            _ => Vec::new(),
         };
         Ok(Self {
             event,

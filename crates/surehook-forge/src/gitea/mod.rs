@@ -60,6 +60,8 @@ impl Dialect for Gitea {
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
+        let mut fields = fields.clone();
+        use_public_urls(&mut fields);
         let is_migration = text(&fields["original_url"]).is_some();
         Some(ForgeRepository {
             is_copy: fields["fork"] == true || fields["mirror"] == true || is_migration,
@@ -69,7 +71,7 @@ impl Dialect for Gitea {
             is_private: fields["private"] != false
                 || matches!(fields["owner"]["visibility"].as_str(), Some("limited" | "private")),
             has_code: fields["has_code"] != false,
-            ..super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?
+            ..super::repository(url, &fields, ["full_name", "clone_url", "html_url", "ssh_url"])?
         })
     }
 
@@ -89,5 +91,42 @@ impl Dialect for Gitea {
             reported_at: time(&fields["created_at"])?,
             origin: StatusOrigin { is_skipped: fields["status"] == "skipped", ..StatusOrigin::default() },
         })
+    }
+}
+
+/// Gives a repository from the API the addresses that it has in the webhook of a push.
+///
+/// With `PUBLIC_URL_DETECTION = auto`, the API repeats the caller's host, and only `url` has the forge's `ROOT_URL`.
+fn use_public_urls(repository: &mut Value) {
+    let Some(name) = repository["full_name"].as_str() else { return };
+    let route = format!("/api/v1/repos/{name}");
+    let Some(root_url) = repository["url"].as_str().and_then(|url| url.strip_suffix(&route)) else { return };
+    let web_url = format!("{root_url}/{name}");
+    repository["clone_url"] = format!("{web_url}.git").into();
+    repository["html_url"] = web_url.into();
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_repository_is_fetched_at_the_internal_address_and_named_by_the_public_one() {
+        let url = ForgeUrl::parse("http://gitea:3000").unwrap();
+        for (api_url, web_url) in [
+            ("https://example.com/git/api/v1/repos/acme/app", "https://example.com/git/acme/app"),
+            ("", "http://gitea:3000/acme/app"),
+        ] {
+            let fields = json!({
+                "id": 7, "full_name": "acme/app", "url": api_url,
+                "html_url": "http://gitea:3000/acme/app", "clone_url": "http://gitea:3000/acme/app.git",
+            });
+            let repository = Gitea.repository(&url, &fields).unwrap();
+            assert_eq!(repository.clone_url.as_str(), "http://gitea:3000/acme/app.git");
+            assert_eq!(repository.web_url, web_url);
+            assert_eq!(repository.public_clone_url, Some(format!("{web_url}.git")));
+        }
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use surehook_core::model::build::pull_request::PullRequestEvent;
 use surehook_core::model::comparison::PullAction;
 
-use super::Gitea;
+use super::{Gitea, use_public_urls};
 use crate::Client;
 use crate::dialect::{EventFuture, PullDialect};
 use crate::github::pull_requests as github;
@@ -65,6 +65,11 @@ impl PullDialect for Gitea {
 
 fn missed_event(change: MissedChange<'_>) -> Result<Value, &'static str> {
     let mut body = github::event_body(change)?;
+    for pointer in ["/repository", "/pull_request/base/repo", "/pull_request/head/repo"] {
+        if let Some(repository) = body.pointer_mut(pointer) {
+            use_public_urls(repository);
+        }
+    }
     body["requested_reviewer"] = Value::Null;
     body["commit_id"] = "".into();
     body["review"] = Value::Null;

@@ -54,6 +54,8 @@ pub struct RepositoryAddresses<'a> {
     pub clone_url: &'a str,
     /// For Git over SSH.
     pub ssh_url: Option<&'a str>,
+    /// Where surehook fetches it. Gitea's webhook has this address if the change was requested there.
+    pub fetch_url: Option<&'a str>,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -130,8 +132,10 @@ impl RepositoryAddresses<'_> {
     fn has(self, kind: AddressKind, address: &str) -> bool {
         match kind {
             AddressKind::Name => address.eq_ignore_ascii_case(self.full_name),
-            AddressKind::Web => address == self.web_url,
-            AddressKind::Clone => address == self.clone_url,
+            AddressKind::Web => {
+                address == self.web_url || Some(address) == self.fetch_url.and_then(|url| url.strip_suffix(".git"))
+            }
+            AddressKind::Clone => address == self.clone_url || Some(address) == self.fetch_url,
             AddressKind::Ssh => address == self.ssh_url.unwrap_or_default(),
             AddressKind::Other => {
                 [self.web_url, self.clone_url, self.ssh_url.unwrap_or_default(), ""].contains(&address)
@@ -196,6 +200,7 @@ mod tests {
         web_url: "https://example.com/acme/app",
         clone_url: "https://example.com/acme/app.git",
         ssh_url: Some("git@example.com:acme/app.git"),
+        fetch_url: Some("http://gitea:3000/acme/app.git"),
     };
 
     #[test]
@@ -205,6 +210,8 @@ mod tests {
             (r#""url":"https://example.com/api/v1/repos/acme/app""#, true),
             (r#""url":"https://api.example.com/repos/acme/app","git_url":"git://example.com/acme/app.git""#, true),
             (r#""url":"git@example.com:acme/app.git","homepage":"https://example.org""#, true),
+            (r#""html_url":"http://gitea:3000/acme/app","clone_url":"http://gitea:3000/acme/app.git""#, true),
+            (r#""clone_url":"http://gitea:3000/fork/app.git""#, false),
             (r#""id":8"#, false),
             (r#""full_name":"acme/other""#, false),
             (r#""clone_url":"https://example.com/fork/app.git""#, false),

@@ -232,6 +232,17 @@ async fn a_body_with_another_address_or_commit_is_rendered_instead() {
 }
 
 #[tokio::test]
+async fn an_overridden_clone_url_replaces_the_one_that_surehook_fetches() {
+    let reports = ReportSite::new(json!({}), &[]).await;
+    let test = &reports.site.test;
+    let url = "https://cache.example.com/app.git";
+    repositories::update(&test.app, APP, request(json!({ "clone_url": url }))).await.unwrap();
+    reports.send(&reports.push("overridden")).await;
+    test.run_triggered_polls().await;
+    assert_eq!(body(&reports.received().await[0])["repository"]["clone_url"], url);
+}
+
+#[tokio::test]
 async fn the_retained_setting_keeps_rendered_bodies_and_names_each_pusher() {
     let reports = ReportSite::new(json!({ "push_body_from": "mirror" }), &[]).await;
     for hooks in [reports.push("one"), reports.push("two")] {

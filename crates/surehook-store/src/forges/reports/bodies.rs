@@ -1,7 +1,7 @@
 //! The forge's own bodies of an event, for the endpoints in its format.
 //!
-//! A body is passed on only if it has the id, name and URLs that a rendered one would have. That excludes a forged
-//! address, and respects a repository's overrides.
+//! A body is passed on only if it has the id, name and URLs that a rendered one would have, or the URL from which
+//! surehook fetches. That excludes a forged address, and respects a repository's overrides.
 
 use std::collections::HashMap;
 
@@ -18,6 +18,8 @@ use crate::identity::{self, RepositoryIdentity};
 pub struct BodySource {
     pub kind: ForgeKind,
     pub facts: RepositoryFacts,
+    /// `None` if the repository overrides its URLs.
+    fetch_url: Option<String>,
 }
 
 /// A webhook that the forge sent for an event.
@@ -29,14 +31,17 @@ pub struct ReportedWebhook {
 
 pub async fn source(client: &impl Sql, repository_id: Uuid) -> Result<Option<BodySource>, DatabaseError> {
     let sql = "
-        SELECT f.kind, coalesce(i.facts, '{}')::text AS facts
+        SELECT f.kind, coalesce(i.facts, '{}')::text AS facts,
+               CASE WHEN r.web_url IS NULL AND r.clone_url IS NULL THEN m.url END AS fetch_url
           FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
           JOIN forges AS f USING (connection_id)
           LEFT JOIN forge_identities AS i USING (repository_id)
          WHERE m.repository_id = $1 AND f.push_body_from = 'forge'";
     let Some(row) = client.query_opt(sql, &[&repository_id]).await? else { return Ok(None) };
     let facts = serde_json::from_str(row.try_get("facts")?).unwrap_or_default();
-    Ok(row.try_get::<_, &str>("kind")?.parse().ok().map(|kind| BodySource { kind, facts }))
+    let fetch_url = row.try_get("fetch_url")?;
+    Ok(row.try_get::<_, &str>("kind")?.parse().ok().map(|kind| BodySource { kind, facts, fetch_url }))
 }
 
 /// The verified reports of an event in the order of their arrival, at most one of each kind.
@@ -44,16 +49,18 @@ pub async fn of_event(
     client: &impl Sql,
     event_id: Uuid,
     repository: &RepositoryIdentity,
+    source: &BodySource,
 ) -> Result<Vec<ReportedWebhook>, DatabaseError> {
     let sql = "
         SELECT kind, body, claims::text AS claims FROM forge_reports
          WHERE report_id = ANY (ARRAY(
                SELECT min(report_id) FROM forge_reports WHERE event_id = $1 AND is_verified GROUP BY kind))
          ORDER BY report_id";
+    let addresses = repository.addresses(source.fetch_url.as_deref());
     let mut webhooks = Vec::new();
     for row in client.query(sql, &[&event_id]).await? {
         let claims = row.try_get::<_, Option<&str>>("claims")?.map(parse_claims).transpose()?;
-        let is_passed_on = claims.is_some_and(|claims| claims.describes(repository.addresses()));
+        let is_passed_on = claims.is_some_and(|claims| claims.describes(addresses));
         let body = if is_passed_on { row.try_get("body")? } else { None };
         webhooks.push(ReportedWebhook { kind: parse_kind(row.try_get("kind")?)?, body });
     }
@@ -67,7 +74,7 @@ pub(crate) async fn listed_commits(
     event_ids: &[Uuid],
 ) -> Result<HashMap<(Uuid, Uuid), Vec<String>>, DatabaseError> {
     let mut listed = HashMap::new();
-    let Some(BodySource { kind, .. }) = source(client, repository_id).await? else { return Ok(listed) };
+    let Some(BodySource { kind, fetch_url, .. }) = source(client, repository_id).await? else { return Ok(listed) };
     let Some(repository) = identity::resolve(client, repository_id).await? else { return Ok(listed) };
     let sql = "
         SELECT event_id, claims::text AS claims,
@@ -77,9 +84,10 @@ pub(crate) async fn listed_commits(
                       WHERE s.format = $4) AS endpoint_ids
           FROM forge_reports
          WHERE event_id = ANY ($1) AND kind = 'push' AND is_verified AND claims IS NOT NULL";
+    let addresses = repository.addresses(fetch_url.as_deref());
     for row in client.query(sql, &[&event_ids, &repository_id, &repository.name, &kind.as_str()]).await? {
         let claims = parse_claims(row.try_get("claims")?)?;
-        let Some(commits) = claims.listed_commits.as_ref().filter(|_| claims.describes(repository.addresses())) else {
+        let Some(commits) = claims.listed_commits.as_ref().filter(|_| claims.describes(addresses)) else {
             continue;
         };
         for endpoint_id in row.try_get::<_, Vec<Uuid>>("endpoint_ids")? {
