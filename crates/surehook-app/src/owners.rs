@@ -32,6 +32,13 @@ pub async fn erase(app: &App, owner: &str) -> Result<ErasedOwner, AppError> {
     app.audited("owner.erase", owner, json!({}), start_erasure(app, owner)).await
 }
 
+/// The endpoints that an owner token cannot read although they have its owner's name, because that name was erased.
+/// Empty for any other caller.
+pub(crate) async fn hidden_endpoint_ids(app: &App) -> Result<Vec<Uuid>, AppError> {
+    let Some(owner) = &app.actor().owner else { return Ok(Vec::new()) };
+    Ok(purges::erased_endpoint_ids(&app.database, owner).await?)
+}
+
 async fn start_erasure(app: &App, owner: &str) -> Result<ErasedOwner, AppError> {
     let database = &app.database;
     let tokens = tokens::erase_of_owner(database, owner).await?;

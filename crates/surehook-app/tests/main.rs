@@ -18,5 +18,6 @@ mod redeliveries;
 mod repository_ids;
 mod routing;
 mod sending;
+mod stored_routing;
 mod upgrades;
 mod wording;

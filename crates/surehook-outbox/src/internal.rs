@@ -16,6 +16,7 @@ pub use crate::store::batch::RoutedBatch;
 pub use crate::store::catch_up::{CaughtUp, catch_up};
 pub use crate::store::contention::LONG_LOCKED_LANES;
 pub use crate::store::encryption::rekey::finish_encryption;
+pub use crate::store::history::deliveries::deliveries_except;
 pub use crate::store::history::feed::feed_cursor_at;
 pub use crate::store::jobs::problems::job_problems;
 pub use crate::store::macros::{migrations, read_row};
@@ -164,7 +165,9 @@ pub mod endpoints {
 
 /// Jobs that erase the history of a removed endpoint or of an owner.
 pub mod purges {
-    pub use crate::store::purges::{Purge, PurgeStep, cancel, find, list, resume, start, start_for_owner, step};
+    pub use crate::store::purges::{
+        Purge, PurgeStep, cancel, erased_endpoint_ids, find, list, resume, start, start_for_owner, step,
+    };
 }
 
 /// Whether the role of any process can maintain partitions.

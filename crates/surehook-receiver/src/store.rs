@@ -61,10 +61,20 @@ pub enum Recorded {
     },
 }
 
+/// Builds run in the order of their ids, and logical replication leaves the sequence behind. If concurrent calls make it
+/// repeat an id, the primary key rejects that delivery, and its sender retries.
+const ADVANCE_LAGGING_SEQUENCE: &str = "
+    SELECT setval(name, highest)
+      FROM pg_get_serial_sequence('inbox_builds', 'build_id') AS name,
+           (SELECT max(build_id) AS highest FROM inbox_builds) AS builds
+     WHERE CASE WHEN has_sequence_privilege(name, 'UPDATE') AND has_sequence_privilege(name, 'USAGE')
+                THEN highest > coalesce(pg_sequence_last_value(name), 0) END";
+
 /// Records a delivery and queues its build atomically. Exactly one of any concurrent calls with the same id returns
 /// `New`. After an error the row may have been committed; the call is safe to repeat.
 pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorded, DatabaseError> {
     let session = database.session().await?;
+    session.execute(ADVANCE_LAGGING_SEQUENCE, &[]).await?;
     loop {
         // NOT EXISTS keeps duplicates from consuming build numbers. ON CONFLICT decides races.
         let inserted = session
@@ -366,6 +376,31 @@ async fn change_running(database: &Database, sql: &str, params: Params<'_>) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn build_ids_keep_rising_after_their_sequence_is_reset() {
+        let test_database = surehook_testkit::postgres::empty_database().await;
+        let database = Database::connect(test_database.url(), "test", 1).unwrap();
+        surehook_outbox::store::migrate::migrate(&database, "inbox", INBOX).await.unwrap();
+        let commit = "a".repeat(40);
+        for build_id in 1..=3 {
+            let build = NewBuild {
+                webhook_id: &format!("webhook-{build_id}"),
+                body_hash: &[0; 32],
+                payload: b"{}",
+                event_id: None,
+                repository_key: "app",
+                repository: None,
+                ref_name: "refs/heads/main",
+                before: &commit,
+                after: &commit,
+                commit: None,
+            };
+            assert_eq!(record(&database, &build).await.unwrap(), Recorded::New { build_id });
+            let reset = "SELECT setval(oid, 1, false) FROM pg_class WHERE relkind = 'S'";
+            database.session().await.unwrap().batch_execute(reset).await.unwrap();
+        }
+    }
 
     /// With a long history and a long queue of one repository, the claim reads neither.
     #[tokio::test]

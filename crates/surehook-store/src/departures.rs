@@ -86,7 +86,8 @@ pub async fn with_missed_pushes(client: &impl Sql) -> Result<Vec<Departure>, Dat
          WHERE r.state IN ('active', 'unavailable', 'held') AND r.last_pushed_at > d.renamed_at AND NOT EXISTS (
                    SELECT FROM outbox_scoped_endpoints(r.repository_id::text, r.name) AS s
                     WHERE s.endpoint_id = d.endpoint_id
-                       OR (s.endpoint_id <> ALL (d.former_endpoint_ids) AND coalesce(s.event_types && $1::text[], true)))
+                       OR (s.endpoint_id <> ALL (d.former_endpoint_ids) AND coalesce(s.event_types && $1::text[], true)
+                           AND NOT outbox_scope_omits_pushes(s.endpoint_id)))
          ORDER BY d.endpoint_id, d.renamed_at";
     let rows = client.query(sql, &[&PUSH_EVENT_TYPES.as_slice()]).await?;
     rows.iter()

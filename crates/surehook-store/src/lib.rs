@@ -26,6 +26,7 @@ pub mod clock;
 pub mod conditions;
 pub mod cursors;
 pub mod departures;
+pub mod duplicate_ids;
 pub mod evidence;
 pub mod expected_builds;
 pub mod forge_statuses;
@@ -144,6 +145,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "20261230_forge_encryption",
     "20261231_forge_name_case",
     "20270103_event_type_index",
+    "m0126_unique_numbers",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

@@ -1,7 +1,9 @@
 //! Two customers lead random lives, and one is erased. `pg_dump` decides what is left.
+//! A Git organization has the erased customer's name, and a new customer takes it.
 
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use surehook_app::endpoints::probe::{self, TestSubject};
 use surehook_app::jobs::{self, JobState};
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -73,7 +75,7 @@ impl Shop {
             json!({ "ordered": false }),
             json!({ "on_dead": "block" }),
             json!({ "body_template": r#"{"text": "{{ text }}"}"#, "event_types": ["order.paid", "user.seen"] }),
-            json!({ "repository": "customer-4*" }),
+            json!({ "repository": "customer-4*", "event_types": ["order.*", "user.*"] }),
         ]);
         settings["owner"] = owner.into();
         settings["max_attempts"] = 1.into();
@@ -136,6 +138,60 @@ impl Shop {
         self.test.until(is_idle).await;
     }
 
+    async fn push_to_organization(&self, repository: &str) {
+        let name = format!("{ERASED}/{repository}");
+        self.test.create_repository(&name).await;
+        let work = self.test.checkout(&name).await;
+        work.commit("file", "text").await;
+        self.test.push(&work, "HEAD:refs/heads/main").await;
+    }
+
+    /// Leaves the team a dead letter of the erased customer, for which the purge must wait.
+    async fn publish_dead_letter(&mut self) {
+        let payload = json!({ "text": format!("reject {}", self.mark(ERASED, "payload")) });
+        let event = json!({ "event_type": "order.paid", "aggregate_id": format!("{ERASED}/4"), "payload": payload });
+        self.call("POST", "events", Some(event)).await;
+        self.settle().await;
+    }
+
+    /// Registers a new customer with the erased name, as the guide does. Returns its token.
+    async fn reuse_name(&self) -> String {
+        let url = self.receiver.url("/namesake");
+        self.test.add_endpoint("namesake", &url, json!({ "owner": ERASED })).await;
+        let notices =
+            json!({ "owner": ERASED, "event_types": ["surehook.endpoint.disabled"], "backfill_since": 3_600_000 });
+        self.test.add_endpoint("namesake-notices", &url, notices).await;
+        self.push_to_organization("later").await;
+        probe::send(&self.test.app, "namesake", TestSubject::Latest).await.unwrap_err();
+
+        let event = json!({ "event_type": "user.seen", "aggregate_id": format!("{ERASED}/1"), "payload": "own" });
+        self.call("POST", "events", Some(event)).await;
+        self.settle().await;
+        let late = json!({ "owner": ERASED, "backfill_since": 3_600_000 });
+        self.test.add_endpoint("namesake-late", &url, late).await;
+        self.settle().await;
+        self.test.token(json!({ "owner": ERASED })).await
+    }
+
+    async fn assert_namesake_has_only_its_own(&self, token: &str, old_delivery: &Value) {
+        let seed = self.seed;
+        let old_id = |field: &str| old_delivery[field].as_str().unwrap();
+        let old_event = TestSubject::Event(old_id("event_id").parse().unwrap());
+        probe::send(&self.test.app, "namesake", old_event).await.unwrap_err();
+        let requests = self.receiver.requests().into_iter().filter(|request| request.path == "/namesake");
+        assert_eq!(Vec::from_iter(requests.map(|request| request.text().to_owned())), [r#""own""#; 2], "seed {seed}");
+
+        let get = async |route: &str| self.test.call(token, "GET", &format!("/api/v1/{route}"), None).await;
+        for (route, own) in [("deliveries", 2), ("endpoints?removed=true", 3)] {
+            assert_eq!(get(route).await.json()["items"].as_array().unwrap().len(), own, "seed {seed}: {route}");
+        }
+        for (kind, field) in [("deliveries", "delivery_id"), ("endpoints", "endpoint_id")] {
+            let route = format!("{kind}/{}", old_id(field));
+            assert_eq!(get(&route).await.status, 404, "seed {seed}: {route}");
+            self.call("GET", &route, None).await;
+        }
+    }
+
     /// The marked texts of an owner that a dump contains, as text or as bytes.
     fn marks_in(&self, dump: &str, owner: &str) -> Vec<&str> {
         let own = self.marks.iter().filter(|(of, _)| *of == owner).map(|(_, text)| text.as_str());
@@ -154,9 +210,12 @@ async fn erase_one_of_two(seed: u64) {
         shop.add_endpoint(owner).await;
         shop.add_token(owner).await;
     }
+    shop.push_to_organization("earlier").await;
     for _ in 0..STEPS {
         shop.take_step().await;
     }
+    shop.publish_dead_letter().await;
+    let old_delivery = shop.call("GET", &format!("deliveries?owner={ERASED}"), None).await["items"][0].take();
     shop.test.check_health().await;
     shop.test.send_alerts().await;
     let before = shop.dump();
@@ -164,6 +223,9 @@ async fn erase_one_of_two(seed: u64) {
 
     let erased = shop.call("DELETE", &format!("owners/{ERASED}"), None).await;
     shop.settle().await;
+    let namesake = shop.reuse_name().await;
+    shop.assert_namesake_has_only_its_own(&namesake, &old_delivery).await;
+    assert_eq!(shop.test.count("SELECT count(*) FROM outbox_purges WHERE state = 'running'").await, 1, "seed {seed}");
     // The remaining endpoints now get the events that they await.
     shop.receiver.respond_to_all(MockResponse::status(200));
     shop.catch_up("team").await;
@@ -179,6 +241,10 @@ async fn erase_one_of_two(seed: u64) {
     })
     .await;
     worker.stop().await;
+    shop.assert_namesake_has_only_its_own(&namesake, &old_delivery).await;
+    let untouched_pushes = "SELECT count(*) FROM outbox_events WHERE event_type = 'RepositoryPushed' AND NOT is_erased
+                               AND event_id NOT IN (SELECT event_id FROM outbox_deliveries)";
+    assert_eq!(shop.test.count(untouched_pushes).await, 2, "seed {seed}");
 
     let after = shop.dump();
     assert_eq!(shop.marks_in(&after, ERASED), [""; 0], "seed {seed}");

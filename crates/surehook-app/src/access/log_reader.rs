@@ -12,7 +12,7 @@ use super::{Actor, Caller, owner_views};
 use crate::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
 use crate::endpoints::probe::TestRequest;
 use crate::endpoints::{self, EndpointDetail, EndpointQuery, EndpointView};
-use crate::{App, AppError, Page, PageRequest, filters, time};
+use crate::{App, AppError, Page, PageRequest, filters, owners, time};
 
 /// A client of the routes that also accept owner tokens.
 pub enum LogReader {
@@ -103,7 +103,7 @@ impl OwnerCaller {
 
     async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {
         let endpoint = endpoints::find(&self.app, name).await?;
-        if !self.owns(&endpoint) {
+        if !self.owns(&endpoint).await? {
             return Err(EndpointError::NotFound(name.to_owned()).into());
         }
         Ok(owner_views::endpoint_detail(endpoints::detail(&self.app, endpoint).await?))
@@ -135,14 +135,15 @@ impl OwnerCaller {
     async fn find_delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
         let detail = deliveries::show(&self.app, id).await?;
         let endpoint = find_by_id(&self.app.database.session().await?, detail.delivery.endpoint_id).await?;
-        if !self.owns(&endpoint) {
+        if !self.owns(&endpoint).await? {
             return Err(deliveries::not_found(id));
         }
         Ok(detail)
     }
 
-    fn owns(&self, endpoint: &StoredEndpoint) -> bool {
-        endpoint.settings.owner.as_ref() == Some(&self.owner)
+    async fn owns(&self, endpoint: &StoredEndpoint) -> Result<bool, AppError> {
+        let hidden = owners::hidden_endpoint_ids(&self.app).await?;
+        Ok(endpoint.settings.owner.as_ref() == Some(&self.owner) && !hidden.contains(&endpoint.endpoint_id))
     }
 
     fn is_another_owner(&self, filter: Option<&str>) -> Result<bool, AppError> {

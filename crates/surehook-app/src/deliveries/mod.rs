@@ -10,7 +10,8 @@ pub use request::request;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::state::StateWord as _;
-use surehook_outbox::store::history::{self, DeliverySelection, EventSelection};
+use surehook_outbox::internal::deliveries_except;
+use surehook_outbox::store::history::{DeliverySelection, EventSelection};
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use surehook_store::push_search::{self, PushFilter};
@@ -78,7 +79,8 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
         selection.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
     }
     let after = page.after()?.or(until.map(|until| (until, i64::MAX, 0)));
-    let rows = history::deliveries(&app.database, &selection, after, page.rows_to_read()).await?;
+    let hidden = crate::owners::hidden_endpoint_ids(app).await?;
+    let rows = deliveries_except(&app.database, &selection, &hidden, after, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
     Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes)))

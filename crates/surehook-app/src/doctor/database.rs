@@ -6,7 +6,7 @@ use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;
 use surehook_store::{capacity, installation, privileges};
 
-use super::{Finding, Purpose};
+use super::{Finding, Purpose, duplicate_ids};
 use crate::AppError;
 
 const TRANSACTION_AGE_MAX_S: f64 = 300.0;
@@ -38,6 +38,7 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         notice(Kind::LongTransaction, format!("a transaction has been open for {:.0} s", health.oldest_transaction_s));
     }
     findings.extend(check_privileges(database).await?);
+    findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
 }
 

@@ -6,6 +6,7 @@ mod builds;
 mod database;
 mod deliveries;
 mod disks;
+mod duplicate_ids;
 mod endpoints;
 mod files;
 mod finding;

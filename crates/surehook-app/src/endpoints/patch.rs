@@ -42,6 +42,9 @@ macro_rules! define_patch {
             /// Names that are stored as they are, instead of being rejected, if no repository has them.
             #[serde(skip)]
             pub optional_repositories: BTreeSet<String>,
+            /// Returns an owned endpoint to its default scope.
+            #[serde(skip)]
+            pub use_default_scope: bool,
             /// An application's aggregate to subscribe to instead of a repository.
             pub aggregate_id: Option<String>,
             /// An empty list selects every type.
@@ -124,6 +127,7 @@ impl EndpointPatch {
         Ok(SettingsChange {
             url: self.split_url()?.map(|(url, _)| url.to_owned()),
             scopes: self.scopes(app).await?,
+            use_default_scope: self.use_default_scope,
             client_identity: self.client_identity(app).await?,
             event_types: event_types.map(|types| configure::event_types(format, types)).transpose()?,
             headers: self.headers.clone(),

@@ -204,7 +204,10 @@ pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Ve
 
 async fn matching_names(app: &App, query: &EndpointQuery) -> Result<Vec<EndpointName>, AppError> {
     filters::check_owner(query.owner.as_deref())?;
-    Ok(endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?)
+    let mut names = endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?;
+    let hidden = crate::owners::hidden_endpoint_ids(app).await?;
+    names.retain(|endpoint| !hidden.contains(&endpoint.endpoint_id));
+    Ok(names)
 }
 
 fn ids_of(names: &[EndpointName]) -> Vec<Uuid> {

@@ -131,7 +131,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
 
     let mut session = app.database.session().await?;
     let transaction = session.transaction().await?;
-    let sets_scopes = change.scopes.is_some();
+    let sets_scopes = change.scopes.is_some() || change.use_default_scope;
     let mut endpoint = endpoints::update(&transaction, &endpoint_id.to_string(), change).await?;
     if sets_scopes {
         departures::forget(&transaction, endpoint_id).await?;

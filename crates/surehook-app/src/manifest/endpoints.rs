@@ -103,6 +103,7 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
 fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BTreeSet<String>) -> Option<Values> {
     let mut values = describe(&endpoint.settings, Format::parse(&endpoint.format)?, routing);
     values.extend(members(match &endpoint.settings.aggregate_id {
+        _ if endpoint.settings.has_default_scope => json!({ "repositories": [] }),
         Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
         _ if configure::is_for_alerts(endpoint) && repositories.iter().all(|name| name == "*") => {
             json!({ "alerts": true, "event_types": [] })
@@ -168,6 +169,13 @@ pub(super) fn is_managed_by_application(values: &Values) -> bool {
     is_subscriber || values.contains_key("owner")
 }
 
+/// `OWNER/*`, if these normalized values have an owner and no scope.
+fn default_scope(values: &Values) -> Option<String> {
+    let owner = values.get("owner")?.as_str()?;
+    let has_scope = values.contains_key("repositories") || values.contains_key("aggregate_id");
+    (!has_scope).then(|| format!("{owner}/*"))
+}
+
 fn create_request(name: &str, mut values: Values) -> Result<CreateEndpoint, AppError> {
     let format = take::<String>(&mut values, "format")?.map(|format| format.to_lowercase());
     let alerts = take(&mut values, "alerts")?.unwrap_or_default();
@@ -197,6 +205,10 @@ pub(super) async fn check(
         return Err(at_key("owner", AppError::conflict("owner cannot be changed."))
             .hint("Declare another endpoint under a new name."));
     }
+    // As in any other update, repeating the default scope keeps it. Earlier releases have exported it.
+    if stored.and_then(default_scope).is_some_and(|scope| values.get("repositories") == Some(&json!([scope]))) {
+        values.remove("repositories");
+    }
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
     let allow_missing = take::<bool>(&mut values, ALLOW_MISSING)?.unwrap_or_default();
@@ -217,13 +229,10 @@ pub(super) async fn check(
                 repositories.insert(format!("{sign}{repository}"));
             }
         }
-        None if trial.alerts || trial.settings.aggregate_id.is_some() => {}
+        None if trial.alerts || trial.settings.aggregate_id.is_some() || trial.settings.owner.is_some() => {}
         None => {
-            let Some(owner) = &trial.settings.owner else {
-                return Err(missing("repositories")
-                    .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
-            };
-            repositories.insert(format!("{owner}/*"));
+            return Err(missing("repositories")
+                .hint("For example: repositories = [\"team/app\", \"web/*\"], or alerts = true."));
         }
     }
     let (endpoint, routing, mut warnings) = endpoints::preview(app, &trial).await?;
@@ -353,6 +362,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     };
     Ok(EndpointPatch {
         replace_url: true,
+        use_default_scope: default_scope(&step.wanted).is_some(),
         headers: has_headers.then(|| take_headers(&mut step.wanted.clone())).transpose()?,
         adaptive_timeout: is_removed("timeout_ms"),
         clear_ca_certificates: is_removed("ca_certificates"),

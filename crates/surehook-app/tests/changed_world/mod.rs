@@ -4,6 +4,7 @@ mod clock;
 mod confirmation;
 mod links;
 mod rewinds;
+mod sequences;
 mod unreadable;
 
 use std::path::Path;

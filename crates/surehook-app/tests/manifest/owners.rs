@@ -54,3 +54,21 @@ async fn a_manifest_gives_an_owner_but_never_takes_it_away() {
     assert!(error.starts_with("line 5: endpoint hook: owner cannot be changed"), "{error}");
     assert_eq!(site.exported_tables().await["endpoints"]["hook"]["owner"], "acme");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_manifest_without_repositories_has_the_default_scope() {
+    let site = Site::new().await;
+    let default = "[endpoints.hook]\nurl = 'http://127.0.0.1:1/'\nowner = 'acme'\nallow_private = true\n";
+    let explicit = format!("{default}repositories = ['acme/*']");
+    let gets_pushes = "SELECT count(*) FROM outbox_matching_endpoints('RepositoryPushed', 'id', 'acme/app')";
+    site.apply(&explicit, json!({})).await;
+    assert_eq!(site.app.count(gets_pushes).await, 1);
+
+    assert_eq!(changes(&site.apply(default, json!({})).await), ["update endpoint hook"]);
+    for manifest in [default, &explicit] {
+        assert_eq!(site.apply(manifest, json!({})).await["changes"], json!([]), "{manifest}");
+    }
+    assert_eq!(site.exported_tables().await["endpoints"]["hook"].get("repositories"), None);
+    site.apply(&default.replace("hook", "second"), json!({})).await;
+    assert_eq!(site.app.count(gets_pushes).await, 0);
+}

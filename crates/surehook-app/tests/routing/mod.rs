@@ -5,6 +5,7 @@ mod filters;
 mod forges;
 mod mistakes;
 mod native;
+mod owners;
 mod scopes;
 mod templates;
 

@@ -1,11 +1,13 @@
 //! The periodic sweep: creates upcoming partitions, cancels deliveries to removed endpoints, and corrects times
-//! in the future. It is idempotent.
+//! in the future and lagging sequences. It is idempotent.
 
 use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats, unmatched};
+use crate::store::{
+    Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats, sequences, unmatched,
+};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 
@@ -81,6 +83,7 @@ pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
         tracing::info!(partitions = created, "created upcoming partitions");
     }
     repeats::detect_restore(&session).await?;
+    sequences::advance_lagging(&session).await?;
     concurrency::sweep(&session).await?;
     maintenance::forget_lost_workers(&session).await?;
     unmatched::merge(&session).await?;

@@ -113,6 +113,8 @@ macro_rules! define_settings {
             pub aggregate_group: Option<String>,
             /// Every scope, also one that is stored in the two fields above. Workers do not load it.
             pub scopes: Vec<Selector>,
+            /// Workers do not load it.
+            pub has_default_scope: bool,
             pub event_types: Option<Vec<String>>,
             pub headers: BTreeMap<String, String>,
             pub secret: SecretString,
@@ -133,6 +135,8 @@ macro_rules! define_settings {
             pub scope: Option<Scope>,
             /// Replaces every scope. Takes precedence over `scope`.
             pub scopes: Option<Vec<Selector>>,
+            /// Selects the events of the owner, if the endpoint has one.
+            pub use_default_scope: bool,
             pub event_types: Option<Option<Vec<String>>>,
             pub headers: Option<BTreeMap<String, String>>,
             pub secret: Option<SecretString>,
@@ -154,6 +158,7 @@ macro_rules! define_settings {
                     aggregate_id: None,
                     aggregate_group: None,
                     scopes: Vec::new(),
+                    has_default_scope: false,
                     event_types: None,
                     headers: BTreeMap::new(),
                     secret: SecretString::default(),
@@ -216,6 +221,13 @@ impl Settings {
             self.retry_max_delay_ms = owned.retry_max_delay_ms;
         }
         self.disable_after_s = self.disable_after_s.or(owned.disable_after_s);
+    }
+
+    fn use_default_scope(&mut self) {
+        let Some(scope) = self.owner.clone().map(Scope::Group) else { return };
+        self.scopes = vec![scope.clone().into()];
+        (self.aggregate_id, self.aggregate_group) = scope.into_columns();
+        self.has_default_scope = true;
     }
 
     /// Whether the timeout grows when the receiver is slow.
@@ -334,7 +346,12 @@ impl SettingsChange {
         let single = scope.map(|scope| (scope.clone(), vec![Selector::from(scope)]));
         if let Some((scope, scopes)) = parsed("scopes", self.scopes, scope::check)?.or(single) {
             (settings.aggregate_id, settings.aggregate_group) = scope.into_columns();
+            // A client that writes back the scope that it has read does not ask for pushes.
+            settings.has_default_scope &= settings.scopes == scopes;
             settings.scopes = scopes;
+        }
+        if self.use_default_scope {
+            settings.use_default_scope();
         }
         if let Some(new) = self.client_identity {
             settings.client_identity = new.map(|new| new.parse(settings.client_identity.as_ref())).transpose()?;

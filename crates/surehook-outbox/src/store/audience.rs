@@ -56,6 +56,7 @@ const ENDPOINT_MATCHES: &str = "
         LIMIT 1
     ), scoped AS MATERIALIZED (
         SELECT s.endpoint_id FROM event AS e, outbox_scoped_endpoints(e.aggregate_id, e.aggregate_name) AS s
+         WHERE e.event_type <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(s.endpoint_id)
     ), matches AS (
         SELECT p.endpoint_id, p.name, coalesce(s.deliveries, '[]') AS deliveries,
                e.routes -> p.endpoint_id::text ->> 'reason' AS recorded_reason,

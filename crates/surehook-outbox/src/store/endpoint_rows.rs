@@ -11,10 +11,10 @@ use uuid::Uuid;
 use super::claim_statements::SETTINGS_COLUMNS;
 use super::encryption::{Cipher, EndpointSecrets};
 use super::maintenance::{self, Cancelled};
-use super::{Database, DatabaseError, Sql, column};
+use super::{Database, DatabaseError, Sql, column, purges};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
-use crate::model::endpoint::{EndpointState, InvalidSetting, Scope, invalid};
+use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
 use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
 use crate::model::setting_error::SettingError;
@@ -24,6 +24,7 @@ use crate::model::{credentials, mask, scope};
 /// The columns of a [`StoredEndpoint`] that workers do not read.
 pub(super) const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
+    e.has_default_scope AND (e.aggregate_group = e.owner) IS TRUE AS has_default_scope,
     (SELECT s.last_success_at FROM endpoint_successes AS s WHERE s.endpoint_id = e.endpoint_id) AS last_success_at";
 
 /// The number of attempts to cancel lanes that other transactions have locked, and the delay between attempts.
@@ -84,16 +85,14 @@ impl SaveError {
 }
 
 /// Adds an endpoint with the default settings and this change. Generates a secret if the change has none. The default
-/// scope of an owned endpoint is `OWNER/*`.
+/// scope of an owned endpoint is `OWNER/*`, without pushes.
 pub async fn add(
     client: &impl Sql,
     name: &str,
     format: &str,
     mut change: SettingsChange,
 ) -> Result<StoredEndpoint, SaveError> {
-    if change.scope.is_none() && change.scopes.is_none() {
-        change.scope = change.owner.clone().map(Scope::Group);
-    }
+    change.use_default_scope = change.scope.is_none() && change.scopes.is_none();
     let settings = Settings { secret: new_secret()?, ..Settings::default() };
     save(client, (Uuid::new_v4(), name, format), settings, change).await
 }
@@ -130,14 +129,14 @@ pub async fn resubscribe(client: &impl Sql, from: &[String], to: &str) -> Result
     client.query(sql, &[&from, &to, &scope::MULTIPLE]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-/// The id and name of each endpoint whose scopes include an aggregate, whatever its event types. Ordered by name.
+/// The id and name of each endpoint whose scopes include a repository, whatever its event types. Ordered by name.
 pub async fn in_scope(
     client: &impl Sql,
     aggregate_id: &str,
     aggregate_name: &str,
 ) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     let sql = "SELECT s.endpoint_id, (SELECT name FROM endpoints WHERE endpoint_id = s.endpoint_id)
-                 FROM outbox_scoped_endpoints($1, $2) AS s ORDER BY 2";
+                 FROM outbox_scoped_endpoints($1, $2) AS s WHERE NOT outbox_scope_omits_pushes(s.endpoint_id) ORDER BY 2";
     let rows = client.query(sql, &[&aggregate_id, &aggregate_name]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
@@ -257,8 +256,8 @@ async fn save(
     change.apply(&mut settings)?;
     settings.check(name, format)?;
     let is_new_url = credentials::split(&settings.url).0 != old_url;
-    if settings.owner.is_some() && is_id_of_another_endpoint(client, name, endpoint_id).await? {
-        return Err(EndpointError::NameTaken(name.into()).into());
+    if let Some(owner) = &settings.owner {
+        check_owned(client, owner, name, endpoint_id).await?;
     }
     let cipher = Cipher::current(client).await?;
     let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
@@ -279,6 +278,7 @@ async fn save(
         ("aggregate_id", "", &settings.aggregate_id),
         ("aggregate_group", "", &settings.aggregate_group),
         ("scopes", "::text::jsonb", &scopes),
+        ("has_default_scope", "", &settings.has_default_scope),
         ("excluded_scopes", "::text::jsonb", &excluded_scopes),
         ("client_certificate", "", &certificate),
         ("client_key", "", &secrets.client_key),
@@ -317,6 +317,18 @@ async fn save(
     }
 }
 
+async fn check_owned(client: &impl Sql, owner: &str, name: &str, endpoint_id: Uuid) -> Result<(), SaveError> {
+    if is_id_of_another_endpoint(client, name, endpoint_id).await? {
+        return Err(EndpointError::NameTaken(name.into()).into());
+    }
+    // The fan-out would give them to this endpoint, because it does not read purges.
+    if purges::has_staged_events_of_erased(client, owner).await? {
+        let problem = "events of an erased owner with this name still wait for a worker; try again when one has run";
+        return Err(invalid("owner", problem).into());
+    }
+    Ok(())
+}
+
 /// A name takes precedence over an id, so an endpoint with such a name would get the changes that are meant for the other.
 async fn is_id_of_another_endpoint(client: &impl Sql, name: &str, own_id: Uuid) -> Result<bool, DatabaseError> {
     let Ok(id) = Uuid::parse_str(name) else { return Ok(false) };
@@ -351,6 +363,7 @@ pub(super) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, D
         row.try_get("scopes")?,
         row.try_get("excluded_scopes")?,
     );
+    let has_default_scope = row.try_get("has_default_scope")?;
     Ok(StoredEndpoint {
         endpoint_id: row.try_get("endpoint_id")?,
         name: row.try_get("name")?,
@@ -358,7 +371,11 @@ pub(super) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, D
         state: row.try_get("state")?,
         state_reason: row.try_get("state_reason")?,
         disabled_at: row.try_get("disabled_at")?,
-        settings: Settings { scopes, ..read_settings(EndpointSecrets::from_row(client, row)?, row)? },
+        settings: Settings {
+            scopes,
+            has_default_scope,
+            ..read_settings(EndpointSecrets::from_row(client, row)?, row)?
+        },
         current_timeout_ms: row.try_get("current_timeout_ms")?,
         last_success_at: row.try_get("last_success_at")?,
         created_at: row.try_get("created_at")?,
@@ -385,6 +402,7 @@ macro_rules! define_columns {
                 aggregate_id: row.try_get("aggregate_id")?,
                 aggregate_group: row.try_get("aggregate_group")?,
                 scopes: Vec::new(),
+                has_default_scope: false,
                 event_types: row.try_get("event_types")?,
                 headers: parse_headers(&secrets.headers).into_iter().collect(),
                 secret: secrets.secret.unwrap_or_default().into(),

@@ -83,6 +83,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0119_send_mode",
     "m0121_worker",
     "m0122_owner_events",
+    "m0124_unique_ids",
+    "m0125_owner_boundaries",
     "m0127_withheld",
 ];
 

@@ -58,6 +58,7 @@ pub mod retention;
 pub mod routing;
 mod schema;
 mod scoped_events;
+pub(crate) mod sequences;
 pub mod session;
 mod shortage;
 pub(crate) mod staged;

@@ -90,13 +90,53 @@ macro_rules! in_scopes {
     };
 }
 
-/// True if `outbox_matching_endpoints` returns endpoint `$1` for event `e`; otherwise false or NULL.
+/// True if the id of `e` was generated before purge `j` began. A UUID of version 7 starts with its time in milliseconds.
+macro_rules! has_earlier_id {
+    () => {
+        "(substr(e.event_id::text, 15, 1) = '7'
+          AND substr(uuid_send(e.event_id), 1, 6)
+              < substr(int8send(floor(extract(epoch FROM j.published_until) * 1000)::bigint), 3))"
+    };
+}
+
+/// True if `e` was published before purge `j` began. `$created_at` is the time of the fan-out, which can be later.
+macro_rules! was_published_before {
+    ($created_at:literal) => {
+        concat!(
+            "(",
+            $created_at,
+            " <= j.published_until OR e.event_id = ANY (j.staged_event_ids) OR ",
+            crate::store::scoped_events::has_earlier_id!(),
+            ")"
+        )
+    };
+}
+
+/// True if `e` belongs to an erased owner whose name the owner of endpoint `p` now has.
+macro_rules! is_of_erased_namesake {
+    () => {
+        concat!(
+            "EXISTS (SELECT FROM outbox_purges AS j
+                      WHERE j.owner = p.owner AND starts_with(e.aggregate_name, j.owner || '/') AND NOT ",
+            crate::store::scoped_events::is_built_in!(),
+            " AND CASE WHEN j.state = 'done'
+                       THEN (SELECT x.is_erased FROM outbox_events AS x
+                              WHERE x.event_id = e.event_id AND x.created_at = e.created_at)
+                       ELSE ",
+            crate::store::scoped_events::was_published_before!("e.created_at"),
+            " END)"
+        )
+    };
+}
+
+/// True if `outbox_matching_endpoints` returns endpoint `$1` for event `e`, unless that `is_of_erased_namesake`;
+/// otherwise false or NULL.
 ///
 /// That function evaluates the scopes of every candidate, which is too slow to repeat for each event of a locked lane.
 /// Only surehook's own events use it here. `outbox_is_excluded` tests whether any scope in a list matches.
 macro_rules! is_selected {
     () => {
-        r#"CASE WHEN starts_with(e.event_type, 'surehook.') AND NOT starts_with(e.event_type, 'surehook.relay.')
+        concat!(r#"CASE WHEN starts_with(e.event_type, 'surehook.') AND NOT starts_with(e.event_type, 'surehook.relay.')
                 THEN $1::uuid IN (SELECT endpoint_id FROM outbox_matching_endpoints(e.event_type, e.aggregate_id, e.aggregate_name))
                 ELSE (SELECT outbox_subscribes_to(p.event_types, p.format, e.event_type)
                              AND CASE left(outbox_scope_key(p.state, p.aggregate_id, p.aggregate_group, p.scopes), 1)
@@ -108,8 +148,15 @@ macro_rules! is_selected {
                                       AND NOT (p.scopes @> '[{"aggregate_id": "(exclusions)"}]'
                                                AND outbox_is_excluded(p.excluded_scopes, e.aggregate_id, e.aggregate_name))
                                  END
-                        FROM endpoints AS p WHERE p.endpoint_id = $1::uuid) END"#
+                             AND (e.event_type <> 'RepositoryPushed' OR NOT (SELECT outbox_scope_omits_pushes($1::uuid)))
+                             AND (p.owner IS NULL OR NOT "#,
+            crate::store::scoped_events::is_of_erased_namesake!(),
+            ") FROM endpoints AS p WHERE p.endpoint_id = $1::uuid) END"
+        )
     };
 }
 
-pub(super) use {events_where, has_owner_key, in_scopes, is_built_in, is_selected, owner_key, scope_keys};
+pub(super) use {
+    events_where, has_earlier_id, has_owner_key, in_scopes, is_built_in, is_of_erased_namesake, is_selected, owner_key,
+    scope_keys, was_published_before,
+};

@@ -14,7 +14,7 @@ pub struct AddArgs {
     /// A name of letters, digits, dots, underscores and hyphens
     name: String,
     /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated
-    /// [default with --owner: OWNER/*]
+    /// [default with --owner: OWNER/*, without pushes]
     #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts", "owner"])]
     repo: Vec<String>,
     /// Subscribe to the events that your application publishes under this aggregate id, such as an order id

@@ -233,8 +233,9 @@ kinds! {
         "Check the database's disk and log, and that it is not a read-only replica.",
         "Pushes are rejected and deliveries wait, but nothing is lost.",
     ];
-    /// The database went back in time, as after a restore or a failover that lost commits.
+    /// The database went back in time, as after a restore or a failover that lost commits, or has duplicate ids.
     DatabaseRewound = "database_rewound", Some(Error), explained_by: [], remedy: [
+        "If the alert reports duplicate ids, follow only the steps that this prints: surehook doctor",
         "Import, follow or create each named repository again. The alert then resolves.",
         "Repeat the other changes that were lost, such as new endpoints and revoked tokens. Lost pushes are captured again.",
         "To resolve it now: surehook storage accept-database",

@@ -45,10 +45,24 @@ pub struct DeliverySelection {
 pub async fn deliveries(
     database: &Database,
     selection: &DeliverySelection,
+    after: Option<DeliveryKey>,
+    limit: i64,
+) -> Result<Vec<Delivery>, DatabaseError> {
+    deliveries_except(database, selection, &[], after, limit).await
+}
+
+/// Like [`deliveries`], without some of the endpoints of the selection's owner.
+pub async fn deliveries_except(
+    database: &Database,
+    selection: &DeliverySelection,
+    hidden_endpoint_ids: &[Uuid],
     mut after: Option<DeliveryKey>,
     limit: i64,
 ) -> Result<Vec<Delivery>, DatabaseError> {
-    let endpoint_ids = selected_endpoints(database, selection).await?;
+    let mut endpoint_ids = selected_endpoints(database, selection).await?;
+    if let Some(ids) = &mut endpoint_ids {
+        ids.retain(|id| !hidden_endpoint_ids.contains(id));
+    }
     let endpoint_ids = endpoint_ids.as_deref();
     let mut found = Vec::new();
     let mut missing = limit.min(LIMIT_MAX + 1);

@@ -4,7 +4,7 @@
 //! Without those, use the lists in [`operate`](super::operate).
 
 mod candidates;
-mod deliveries;
+pub(crate) mod deliveries;
 mod events;
 pub(crate) mod feed;
 mod horizon;

@@ -11,7 +11,10 @@ DECLARE
     enqueue text[] := ARRAY[
         'outbox_enqueue(text, text, bytea, uuid, text, text)',
         'outbox_enqueue_many(text[], text[], bytea[], uuid[], text[], text[], text[], text[], integer[], text[], text[], text[], bytea[])'];
+    -- A role that may insert rows needs no privilege to change their sequence.
+    sequence_checks text[] := ARRAY['outbox_check_sequence', 'outbox_check_staged_id'];
     internal text[] := ARRAY[
+        'outbox_advance_sequence', 'outbox_scope_omits_pushes',
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
         'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
         'outbox_payload_json', 'outbox_reset_for_tests',
@@ -32,6 +35,7 @@ DECLARE
 BEGIN
     FOR signature, runs_as_owner IN SELECT to_regprocedure('outbox_publish(text, text, jsonb, uuid, text, text, text)')::oid, true
                                     UNION ALL SELECT to_regprocedure(unnest(enqueue))::oid, in_named_schema
+                                    UNION ALL SELECT to_regproc(unnest(sequence_checks))::oid, true
                                     UNION ALL SELECT to_regproc(unnest(internal))::oid, false LOOP
         -- A restored backup can be older than this list.
         CONTINUE WHEN signature IS NULL;

@@ -10,7 +10,8 @@ pub(super) const IS_OF_ENDPOINT: &str = "own.owner IS NOT NULL
              THEN outbox_is_excluded(own.scopes, e.aggregate_id, e.aggregate_name)
                   AND NOT outbox_is_excluded(own.excluded_scopes, e.aggregate_id, e.aggregate_name)
              ELSE starts_with(e.aggregate_name, own.aggregate_group || '/') END
-    AND outbox_subscribes_to(own.event_types, own.format, e.event_type)";
+    AND outbox_subscribes_to(own.event_types, own.format, e.event_type)
+    AND (e.event_type <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(own.endpoint_id))";
 
 /// Whether `e`, which can also be a dead letter, belongs to the owner of `j` and is not erased yet.
 pub(super) const IS_OF_OWNER: &str = concat!(
@@ -23,16 +24,6 @@ pub(super) const IS_OF_OWNER: &str = concat!(
 pub(super) const IS_PURGED: &str = "(p.state = 'removed' AND EXISTS (
     SELECT FROM outbox_purges AS x
      WHERE x.endpoint_id = p.endpoint_id OR x.owner = p.owner AND p.endpoint_id = ANY (x.owner_endpoint_ids)))";
-
-/// Whether the id of `e` was generated before `j` began. A UUID of version 7 starts with its time in milliseconds.
-pub(super) const HAS_EARLIER_ID: &str = "(substr(e.event_id::text, 15, 1) = '7'
-    AND substr(uuid_send(e.event_id), 1, 6)
-        < substr(int8send(floor(extract(epoch FROM j.published_until) * 1000)::bigint), 3))";
-
-/// Whether `e` was published before `j` began. The column `created_at` has the time of the fan-out, which can be later.
-pub(super) fn was_published_before(created_at: &str) -> String {
-    format!("({created_at} <= j.published_until OR {HAS_EARLIER_ID} OR e.event_id = ANY (j.staged_event_ids))")
-}
 
 /// A query for the `event_id` of each event of `j` that was published before it began, and awaits fan-out.
 pub(super) fn staged_events() -> String {

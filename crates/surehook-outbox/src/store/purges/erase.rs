@@ -5,7 +5,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::ERASED_URL;
-use super::conditions::{IS_OF_ENDPOINT, IS_PURGED, was_published_before};
+use super::conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
 use crate::store::{DatabaseError, Transaction, column, read_row, scoped_events};
 
@@ -122,7 +122,7 @@ pub(super) async fn unsent_payloads(
     let until: Option<Timestamp> = extent.try_get("until")?;
     let page =
         scoped_events::in_scopes!("e.created_at > coalesce($2::timestamptz, '-infinity') AND e.created_at <= $3");
-    let is_earlier = was_published_before("e.created_at");
+    let is_earlier = scoped_events::was_published_before!("e.created_at");
     let unsent = format!(
         "SELECT e.event_id, e.created_at AS event_created_at
            FROM {page} AS e, outbox_purges AS j JOIN endpoints AS own USING (endpoint_id)

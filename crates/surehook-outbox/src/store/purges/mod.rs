@@ -12,10 +12,10 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use self::conditions::{HAS_EARLIER_ID, IS_OF_OWNER};
+use self::conditions::IS_OF_OWNER;
 pub use self::step::{PurgeStep, step};
 use super::jobs::JobState;
-use super::{Database, DatabaseError, column, read_row};
+use super::{Database, DatabaseError, Sql, column, read_row, scoped_events};
 
 /// Replaces the URL of a purged endpoint. The domain is reserved, and never resolves.
 const ERASED_URL: &str = "https://erased.invalid/";
@@ -105,6 +105,7 @@ pub async fn start_for_owner(database: &Database, owner: &str) -> Result<Purge, 
 /// owner's newest event is later only if the clock was set back.
 fn set_boundary() -> String {
     let staged = conditions::staged_events();
+    let has_earlier_id = scoped_events::has_earlier_id!();
     format!(
         "WITH boundary AS MATERIALIZED (
              SELECT j.owner, j.endpoint_id,
@@ -115,11 +116,24 @@ fn set_boundary() -> String {
          )
          UPDATE outbox_purges AS j
             SET (published_until, staged_event_ids) = (
-                    SELECT j.published_until, ARRAY(SELECT e.event_id FROM ({staged}) AS e WHERE NOT {HAS_EARLIER_ID})
+                    SELECT j.published_until, ARRAY(SELECT e.event_id FROM ({staged}) AS e WHERE NOT {has_earlier_id})
                       FROM boundary AS j)
           WHERE j.job_id = $1
          RETURNING {COLUMNS}"
     )
+}
+
+/// The endpoints of the erased owners with this name. They do not belong to its current owner.
+pub async fn erased_endpoint_ids(database: &Database, owner: &str) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT ARRAY(SELECT DISTINCT unnest(owner_endpoint_ids) FROM outbox_purges WHERE owner = $1)";
+    Ok(database.session().await?.query_one(sql, &[&owner]).await?.try_get(0)?)
+}
+
+/// Whether an event of an erased owner with this name awaits fan-out.
+pub(super) async fn has_staged_events_of_erased(client: &impl Sql, owner: &str) -> Result<bool, DatabaseError> {
+    let staged = conditions::staged_events();
+    let sql = format!("SELECT FROM outbox_purges AS j WHERE j.owner = $1 AND j.state <> 'done' AND EXISTS ({staged})");
+    Ok(client.query_opt(&sql, &[&owner]).await?.is_some())
 }
 
 /// Finds a purge by its job id.

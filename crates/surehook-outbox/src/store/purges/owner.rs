@@ -2,10 +2,10 @@
 
 use uuid::Uuid;
 
-use super::conditions::{IS_OF_OWNER, was_published_before};
+use super::conditions::IS_OF_OWNER;
 use super::erase::{Cursor, ERASED_LETTER, ErasedPage, PAGE_ROWS};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
-use crate::store::{DatabaseError, Transaction, column};
+use crate::store::{DatabaseError, Transaction, column, scoped_events};
 
 /// Erases the payloads that no endpoint awaits.
 pub(super) async fn payloads(
@@ -17,7 +17,7 @@ pub(super) async fn payloads(
         // Each pass counts the awaited events anew.
         transaction.execute("UPDATE outbox_purges SET items_needed = 0 WHERE job_id = $1", &[&job_id]).await?;
     }
-    let is_earlier = was_published_before("e.created_at");
+    let is_earlier = scoped_events::was_published_before!("e.created_at");
     let sql = format!(
         "SELECT page.event_id, page.created_at AS event_created_at FROM outbox_purges AS j
           CROSS JOIN LATERAL (
@@ -42,7 +42,7 @@ pub(super) async fn payloads(
 /// Erases the dead letters that other endpoints have of the owner's events, once they are resolved. It needs no cursor,
 /// because an erased letter leaves the index.
 pub(super) async fn dead_letters(transaction: &Transaction<'_>, job_id: Uuid) -> Result<ErasedPage, DatabaseError> {
-    let is_earlier = was_published_before("e.event_created_at");
+    let is_earlier = scoped_events::was_published_before!("e.event_created_at");
     let is_open = "(e.state IN ('dead', 'replaying')
                     AND (SELECT p.state <> 'removed' FROM endpoints AS p WHERE p.endpoint_id = e.endpoint_id))";
     let letters = format!(

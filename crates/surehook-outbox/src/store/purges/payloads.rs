@@ -38,6 +38,7 @@ const AWAITS_DELIVERY: &str = "
     SELECT p.name FROM outbox_scoped_endpoints(e.aggregate_id, e.aggregate_name) AS s
       JOIN endpoints AS p ON p.endpoint_id = s.endpoint_id
      WHERE outbox_subscribes_to(p.event_types, p.format, e.event_type)
+       AND (e.event_type <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(p.endpoint_id))
        AND p.endpoint_id <> ALL (coalesce(sent.endpoint_ids, '{}'))
        AND (p.disabled_at IS NOT NULL AND p.created_at <= e.created_at
             OR EXISTS (SELECT FROM outbox_jobs AS j

@@ -20,6 +20,9 @@ const ADVANCE_EVERY: Duration = Duration::from_secs(1);
 const VERIFY_EVERY: Duration = Duration::from_secs(60);
 
 const LAST_ID: &str = "SELECT coalesce(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), 0)";
+/// From then on, `outbox_check_staged_id` gives new events a higher id, even if the sequence is reset.
+const RESERVE: &str = "
+    WITH raised AS (UPDATE outbox_identity SET staged_floor = $1 WHERE staged_floor < $1) SELECT true";
 /// An INSERT takes this lock before it draws an id. A prepared transaction has no pid, and yields NULL.
 const WRITERS: &str = "
     SELECT ARRAY(SELECT pid || ' ' || virtualtransaction FROM pg_locks
@@ -69,8 +72,8 @@ impl Floor {
         self.advanced_at.elapsed() >= ADVANCE_EVERY
     }
 
-    /// The order of the statements matters: the id, then its writers, and the rows only after those have ended.
-    /// `skipped` is sorted.
+    /// The order of the statements matters: the id, its reservation, its writers, and the rows only after those
+    /// have ended. `skipped` is sorted.
     pub(crate) async fn advance(&mut self, via: Via<'_>, skipped: Vec<String>) -> Result<(), DatabaseError> {
         self.advanced_at = Instant::now();
         let last_id: i64 = via.query_one(LAST_ID, &[]).await?.get(0);
@@ -89,6 +92,7 @@ impl Floor {
         if next_id - self.id < STEP_MIN {
             return Ok(());
         }
+        via.query_one(RESERVE, &[&next_id]).await?;
         let writers: Vec<Option<String>> = via.query_one(WRITERS, &[]).await?.get(0);
         if let Some(candidate) = &self.candidate {
             if writers.iter().any(|writer| writer.is_none() || candidate.writers.contains(writer)) {

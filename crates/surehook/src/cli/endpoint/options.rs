@@ -204,6 +204,7 @@ impl OptionArgs {
             clear_filters: false,
             clear_templates: false,
             optional_repositories: BTreeSet::new(),
+            use_default_scope: false,
         })
     }
 }

@@ -145,6 +145,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         clear_filters: false,
         clear_templates: false,
         optional_repositories: BTreeSet::new(),
+        use_default_scope: false,
     };
     Ok(patch.with_repositories(scopes.unwrap_or_default()))
 }

@@ -1,0 +1,45 @@
+//! Reports the lanes and repositories that share an id, because a sequence went back under an earlier release.
+
+use surehook_core::model::problem::{Kind, Member, Problem};
+use surehook_outbox::Database;
+use surehook_store::duplicate_ids::{self, DELETE_SHARED_LANES, DuplicateIds};
+
+use super::Finding;
+use crate::AppError;
+
+/// An alert names only this many. The advice of `doctor` names all.
+const NAMED_MAX: usize = 20;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let DuplicateIds { endpoints, repositories } = duplicate_ids::find(database).await?;
+    let mut findings = Vec::new();
+    if !endpoints.is_empty() {
+        let effect = "these endpoints have duplicate lane ids, and can lose events or receive each other's";
+        let advice = format!(
+            "Stop all servers, workers and callers of outbox_enqueue, and make a backup.\n\
+             Delete those lanes with their log and dead letters, in surehook's schema: {DELETE_SHARED_LANES}\n\
+             Choose a TIME before the oldest event that was undelivered when the database was moved or reset.\n\
+             For each of {}, run: surehook endpoint backfill NAME --since TIME\n\
+             Then start surehook. A webhook that is sent again keeps its id.",
+            endpoints.join(", ")
+        );
+        findings.push(finding("lane-ids", effect, &endpoints).with_advice(advice));
+    }
+    if !repositories.is_empty() {
+        let effect = "these repositories have duplicate ids, so a CI server can take them for older ones";
+        let names = repositories.join(", ");
+        let advice = format!("Give each of {names} a large unused id: surehook repo set NAME --forge-id ID");
+        findings.push(finding("repository-ids", effect, &repositories).with_advice(advice));
+    }
+    Ok(findings)
+}
+
+fn finding(subject: &str, effect: &str, names: &[String]) -> Finding {
+    let mut named = Vec::from_iter(names.iter().take(NAMED_MAX).cloned());
+    if names.len() > NAMED_MAX {
+        named.push(format!("and {} more", names.len() - NAMED_MAX));
+    }
+    let details = format!("a sequence of the database went back; {effect}: {}", named.join(", "));
+    let problem = Problem::new(Kind::DatabaseRewound, subject, "", details);
+    Finding::problem(problem.with_members([Member::new(subject, subject)]))
+}
