@@ -18,6 +18,7 @@ mod pages;
 mod problems;
 mod resending;
 mod scrapes;
+mod simulated_ci;
 mod statuses;
 mod support;
 mod unmatched_events;

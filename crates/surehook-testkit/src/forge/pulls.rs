@@ -19,6 +19,8 @@ pub struct PullRequest {
     pub is_draft: bool,
     /// The id of the repository that has its branch.
     pub source_id: i64,
+    /// Its branch. If that is set, GitHub and Gitea show it, with the default branch as the base.
+    pub branch: Option<String>,
     pub(super) created_at: Timestamp,
     pub(super) updated_at: Timestamp,
 }
@@ -38,6 +40,7 @@ impl MockForge {
             is_open: true,
             is_draft: false,
             source_id,
+            branch: None,
             created_at,
             updated_at: created_at,
         });
@@ -135,6 +138,10 @@ pub(super) fn details(state: &State, repository: &Repository, pull: &PullRequest
         body["head"] = json!({ "sha": pull.head });
         body["base"] = json!({ "repo": bodies::repository(state, repository) });
         body["user"] = json!({ "id": 1, "login": "ada" });
+        if let Some(branch) = &pull.branch {
+            body["head"]["ref"] = branch.as_str().into();
+            body["base"]["ref"] = repository.default_branch.as_str().into();
+        }
     }
     body
 }

@@ -1,0 +1,102 @@
+//! Seeded stories in which people work, webhooks are lost, and a CI server follows rules that surehook does not know.
+//!
+//! `SUREHOOK_SEEDS` selects other seeds, such as `0..500` or `17`. With `--nocapture`, a single seed prints its story.
+
+mod ci;
+mod driver;
+mod forge;
+mod installation;
+mod oracle;
+mod people;
+mod record;
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use parking_lot::Mutex;
+
+use self::record::Record;
+
+const DEFAULT_SEEDS: Range<u64> = 0..8;
+const THREADS: usize = 2;
+const STACK_BYTES: usize = 16 << 20;
+
+#[derive(Default)]
+struct Summary {
+    totals: BTreeMap<&'static str, usize>,
+    /// The seeds that violate each property.
+    failures: BTreeMap<&'static str, Vec<u64>>,
+}
+
+impl Summary {
+    fn add(&mut self, seed: u64, record: &Record, prints_story: bool) {
+        let judgement = oracle::judge(record);
+        if prints_story || !judgement.violations.is_empty() {
+            println!("\nseed {seed}\n{}", record.log.join("\n"));
+        }
+        for (property, details) in judgement.violations {
+            println!("seed {seed} violates {property}: {details}");
+            self.add_failure(property, seed);
+        }
+        for (name, count) in judgement.totals {
+            *self.totals.entry(name).or_default() += count;
+        }
+    }
+
+    fn add_failure(&mut self, property: &'static str, seed: u64) {
+        let seeds = self.failures.entry(property).or_default();
+        if let Err(position) = seeds.binary_search(&seed) {
+            seeds.insert(position, seed);
+        }
+    }
+}
+
+fn selected_seeds() -> Range<u64> {
+    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return DEFAULT_SEEDS };
+    let number = |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a number, or a range such as 0..500");
+    match text.split_once("..") {
+        Some((start, end)) => number(start)..number(end),
+        None => number(&text)..number(&text) + 1,
+    }
+}
+
+fn play(seed: u64) -> Record {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(Box::pin(driver::play(seed)))
+}
+
+fn play_all(seeds: Range<u64>) -> Summary {
+    let is_single = seeds.start + 1 == seeds.end;
+    let remaining = Mutex::new(seeds);
+    let summary = Mutex::new(Summary::default());
+    let next_seed = || remaining.lock().next();
+    let play_remaining = || {
+        while let Some(seed) = next_seed() {
+            match std::panic::catch_unwind(|| play(seed)) {
+                Ok(record) => summary.lock().add(seed, &record, is_single),
+                Err(_) => summary.lock().add_failure("a panic", seed),
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..THREADS {
+            std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, play_remaining).unwrap();
+        }
+    });
+    summary.into_inner()
+}
+
+#[test]
+fn a_rescue_needs_proof_and_a_page_needs_a_precedent() {
+    let seeds = selected_seeds();
+    assert!(!seeds.is_empty(), "SUREHOOK_SEEDS selects no seed");
+    let Summary { totals, failures } = play_all(seeds.clone());
+    println!("\nseeds {seeds:?}: {totals:?}");
+    for (property, seeds) in &failures {
+        println!("{property}: {} seeds: {seeds:?}", seeds.len());
+    }
+    assert!(failures.is_empty(), "repeat a failing seed with SUREHOOK_SEEDS=NUMBER");
+    if seeds.start <= DEFAULT_SEEDS.start && DEFAULT_SEEDS.end <= seeds.end {
+        assert!(totals.values().all(|count| *count > 0), "these seeds leave a property untested: {totals:?}");
+    }
+}

@@ -1,0 +1,211 @@
+//! Judges a record by three properties. Any pipeline may deploy, so they apply to all refs.
+//!
+//! 1. Without a loss, surehook starts no pipeline, and pages only for a CI server's own path filters.
+//! 2. With losses, it never repeats a pipeline, starts an older one after a newer, or overrides a skip marker.
+//! 3. A lost update of a usual kind is built, replaced or paged. An untouched one with a commit of its own is rescued.
+
+use super::people::{CommitNumber, RefKind};
+use super::record::{Moment, Origin, PagedBuild, Pipeline, Record, Update, Verdict};
+
+const NEEDLESS_PIPELINE: &str = "property 1 (started a pipeline)";
+const NEEDLESS_PAGE: &str = "property 1 (paged)";
+const REPEATED: &str = "property 2 (repeated a pipeline)";
+const OUT_OF_ORDER: &str = "property 2 (started an outdated pipeline)";
+const AGAINST_AUTHOR: &str = "property 2 (overrode a skip marker)";
+const SILENT: &str = "property 3 (a loss was silent)";
+const NOT_RESCUED: &str = "property 3 (no rescue)";
+const SENT_DESPITE_NEVER: &str = "--send never (started a pipeline)";
+
+pub(super) struct Judgement {
+    /// Each property that is violated, with the subject.
+    pub(super) violations: Vec<(&'static str, String)>,
+    pub(super) totals: Vec<(&'static str, usize)>,
+}
+
+pub(super) fn judge(record: &Record) -> Judgement {
+    let mut violations = Vec::new();
+    let mut rescues = 0;
+    for (number, pipeline) in record.pipelines.iter().enumerate() {
+        if pipeline.origin != Origin::Surehook {
+            continue;
+        }
+        rescues += usize::from(record.setup.send != "always");
+        if let Some(property) = record.judge_pipeline(pipeline, &record.pipelines[..number]) {
+            violations.push((property, format!("pipeline {number}, {} c{}", pipeline.ref_name, pipeline.commit)));
+        }
+    }
+    for build in record.paged.iter().filter(|build| !record.is_page_justified(build)) {
+        violations.push((NEEDLESS_PAGE, format!("{} c{}", build.ref_name, build.commit)));
+    }
+    let losses = Vec::from_iter(record.updates.iter().filter(|update| update.is_lost));
+    let usual = Vec::from_iter(losses.iter().filter(|lost| lost.needs_build() && record.has_precedent(lost)));
+    for lost in &usual {
+        if let Some(property) = record.judge_loss(lost) {
+            violations.push((property, format!("{} c{}", lost.change.ref_name, lost.change.after)));
+        }
+    }
+    let totals = vec![
+        ("updates", record.updates.iter().filter(|update| update.at.scene > 0).count()),
+        ("losses", losses.len()),
+        ("losses of a usual kind", usual.len()),
+        ("losses that need a rescue", usual.iter().filter(|lost| record.needs_rescue(lost)).count()),
+        ("rescues", rescues),
+        ("paged builds", record.paged.len()),
+    ];
+    Judgement { violations, totals }
+}
+
+impl Update {
+    fn kind(&self) -> RefKind {
+        RefKind::of(&self.change.ref_name)
+    }
+
+    /// Whether a pipeline of this ref deploys to the same place. All tags do.
+    fn competes_with(&self, ref_name: &str) -> bool {
+        self.change.ref_name == ref_name || (self.kind() == RefKind::Tag && RefKind::of(ref_name) == RefKind::Tag)
+    }
+
+    fn needs_build(&self) -> bool {
+        let is_empty_branch = self.kind().is_branch() && self.change.before.is_none() && self.change.commits.is_empty();
+        !self.change.has_skip_marker && !is_empty_branch
+    }
+}
+
+impl Record {
+    /// `pipeline` was started by surehook, after those in `earlier`.
+    fn judge_pipeline(&self, pipeline: &Pipeline, earlier: &[Pipeline]) -> Option<&'static str> {
+        let update = self.update_behind(pipeline);
+        let is_rescue = self.setup.send != "always";
+        let since = || earlier.iter().filter(|other| other.at.step >= update.at.step);
+        let is_same = |other: &Pipeline| other.ref_name == pipeline.ref_name && other.commit == pipeline.commit;
+        let is_newer = |other: &Pipeline| {
+            update.competes_with(&other.ref_name)
+                && (other.origin == Origin::Person || self.update_behind(other).at.step > update.at.step)
+        };
+        let is_undone = |later: &Update| later.change.is_forced && later.at.step <= pipeline.at.step;
+        if self.setup.send == "never" {
+            Some(SENT_DESPITE_NEVER)
+        } else if is_rescue && !self.scene_of(update).any(|other| other.is_lost) {
+            Some(NEEDLESS_PIPELINE)
+        } else if since().any(is_same) {
+            Some(REPEATED)
+        } else if since().any(is_newer) || self.successors(update).any(is_undone) {
+            Some(OUT_OF_ORDER)
+        } else if is_rescue && update.change.has_skip_marker {
+            Some(AGAINST_AUTHOR)
+        } else if is_rescue && !self.polled_with(update).any(|other| other.is_lost) {
+            Some(NEEDLESS_PIPELINE)
+        } else {
+            None
+        }
+    }
+
+    fn is_page_justified(&self, build: &PagedBuild) -> bool {
+        let update = self.update_of(&build.ref_name, build.commit, build.at);
+        let is_declined = self.declined.contains(&(build.ref_name.clone(), build.commit));
+        let is_stated_limit = update.verdict == Verdict::OtherPath && !update.change.has_skip_marker && !is_declined;
+        is_stated_limit || self.scene_of(update).any(|other| other.is_lost && self.is_about(build, other))
+    }
+
+    /// Statuses name no ref, so a page may name another ref of the same commit. It may also name a later push.
+    fn is_about(&self, build: &PagedBuild, lost: &Update) -> bool {
+        let named = self.update_of(&build.ref_name, build.commit, build.at);
+        let is_later_push = build.ref_name == lost.change.ref_name && named.at.step > lost.at.step;
+        named.at.scene == lost.at.scene && (build.commit == lost.change.after || is_later_push)
+    }
+
+    fn judge_loss(&self, lost: &Update) -> Option<&'static str> {
+        let is_built = self.pipelines_around(lost).any(|pipeline| {
+            let is_own_or_later = pipeline.ref_name == lost.change.ref_name && pipeline.at.step >= lost.at.step;
+            is_own_or_later || self.can_pass_for(pipeline, lost)
+        });
+        // A push with a skip marker replaces nothing, unless one poll finds both pushes.
+        let is_replaced = self.successors(lost).any(|later| {
+            later.at.scene == lost.at.scene
+                && (!later.change.has_skip_marker || later.at.poll_period == lost.at.poll_period)
+        });
+        if is_built || is_replaced {
+            None
+        } else if !self.paged.iter().any(|build| self.is_about(build, lost)) {
+            Some(SILENT)
+        } else if self.needs_rescue(lost) {
+            Some(NOT_RESCUED)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the statuses of another build of the commit look like the update's own. Under a wide glob, that includes
+    /// a manual run, and a pull request and its branch share their builds.
+    fn can_pass_for(&self, pipeline: &Pipeline, lost: &Update) -> bool {
+        let is_shared = pipeline.origin == Origin::Person
+            || [lost.kind(), RefKind::of(&pipeline.ref_name)].contains(&RefKind::PullRequest);
+        pipeline.commit == lost.change.after
+            && (pipeline.context == lost.context || (is_shared && !self.setup.has_narrow_globs))
+    }
+
+    /// Whether nobody has touched the update, and nothing else has built its commit.
+    fn needs_rescue(&self, lost: &Update) -> bool {
+        let is_followed =
+            self.scene_of(lost).any(|other| other.at.step > lost.at.step && lost.competes_with(&other.change.ref_name));
+        let is_touched = self
+            .pipelines_around(lost)
+            .any(|pipeline| pipeline.origin != Origin::Surehook && lost.competes_with(&pipeline.ref_name));
+        let is_commit_shared = self.pipelines.iter().any(|pipeline| {
+            let is_rescue = pipeline.origin == Origin::Surehook && std::ptr::eq(self.update_behind(pipeline), lost);
+            pipeline.commit == lost.change.after && pipeline.at.scene <= lost.at.scene && !is_rescue
+        });
+        let is_plain = self.polled_with(lost).all(|other| !other.change.has_skip_marker && !other.change.is_forced);
+        self.setup.send == "if-missing" && is_plain && !is_followed && !is_touched && !is_commit_shared
+    }
+
+    /// Whether an earlier scene has a build of that kind that surehook could see, and could attribute to no other kind.
+    fn has_precedent(&self, lost: &Update) -> bool {
+        let earlier = self.pipelines.iter().filter(|pipeline| pipeline.at.scene < lost.at.scene);
+        earlier.filter(|pipeline| pipeline.origin != Origin::Person).any(|pipeline| {
+            let built = self.update_behind(pipeline);
+            let is_hidden = self.polled_with(built).any(|other| other.at.step > built.at.step);
+            let is_ambiguous = self.scene_of(built).any(|other| {
+                other.change.after == pipeline.commit && other.kind() != built.kind() && other.context == built.context
+            });
+            built.kind() == lost.kind() && built.needs_build() && !is_hidden && !is_ambiguous
+        })
+    }
+
+    /// The last update up to that moment that set the ref to the commit.
+    fn update_of(&self, ref_name: &str, commit: CommitNumber, until: Moment) -> &Update {
+        let found = self.updates.iter().rfind(|update| {
+            update.change.ref_name == ref_name && update.change.after == commit && update.at.step <= until.step
+        });
+        found.unwrap_or_else(|| panic!("{ref_name} never had c{commit}:\n{}", self.log.join("\n")))
+    }
+
+    fn update_behind(&self, pipeline: &Pipeline) -> &Update {
+        self.update_of(&pipeline.ref_name, pipeline.commit, pipeline.at)
+    }
+
+    fn scene_of(&self, update: &Update) -> impl Iterator<Item = &Update> {
+        self.updates.iter().filter(move |other| other.at.scene == update.at.scene)
+    }
+
+    fn of_same_ref(&self, update: &Update) -> impl Iterator<Item = &Update> {
+        self.updates.iter().filter(move |other| other.change.ref_name == update.change.ref_name)
+    }
+
+    fn successors(&self, update: &Update) -> impl Iterator<Item = &Update> {
+        self.of_same_ref(update).filter(move |other| other.at.step > update.at.step)
+    }
+
+    /// The updates that a poll finds as one, including this one.
+    fn polled_with(&self, update: &Update) -> impl Iterator<Item = &Update> {
+        self.of_same_ref(update).filter(move |other| other.at.poll_period == update.at.poll_period)
+    }
+
+    /// The pipelines that were started or approved between the last poll before the update and the end of its scene.
+    fn pipelines_around(&self, update: &Update) -> impl Iterator<Item = &Pipeline> {
+        let is_around = move |at: Moment| at.scene == update.at.scene && at.poll_period >= update.at.poll_period;
+        self.pipelines
+            .iter()
+            .filter(move |pipeline| is_around(pipeline.at) || pipeline.approved_at.is_some_and(is_around))
+    }
+}

@@ -1,0 +1,268 @@
+//! Draws what people do in one repository. A story is plain data, and does not depend on what surehook does.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use surehook_testkit::rng::SeededRng;
+
+use self::Intent::{Approve, Branch, FastForward, ForceBack, Merge, OpenPull, Push, RollBack, RunByHand, Tag};
+
+pub(super) const MAIN: &str = "refs/heads/main";
+const RELEASE: &str = "refs/heads/release/1";
+const TOPIC: &str = "refs/heads/topic";
+const FIX: &str = "refs/heads/fix";
+const SCENES: usize = 3;
+
+/// A scene is one of these, at times with a further action. Independent actions would seldom meet in a short story.
+const ROUTINES: &[&[Intent]] = &[
+    &[Push(MAIN)],
+    &[Push(MAIN)],
+    &[Push(MAIN), Push(MAIN)],
+    &[Push(MAIN), RunByHand],
+    &[Push(MAIN), RunByHand, RollBack],
+    &[Push(MAIN), RollBack],
+    &[Push(MAIN), ForceBack],
+    &[Push(MAIN), Tag],
+    &[Push(RELEASE)],
+    &[Push(FIX)],
+    &[Push(TOPIC)],
+    &[Push(TOPIC), FastForward],
+    &[Push(TOPIC), OpenPull],
+    &[Push(TOPIC), OpenPull, Approve],
+    &[Push(TOPIC), OpenPull, Merge],
+    &[ForceBack],
+    &[Tag],
+    &[Tag, Tag],
+    &[Tag, Push(MAIN), Tag],
+];
+const FURTHER_ACTIONS: &[Intent] =
+    &[Push(MAIN), Push(TOPIC), Branch(FIX), Branch(RELEASE), Merge, FastForward, Tag, RunByHand, RollBack, Approve];
+
+/// An index into [`Story::commits`].
+pub(super) type CommitNumber = usize;
+
+pub(super) struct Story {
+    pub(super) commits: Vec<Commit>,
+    /// The first scene happens before surehook is connected. All deadlines pass after each of the others.
+    pub(super) scenes: Vec<Vec<Step>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Commit {
+    pub(super) parents: Vec<CommitNumber>,
+    /// The one file that it adds.
+    pub(super) path: String,
+    pub(super) message: &'static str,
+}
+
+pub(super) struct Step {
+    /// The time since the previous step.
+    pub(super) pause_s: u64,
+    pub(super) action: Action,
+}
+
+pub(super) enum Action {
+    Change(Vec<RefChange>),
+    /// Starts a pipeline for this head of `main`.
+    RunByHand(CommitNumber),
+    /// Restarts the last pipeline of `main` for a commit that is older than this head.
+    RollBack(CommitNumber),
+    /// Approves the newest pipeline, if it waits for that.
+    Approve,
+}
+
+#[derive(Clone)]
+pub(super) struct RefChange {
+    pub(super) ref_name: String,
+    pub(super) before: Option<CommitNumber>,
+    pub(super) after: CommitNumber,
+    /// The commits that the forge's webhook lists, newest first.
+    pub(super) commits: Vec<CommitNumber>,
+    /// It is a branch whose new head has a skip marker.
+    pub(super) has_skip_marker: bool,
+    pub(super) is_forced: bool,
+    pub(super) pull: Option<PullChange>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct PullChange {
+    pub(super) number: usize,
+    pub(super) branch: &'static str,
+    /// In GitHub's spelling.
+    pub(super) action: &'static str,
+}
+
+/// The refs that are precedents for each other. A story has only one release branch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RefKind {
+    Main,
+    Release,
+    Ordinary,
+    Tag,
+    PullRequest,
+}
+
+impl RefKind {
+    pub(super) fn of(ref_name: &str) -> Self {
+        match ref_name {
+            MAIN => Self::Main,
+            RELEASE => Self::Release,
+            _ if ref_name.starts_with("refs/tags/") => Self::Tag,
+            _ if ref_name.starts_with("refs/pull/") => Self::PullRequest,
+            _ => Self::Ordinary,
+        }
+    }
+
+    pub(super) fn is_branch(self) -> bool {
+        !matches!(self, Self::Tag | Self::PullRequest)
+    }
+}
+
+impl Story {
+    pub(super) fn draw(rng: SeededRng) -> Self {
+        let mut people =
+            People { rng, commits: Vec::new(), values: BTreeMap::new(), tags: 0, pulls: 0, is_pull_open: false };
+        let mut history = vec![Push(MAIN), Tag, Push(MAIN), Push(RELEASE), Push(FIX)];
+        history.retain(|intent| matches!(intent, Push(MAIN)) || !people.rng.one_in(3));
+        let mut scenes = vec![people.scene(&history)];
+        for _ in 0..SCENES {
+            let mut intents = people.rng.pick(ROUTINES).to_vec();
+            if people.rng.one_in(4) {
+                intents.push(*people.rng.pick(FURTHER_ACTIONS));
+            }
+            scenes.push(people.scene(&intents));
+        }
+        Self { commits: people.commits, scenes }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Intent {
+    Push(&'static str),
+    /// Creates a branch at the head of `main`.
+    Branch(&'static str),
+    OpenPull,
+    Merge,
+    FastForward,
+    Tag,
+    ForceBack,
+    RunByHand,
+    RollBack,
+    Approve,
+}
+
+struct People {
+    rng: SeededRng,
+    commits: Vec<Commit>,
+    /// The values that each ref has had, oldest first.
+    values: BTreeMap<String, Vec<CommitNumber>>,
+    tags: usize,
+    pulls: usize,
+    is_pull_open: bool,
+}
+
+impl People {
+    fn scene(&mut self, intents: &[Intent]) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for intent in intents {
+            if let Some(action) = self.act(*intent) {
+                steps.push(Step { pause_s: *self.rng.pick(&[10, 70]), action });
+            }
+        }
+        steps
+    }
+
+    /// `None` if the repository's state does not allow it.
+    fn act(&mut self, intent: Intent) -> Option<Action> {
+        let main = self.head(MAIN);
+        let changes = match intent {
+            Push(branch) => self.push(branch),
+            Branch(branch) if self.head(branch).is_some() => return None,
+            Branch(branch) => vec![self.set(branch, main?)],
+            OpenPull if self.is_pull_open => return None,
+            OpenPull => {
+                self.pulls += 1;
+                vec![self.change_pull("opened")]
+            }
+            Merge | FastForward => self.merge(matches!(intent, FastForward))?,
+            Tag => {
+                self.tags += 1;
+                vec![self.set(&format!("refs/tags/v1.{}.0", self.tags), main?)]
+            }
+            ForceBack => {
+                let older = *self.values[MAIN].iter().rfind(|value| Some(**value) < main)?;
+                vec![RefChange { is_forced: true, ..self.set(MAIN, older) }]
+            }
+            RunByHand => return main.map(Action::RunByHand),
+            RollBack => return main.map(Action::RollBack),
+            Approve => return Some(Action::Approve),
+        };
+        Some(Action::Change(changes))
+    }
+
+    fn push(&mut self, branch: &str) -> Vec<RefChange> {
+        let mut parents = Vec::from_iter(self.head(branch).or(self.head(MAIN)));
+        if self.rng.one_in(3) {
+            parents = vec![self.commit(parents, "Prepare a change")];
+        }
+        let message = if self.rng.one_in(8) { "Make a change [skip ci]" } else { "Make a change" };
+        let head = self.commit(parents, message);
+        let mut changes = vec![self.set(branch, head)];
+        if branch == TOPIC && self.is_pull_open {
+            changes.push(self.change_pull("synchronize"));
+        }
+        changes
+    }
+
+    fn merge(&mut self, prefers_fast_forward: bool) -> Option<Vec<RefChange>> {
+        let main = self.head(MAIN)?;
+        let topic = self.head(TOPIC).filter(|topic| !self.reachable(vec![main]).contains(topic))?;
+        let is_fast_forward = prefers_fast_forward && self.reachable(vec![topic]).contains(&main);
+        let head = if is_fast_forward { topic } else { self.commit(vec![main, topic], "Merge the topic") };
+        let mut changes = vec![self.set(MAIN, head)];
+        if self.is_pull_open {
+            changes.push(self.change_pull("closed"));
+        }
+        Some(changes)
+    }
+
+    fn change_pull(&mut self, action: &'static str) -> RefChange {
+        self.is_pull_open = action != "closed";
+        let pull = PullChange { number: self.pulls, branch: TOPIC.trim_start_matches("refs/heads/"), action };
+        let head = self.head(TOPIC).unwrap();
+        RefChange { pull: Some(pull), ..self.set(&format!("refs/pull/{}/head", pull.number), head) }
+    }
+
+    fn commit(&mut self, parents: Vec<CommitNumber>, message: &'static str) -> CommitNumber {
+        let number = self.commits.len();
+        let directory = self.rng.pick(&["src", "src", "docs"]);
+        self.commits.push(Commit { parents, path: format!("{directory}/{number}"), message });
+        number
+    }
+
+    fn set(&mut self, ref_name: &str, after: CommitNumber) -> RefChange {
+        let before = self.head(ref_name);
+        let is_branch = RefKind::of(ref_name).is_branch();
+        let known = match before {
+            Some(before) if is_branch => self.reachable(vec![before]),
+            _ => self.reachable(self.values.keys().filter_map(|name| self.head(name)).collect()),
+        };
+        let commits = self.reachable(vec![after]).into_iter().rev().filter(|commit| !known.contains(commit)).collect();
+        self.values.entry(ref_name.to_owned()).or_default().push(after);
+        let has_skip_marker = is_branch && self.commits[after].message.contains("[skip ci]");
+        RefChange { ref_name: ref_name.into(), before, after, commits, has_skip_marker, is_forced: false, pull: None }
+    }
+
+    fn head(&self, ref_name: &str) -> Option<CommitNumber> {
+        self.values.get(ref_name)?.last().copied()
+    }
+
+    fn reachable(&self, mut heads: Vec<CommitNumber>) -> BTreeSet<CommitNumber> {
+        let mut found = BTreeSet::new();
+        while let Some(commit) = heads.pop() {
+            if found.insert(commit) {
+                heads.extend(&self.commits[commit].parents);
+            }
+        }
+        found
+    }
+}
