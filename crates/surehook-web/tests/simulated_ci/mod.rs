@@ -11,13 +11,15 @@ mod people;
 mod record;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use parking_lot::Mutex;
 
 use self::record::Record;
 
-const DEFAULT_SEEDS: Range<u64> = 0..8;
+/// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
+const DEFAULT_SEEDS: &[u64] = &[4, 16, 19, 21, 64, 86, 97];
+/// A run of this many seeds must have losses, rescues and pages, and so must the default seeds.
+const REPRESENTATIVE_SEEDS_MIN: usize = 50;
 const THREADS: usize = 2;
 const STACK_BYTES: usize = 16 << 20;
 
@@ -51,12 +53,12 @@ impl Summary {
     }
 }
 
-fn selected_seeds() -> Range<u64> {
-    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return DEFAULT_SEEDS };
+fn selected_seeds() -> Vec<u64> {
+    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return DEFAULT_SEEDS.to_vec() };
     let number = |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a number, or a range such as 0..500");
     match text.split_once("..") {
-        Some((start, end)) => number(start)..number(end),
-        None => number(&text)..number(&text) + 1,
+        Some((start, end)) => (number(start)..number(end)).collect(),
+        None => vec![number(&text)],
     }
 }
 
@@ -65,9 +67,9 @@ fn play(seed: u64) -> Record {
     runtime.block_on(Box::pin(driver::play(seed)))
 }
 
-fn play_all(seeds: Range<u64>) -> Summary {
-    let is_single = seeds.start + 1 == seeds.end;
-    let remaining = Mutex::new(seeds);
+fn play_all(seeds: &[u64]) -> Summary {
+    let is_single = seeds.len() == 1;
+    let remaining = Mutex::new(seeds.iter().copied());
     let summary = Mutex::new(Summary::default());
     let next_seed = || remaining.lock().next();
     let play_remaining = || {
@@ -90,13 +92,13 @@ fn play_all(seeds: Range<u64>) -> Summary {
 fn a_rescue_needs_proof_and_a_page_needs_a_precedent() {
     let seeds = selected_seeds();
     assert!(!seeds.is_empty(), "SUREHOOK_SEEDS selects no seed");
-    let Summary { totals, failures } = play_all(seeds.clone());
-    println!("\nseeds {seeds:?}: {totals:?}");
+    let Summary { totals, failures } = play_all(&seeds);
+    println!("\n{} seeds: {totals:?}", seeds.len());
     for (property, seeds) in &failures {
         println!("{property}: {} seeds: {seeds:?}", seeds.len());
     }
     assert!(failures.is_empty(), "repeat a failing seed with SUREHOOK_SEEDS=NUMBER");
-    if seeds.start <= DEFAULT_SEEDS.start && DEFAULT_SEEDS.end <= seeds.end {
+    if seeds == DEFAULT_SEEDS || seeds.len() >= REPRESENTATIVE_SEEDS_MIN {
         assert!(totals.values().all(|count| *count > 0), "these seeds leave a property untested: {totals:?}");
     }
 }
