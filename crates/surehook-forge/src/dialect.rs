@@ -11,11 +11,21 @@ use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeS
 use crate::api::{Paging, VersionHeader};
 use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use crate::pull_requests::MissedChange;
-use crate::{Client, Profile, gitea, github, gitlab};
+use crate::{Client, CommitResults, Profile, gitea, github, gitlab};
 
 /// The body of a webhook. The inner error says why it cannot be built.
 pub(crate) type EventFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Result<Value, &'static str>, ForgeError>> + Send + 'a>>;
+
+pub(crate) type ResultsFuture<'a> = Pin<Box<dyn Future<Output = Result<CommitResults, ForgeError>> + Send + 'a>>;
+
+/// A commit, with both of the ways in which forges name its repository.
+#[derive(Clone, Copy)]
+pub(crate) struct ForgeCommit<'a> {
+    pub(crate) repository_id: i64,
+    pub(crate) full_name: &'a str,
+    pub(crate) sha: &'a str,
+}
 
 pub(crate) fn of(kind: ForgeKind) -> &'static dyn Dialect {
     match kind {
@@ -40,6 +50,16 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
     /// `None` if it is not a report of a build.
     fn status(&self, fields: &Value) -> Option<ForgeStatus>;
+
+    /// Completes a commit's statuses with the runs or pipelines of the forge's own CI.
+    fn add_runs<'a>(
+        &self,
+        _client: &'a Client,
+        _commit: ForgeCommit<'a>,
+        statuses: Vec<ForgeStatus>,
+    ) -> ResultsFuture<'a> {
+        Box::pin(std::future::ready(Ok(CommitResults { statuses, unreadable: None })))
+    }
 
     /// `None` if the routes contain the version of the API.
     fn version_header(&self) -> Option<VersionHeader> {

@@ -38,12 +38,12 @@ use uuid::Uuid;
 
 use self::api::Api;
 pub use self::credential::{AppKey, Credential};
-use self::dialect::Dialect;
+use self::dialect::{Dialect, ForgeCommit};
 pub use self::github::app_setup::{AppNeeds, AppSetup, ReceivedHooks};
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
 pub use self::profile::{HookProfile, Profile};
-pub use self::pull_requests::{ListedPull, PullDetails};
+pub use self::pull_requests::{LatestPulls, ListedPull, PullDetails};
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
@@ -60,6 +60,15 @@ pub fn parse_org(kind: ForgeKind, text: &str) -> Result<String, &'static str> {
         return Err("only a GitLab group can contain a slash");
     }
     Ok(org.to_owned())
+}
+
+/// What a forge has about the builds of one commit.
+#[derive(Debug)]
+pub struct CommitResults {
+    /// The newest statuses, check runs, workflow runs and pipelines, in no particular order.
+    pub statuses: Vec<ForgeStatus>,
+    /// Why its check runs cannot be read.
+    pub unreadable: Option<String>,
 }
 
 /// The API of one connection. Clones share their connections, cached responses and rate limit.
@@ -172,7 +181,13 @@ impl Client {
         Ok(new_name.is_some_and(|name| surehook_core::model::forge::name_in(name, &self.settings.org).is_none()))
     }
 
-    /// The newest statuses of a commit, in no particular order.
+    /// Reads everything that CI servers have reported about a commit.
+    pub async fn results(&self, id: i64, full_name: &str, sha: &str) -> Result<CommitResults, ForgeError> {
+        let statuses = self.statuses(id, full_name, sha).await?;
+        self.dialect().add_runs(self, ForgeCommit { repository_id: id, full_name, sha }, statuses).await
+    }
+
+    /// The newest plain statuses of a commit, in no particular order.
     pub async fn statuses(&self, id: i64, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
         let dialect = self.dialect();
         let route = dialect.statuses_route(id, full_name, sha);

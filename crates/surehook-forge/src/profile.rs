@@ -14,8 +14,6 @@ pub struct Profile {
     pub has_subgroups: bool,
     /// Whether its API lists the deliveries of a webhook, and repeats them on request.
     pub redelivers_hooks: bool,
-    /// Whether builds can also report check runs.
-    pub has_check_runs: bool,
     /// Whether it lists the temporary forks of security advisories like other repositories.
     pub has_advisory_forks: bool,
     /// Whether it redirects a transferred repository's former name, even if the token cannot see the repository.

@@ -25,6 +25,19 @@ pub struct ListedPull {
     pub updated_at: Timestamp,
     /// The searches of GitHub and Gitea omit the head.
     pub state: Option<PullState>,
+    /// Its source branch, which they omit too.
+    pub branch: Option<String>,
+    /// By the forge's clock.
+    pub created_at: Option<Timestamp>,
+}
+
+/// One page of a repository's open and closed pull requests.
+#[derive(Clone, Debug, Default)]
+pub struct LatestPulls {
+    /// The latest change first.
+    pub pulls: Vec<ListedPull>,
+    /// Those that have not changed since this time may be missing. `None` if the list is complete.
+    pub incomplete_until: Option<Timestamp>,
 }
 
 /// A pull request with all its fields.
@@ -81,6 +94,24 @@ impl Client {
         Ok(listed.into_iter().map(|pull| ListedPull { repository_id: Some(id), ..pull }).collect())
     }
 
+    /// Costs one request.
+    pub async fn latest_pull_requests(&self, id: i64, full_name: &str) -> Result<LatestPulls, ForgeError> {
+        let dialect = self.dialect();
+        let route = format!("{}?{}", dialect.pulls_route(id, full_name), dialect.pulls_query(false));
+        match self.read_page_of_pulls(&route, 1).await {
+            Err(ForgeError::NotFound(_)) => Ok(LatestPulls::default()),
+            Err(ForgeError::Rejected(_)) if dialect.refuses_disabled_pulls() => Ok(LatestPulls::default()),
+            Err(ForgeError::Rejected(_)) => {
+                Ok(LatestPulls { pulls: Vec::new(), incomplete_until: Some(Timestamp::MAX) })
+            }
+            page => {
+                let (pulls, has_more) = page?;
+                let incomplete_until = pulls.last().filter(|_| has_more).map(|oldest| oldest.updated_at);
+                Ok(LatestPulls { pulls, incomplete_until })
+            }
+        }
+    }
+
     /// `None` if it has been deleted.
     pub async fn pull_request(&self, id: i64, full_name: &str, number: i64) -> Result<Option<PullDetails>, ForgeError> {
         let route = format!("{}/{number}", self.dialect().pulls_route(id, full_name));
@@ -125,27 +156,34 @@ impl Client {
         pages_max: usize,
         oldest: Option<Timestamp>,
     ) -> Result<Option<Vec<ListedPull>>, ForgeError> {
-        let Paging { parameter, size } = self.dialect().paging();
-        let parse = |body: &Value| -> Option<(Vec<ListedPull>, bool)> {
-            let items = body.as_array().or(body["items"].as_array())?;
-            let pulls = items.iter().map(|fields| listed_pull(self.dialect(), fields)).collect::<Option<_>>()?;
-            Some((pulls, body["incomplete_results"] != true))
-        };
         let mut listed = Vec::new();
         for number in 1..=pages_max {
-            let page = self.api.get(&format!("{route}&{parameter}={size}&page={number}"), &parse).await?;
-            let (pulls, is_complete) = page.body;
-            if !is_complete {
-                return Err(ForgeError::Unreachable("the search for pull requests timed out".into()));
-            }
+            let (pulls, has_next_page) = self.read_page_of_pulls(route, number).await?;
             let is_recent = |pull: &ListedPull| oldest.is_none_or(|oldest| pull.updated_at >= oldest);
-            let has_more = (page.next_query.is_some() || pulls.len() >= size) && pulls.last().is_some_and(is_recent);
+            let has_more = has_next_page && pulls.last().is_some_and(is_recent);
             listed.extend(pulls.into_iter().filter(is_recent));
             if !has_more {
                 return Ok(Some(listed));
             }
         }
         Ok(None)
+    }
+
+    /// Also returns whether another page may follow.
+    async fn read_page_of_pulls(&self, route: &str, number: usize) -> Result<(Vec<ListedPull>, bool), ForgeError> {
+        let Paging { parameter, size } = self.dialect().paging();
+        let parse = |body: &Value| -> Option<(Vec<ListedPull>, bool)> {
+            let items = body.as_array().or(body["items"].as_array())?;
+            let pulls = items.iter().map(|fields| listed_pull(self.dialect(), fields)).collect::<Option<_>>()?;
+            Some((pulls, body["incomplete_results"] != true))
+        };
+        let page = self.api.get(&format!("{route}&{parameter}={size}&page={number}"), &parse).await?;
+        let (pulls, is_complete) = page.body;
+        if !is_complete {
+            return Err(ForgeError::Unreachable("the search for pull requests timed out".into()));
+        }
+        let has_next_page = page.next_query.is_some() || pulls.len() >= size;
+        Ok((pulls, has_next_page))
     }
 }
 
@@ -178,6 +216,8 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         number: dialect.number(fields)?,
         updated_at: whole_seconds(&fields["updated_at"])?,
         state: state_of(dialect, fields),
+        branch: line(&fields["head"]["ref"]).or_else(|| line(&fields["source_branch"])),
+        created_at: time(&fields["created_at"]),
     })
 }
 

@@ -111,6 +111,10 @@ pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, Dat
         format!("DELETE FROM {table} WHERE ctid = ANY (ARRAY(SELECT ctid FROM {table} WHERE {time} < {expired} LIMIT {PRUNED_MAX}))")
     });
     let session = database.session().await?;
+    let precedents = "DELETE FROM build_precedents
+                       WHERE repository_id IN (SELECT repository_id FROM repositories
+                                                WHERE state IN ('deleted', 'detached') AND updated_at < now() - $1::integer * interval '1 day')";
+    session.execute(precedents, &[&retention_days]).await?;
     let mut has_more = false;
     for sql in [statuses, builds].iter().chain(&facts) {
         has_more |= session.execute(sql, &[&retention_days]).await? == PRUNED_MAX;

@@ -55,7 +55,7 @@ async fn of_batch(
         for (event_id, facts) in pull_request_changes::facts(database, &event_ids).await? {
             decide(event_id, DeliveredChange::PullRequest(&facts));
         }
-    } else if listed.values().any(Vec::is_empty) || rules.iter().any(|(_, rules)| !rules.filter.options().is_empty()) {
+    } else if rules.iter().any(|(_, rules)| !rules.filter.options().is_empty()) {
         inspect_pushes(database, &event_ids, |event_id, _, push| decide(event_id, DeliveredChange::Push(&push)))
             .await?;
     }
@@ -66,6 +66,16 @@ async fn of_batch(
 pub async fn earlier_commits(database: &Database, push: &BuildTarget) -> Result<BTreeSet<String>, DatabaseError> {
     let demands = of_targets(database, &[push]).await?;
     Ok(demands.values().filter_map(Demand::earlier_commit).map(str::to_owned).collect())
+}
+
+/// Whether the endpoint gets the forge's own body of a push, and that lists no commits.
+pub async fn lists_no_commits(
+    database: &Database,
+    push: &BuildTarget,
+    endpoint_id: Uuid,
+) -> Result<bool, DatabaseError> {
+    let listed = listed_commits(&database.session().await?, push.repository_id, &[push.event_id]).await?;
+    Ok(listed.get(&(push.event_id, endpoint_id)).is_some_and(Vec::is_empty))
 }
 
 /// The endpoints that cover the repository, or that expect a build of one of these events.

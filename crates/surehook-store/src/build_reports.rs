@@ -6,11 +6,12 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::pull_request::number_in;
 use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
 use surehook_core::model::event::{EVENT_TYPE, PushEvent};
-use surehook_core::model::filter::{Demand, has_skip_marker};
+use surehook_core::model::filter::Demand;
 use surehook_core::model::status::StatusOrigin;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::{build_demands, poll_periods, pull_request_changes, shared_pushes, statuses};
@@ -21,6 +22,11 @@ pub(super) const IS_UNFOLLOWED: &str =
 /// The pushes to the ref `$3` of the repository `$1`, from the time `$2` on.
 pub(super) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
+/// Of the status `s` and its origin `o`.
+const REPORT_COLUMNS: &str =
+    "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
+    s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at";
+const LATEST_STATUSES_MAX: u32 = 200;
 const SIGHTINGS_MAX: i64 = 10_000;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
@@ -109,18 +115,6 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
     Ok(history)
 }
 
-/// Whether an event may combine several pushes, of which a CI server would have built an earlier one.
-pub async fn may_hide_push(database: &Database, event_id: Uuid) -> Result<bool, DatabaseError> {
-    let mut may_hide = false;
-    inspect_pushes(database, &[event_id], |_, _, push| {
-        let mut earlier = push.commits.iter().filter(|commit| commit.id != push.after);
-        let has_unmarked = push.commits_truncated || earlier.any(|commit| !has_skip_marker(&commit.message));
-        may_hide = push.reconstructed && has_unmarked;
-    })
-    .await?;
-    Ok(may_hide)
-}
-
 /// Passes the pushes among these events to `inspect`, each with its id and its time.
 pub(super) async fn inspect_pushes(
     database: &Database,
@@ -183,34 +177,58 @@ async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Rep
     Ok(())
 }
 
+/// The statuses of these commits, by commit and in the order of their ids.
+pub async fn statuses_of(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<HashMap<String, Vec<Report>>, DatabaseError> {
+    let mut reports = Reports::default();
+    add_statuses(database, repository_id, commits, &mut reports).await?;
+    Ok(reports.statuses)
+}
+
+/// The latest statuses of a repository.
+pub async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
+    let sql = format!(
+        "SELECT {REPORT_COLUMNS} FROM commit_statuses AS s LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+          WHERE s.repository_id = $1 ORDER BY s.created_at DESC LIMIT {LATEST_STATUSES_MAX}"
+    );
+    Plan::Indexed.query(database, &sql, &[&repository_id]).await?.iter().map(report).collect()
+}
+
 async fn add_statuses(
     database: &Database,
     repository_id: Uuid,
     commits: &[&str],
     reports: &mut Reports,
 ) -> Result<(), DatabaseError> {
-    let sql = "
-        SELECT s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
-               s.forge_key IS NOT NULL AS is_from_forge, s.is_skipped,
-               coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.started_at
-          FROM unnest($2::text[]) AS c (sha)
-         CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key, is_skipped
-                               FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-          LEFT JOIN status_origins AS o ON o.status_id = s.status_id
-         ORDER BY s.status_id";
-    for row in Plan::Indexed.query(database, sql, &[&repository_id, &commits]).await? {
+    let sql = format!(
+        "SELECT {REPORT_COLUMNS}, s.forge_key IS NOT NULL AS is_from_forge
+           FROM unnest($2::text[]) AS c (sha)
+          CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key, is_skipped
+                                FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+           LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+          ORDER BY s.status_id"
+    );
+    for row in Plan::Indexed.query(database, &sql, &[&repository_id, &commits]).await? {
         if row.try_get("is_from_forge")? {
             reports.time_error = FORGE_TIME_ERROR;
         }
-        let status = statuses::from_row(&row)?;
-        let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at, is_skipped });
-        reports.statuses.entry(status.sha.clone()).or_default().push(Report { status, origin });
+        let report = report(&row)?;
+        reports.statuses.entry(report.status.sha.clone()).or_default().push(report);
     }
     Ok(())
 }
 
+fn report(row: &Row) -> Result<Report, DatabaseError> {
+    let trigger = row.try_get::<_, Option<&str>>("trigger")?.and_then(|trigger| trigger.parse().ok());
+    let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at, is_skipped; trigger });
+    Ok(Report { status: statuses::from_row(row)?, origin })
+}
+
 /// The pushes and pull requests that name these commits, and the branches that had them before their first capture.
-async fn sightings(
+pub(super) async fn sightings(
     database: &Database,
     repository_id: Uuid,
     commits: &[&str],

@@ -2,20 +2,15 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::build::rescue::Successor;
+use surehook_core::model::build::{BuildTarget, Update};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
-use tokio_postgres::Row;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::build_reports::IS_PUSH_TO_REF;
 use super::expected_builds::{ExpectedBuild, IS_CHECKED_HERE};
-use super::statuses::read_state;
-
-/// The most later updates of a ref that are read.
-const LATER_MAX: u32 = 1_000;
+use super::{build_reports, poll_periods};
 
 /// An endpoint's pushes and pull requests within the retention period, by what became of their builds.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
@@ -34,13 +29,17 @@ impl std::fmt::Display for BuildCounts {
     }
 }
 
-/// The stored facts that a rescue needs besides the build.
+/// What surehook has read about a build's repository, and how far the other updates of its commit are.
 #[derive(Default)]
-pub struct RescueFacts {
-    /// The last read of its statuses failed.
-    pub is_unreadable: bool,
-    /// A build of its commit was rescued for another ref, which explains the commit's statuses.
-    pub is_commit_rescued: bool,
+pub struct RescueState {
+    /// When the statuses around it were last read from the forge, with no failure and no push since.
+    pub evidence_read_at: Option<Timestamp>,
+    /// Its check runs cannot be read, or its repository is followed without a forge connection.
+    pub has_unread_source: bool,
+    /// Another update of its commit has neither a status nor reached its deadline.
+    pub has_awaited_sibling: bool,
+    /// When another update of its commit was rescued, after this one's deadline.
+    pub sibling_rescued_at: Option<Timestamp>,
     /// When the mirror last matched its upstream. `None` unless the repository is followed.
     pub fetched_at: Option<Timestamp>,
     /// No poll of it is requested or being retried.
@@ -57,56 +56,79 @@ pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts,
     Ok(read_row!(row => BuildCounts { seen, rescued, missed }))
 }
 
-pub async fn facts(database: &Database, build: &ExpectedBuild) -> Result<RescueFacts, DatabaseError> {
-    let sql = "
-        SELECT forge_problem IS NOT NULL AS is_unreadable, m.last_success_at AS fetched_at,
-               coalesce(m.signals = 0 AND m.failures = 0, false) AS can_request_poll,
-               EXISTS (SELECT FROM expected_builds AS o
-                        WHERE o.repository_id = b.repository_id AND o.endpoint_id = b.endpoint_id
-                          AND o.started_at IS NOT NULL AND greatest(o.started_at, o.delivered_at) >= b.pushed_at
-                          AND o.commit_sha = b.commit_sha AND o.rescued_at IS NOT NULL) AS is_commit_rescued
-          FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
-         WHERE event_id = $1 AND endpoint_id = $2";
-    let row = database.session().await?.query_opt(sql, &[&build.push.event_id, &build.endpoint_id]).await?;
-    let Some(row) = row else { return Ok(RescueFacts::default()) };
-    Ok(read_row!(row => RescueFacts { is_unreadable, is_commit_rescued, fetched_at, can_request_poll }))
+/// `within_s` is the endpoint's deadline for a first status.
+pub async fn state(database: &Database, build: &ExpectedBuild, within_s: i32) -> Result<RescueState, DatabaseError> {
+    let siblings = "expected_builds AS o WHERE o.repository_id = b.repository_id AND o.endpoint_id = b.endpoint_id
+        AND o.commit_sha = b.commit_sha AND o.ref <> b.ref";
+    let within = "$3::integer * interval '1 second'";
+    // Each condition on the state matches a partial index.
+    let sql = format!(
+        "SELECT CASE WHEN b.forge_problem IS NULL AND b.evidence_read_at >= coalesce(r.last_pushed_at, b.pushed_at)
+                     THEN b.evidence_read_at END AS evidence_read_at,
+                b.forge_problem IS NULL AND b.forge_error IS NOT NULL
+                    OR m.repository_id IS NOT NULL AND m.connection_id IS NULL AS has_unread_source,
+                EXISTS (SELECT FROM {siblings} AND o.state = 'expected' AND NOT o.is_sent AND o.rescued_at IS NULL
+                           AND o.counted_from + {within} > now()) AS has_awaited_sibling,
+                (SELECT min(o.rescued_at) FROM {siblings} AND o.rescued_at >= b.delivered_at + {within}
+                    AND (o.state IN ('expected', 'running') OR o.state = 'finished')) AS sibling_rescued_at,
+                m.last_success_at AS fetched_at, coalesce(m.signals = 0 AND m.failures = 0, false) AS can_request_poll
+           FROM expected_builds AS b JOIN repositories AS r USING (repository_id) LEFT JOIN remotes AS m USING (repository_id)
+          WHERE event_id = $1 AND endpoint_id = $2"
+    );
+    let params: Params<'_> = &[&build.push.event_id, &build.endpoint_id, &within_s];
+    let Some(row) = database.session().await?.query_opt(&sql, params).await? else { return Ok(RescueState::default()) };
+    Ok(read_row!(row => RescueState {
+        evidence_read_at, has_unread_source, has_awaited_sibling, sibling_rescued_at, fetched_at, can_request_poll
+    }))
 }
 
-/// The events that have updated the build's ref since, newest first. One has `None` if the endpoint expects no build of
-/// it, or none yet.
-pub async fn later_updates(
+/// The update of a target. For a push, also the `count` latest before it and after it, to its branch or to any tag.
+pub async fn with_neighbors(
     database: &Database,
-    build: &ExpectedBuild,
-) -> Result<Vec<(Uuid, Option<Successor>)>, DatabaseError> {
-    let sql = format!(
-        "WITH later AS (
-             SELECT event_id, row_number() OVER (ORDER BY padded_sequence DESC) AS rank FROM surehook_push_events
-              WHERE $4::bigint > 0 AND {IS_PUSH_TO_REF} AND padded_sequence > lpad($4::bigint::text, 19, '0')
+    push: &BuildTarget,
+    count: usize,
+) -> Result<Vec<Update>, DatabaseError> {
+    let mut event_ids = vec![push.event_id];
+    if !push.is_pull_request() {
+        let name = push.ref_name.as_bytes();
+        let [first, last]: [&[u8]; 2] =
+            if name.starts_with(b"refs/tags/") { [b"refs/tags/", b"refs/tags0"] } else { [name, name] };
+        let key = |name: &str| {
+            format!("$1::uuid::text || ' ' || left(convert_from({name}::bytea, getdatabaseencoding()), 500)")
+        };
+        let pushes = format!(
+            "SELECT event_id FROM surehook_push_events
+              WHERE event_type = 'RepositoryPushed' AND event_id <> $5 AND repository_ref BETWEEN {} AND {}",
+            key("$2"),
+            key("$3"),
+        );
+        let sql = format!(
+            "({pushes} AND created_at < $4 ORDER BY created_at DESC LIMIT {count})
              UNION ALL
-             SELECT c.event_id, row_number() OVER (ORDER BY c.updated_at DESC, c.created_at DESC)
-               FROM pull_request_changes AS own JOIN pull_request_changes AS c USING (repository_id, ref)
-              WHERE own.event_id = $5 AND c.change IN ('updated', 'resumed')
-                AND (c.updated_at, c.created_at) > (own.updated_at, own.created_at)
-         )
-         SELECT l.event_id, b.state, e.reason
-           FROM later AS l
-           LEFT JOIN expected_builds AS b ON b.event_id = l.event_id AND b.endpoint_id = $6
-           LEFT JOIN build_endings AS e ON e.event_id = l.event_id AND e.endpoint_id = $6
-          ORDER BY l.rank LIMIT {LATER_MAX}"
-    );
-    let read = |row: &Row| -> Result<(Uuid, Option<Successor>), DatabaseError> {
-        let event_id = row.try_get("event_id")?;
-        if row.try_get::<_, Option<&str>>("state")?.is_none() {
-            return Ok((event_id, None));
+             ({pushes} AND created_at >= $4 ORDER BY created_at DESC, padded_sequence DESC LIMIT {count})"
+        );
+        let params: Params<'_> = &[&push.repository_id, &first, &last, &push.pushed_at, &push.event_id];
+        for row in Plan::Indexed.query(database, &sql, params).await? {
+            event_ids.push(row.try_get(0)?);
         }
-        let ending = row.try_get::<_, Option<&str>>("reason")?.and_then(|reason| reason.parse().ok());
-        Ok((event_id, Some(Successor::of(read_state(row)?, ending))))
-    };
-    let push = &build.push;
-    let name = push.ref_name.as_bytes();
-    let params: Params<'_> =
-        &[&push.repository_id, &push.pushed_at, &name, &push.sequence, &push.event_id, &build.endpoint_id];
-    Plan::Custom.query(database, &sql, params).await?.iter().map(read).collect()
+    }
+    let mut updates = build_reports::updates(database, &event_ids).await?;
+    poll_periods::set_earliest_times(database, push.repository_id, &mut updates).await?;
+    Ok(updates)
+}
+
+/// Makes a read of the statuses around a build due. Idempotent.
+pub async fn request_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    let sql = "UPDATE expected_builds SET is_evidence_requested = true
+                WHERE event_id = $1 AND endpoint_id = $2 AND NOT is_evidence_requested";
+    database.session().await?.execute(sql, &[&build.push.event_id, &build.endpoint_id]).await.map(drop)
+}
+
+/// Records that such a read has succeeded.
+pub async fn record_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
+    let sql = "UPDATE expected_builds SET is_evidence_requested = false, evidence_read_at = clock_timestamp()
+                WHERE event_id = $1 AND endpoint_id = $2";
+    database.session().await?.execute(sql, &[&build.push.event_id, &build.endpoint_id]).await.map(drop)
 }
 
 /// Records a rescue and restarts the deadlines, in the transaction that queues the webhooks. Returns false if the build

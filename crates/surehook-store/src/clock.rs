@@ -94,6 +94,8 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
             ("counted_from", Past),
             ("forge_read_at", Past),
             ("forge_tried_at", Past),
+            ("evidence_read_at", Past),
+            ("survey_due_at", Due { longest: "interval '1 minute'", since: None }),
         ],
     },
     TimeColumns { table: "build_checks", rows: "true", columns: &[("alive_at", Past), ("checked_at", Past)] },

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
+use surehook_core::model::build::rescue::RescueObstacle;
 use surehook_core::model::build::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
@@ -16,6 +17,10 @@ use super::statuses::read_state;
 
 /// Matches the partial index.
 pub(super) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')";
+/// See [`Ending::is_unconfirmed`].
+pub(super) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
+    AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
+        IN ('no_precedent', 'unknown_precedent', 'may_hide_push', 'awaits_approval')";
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(super) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
@@ -31,6 +36,8 @@ pub struct ExpectedBuild {
     pub is_sent: bool,
     /// When its withheld webhooks were queued.
     pub rescued_at: Option<Timestamp>,
+    /// Why it became missing without a rescue.
+    pub rescue_obstacle: Option<RescueObstacle>,
     /// The repository's current name.
     pub repository: String,
     pub interruptions: i32,
@@ -45,7 +52,7 @@ pub struct ExpectedBuild {
 impl ExpectedBuild {
     /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
     pub fn known_until(&self, now: Timestamp) -> Timestamp {
-        if self.is_on_forge && self.expectation.state != ExpectationState::Missing {
+        if self.is_on_forge && !self.expectation.is_past_deadline() {
             self.forge_read_at.unwrap_or(Timestamp::UNIX_EPOCH).min(now)
         } else {
             now
@@ -131,8 +138,8 @@ pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> 
 /// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
 /// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`, or a
 /// push may have brought the commits of its pull request. For a
-/// finished one, its own commit or the one that decided it was read or found pending after `since`. Ordered by endpoint,
-/// repository and ref.
+/// finished one, its own commit or the one that decided it was read or found pending after `since`. For an unconfirmed
+/// one, its commit was read or got a status. Ordered by endpoint, repository and ref.
 pub async fn to_examine(
     database: &Database,
     storage_id: Uuid,
@@ -150,7 +157,7 @@ pub async fn to_examine(
          )
          SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
+                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
                 EXISTS (SELECT FROM remotes AS m
                          WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
            FROM expected_builds AS b
@@ -160,6 +167,8 @@ pub async fn to_examine(
           WHERE {IS_CHECKED_HERE} AND (
                 b.state = 'finished' AND (b.commit_sha = ANY (ARRAY(SELECT sha FROM pending))
                                           OR b.decided_by = ANY (ARRAY(SELECT sha FROM pending)))
+             OR b.commit_sha = ANY (ARRAY(SELECT sha FROM pending UNION SELECT sha FROM commit_statuses WHERE created_at >= $2))
+                AND {IS_UNCONFIRMED}
              OR {IS_OPEN}
             AND (greatest(b.counted_from, d.updated_at) >= $2
                  OR b.repository_id IN (SELECT repository_id FROM commit_statuses WHERE created_at >= $2)
@@ -188,11 +197,13 @@ pub async fn save(
     build: &ExpectedBuild,
     next: Expectation,
     coverage: Coverage<'_>,
+    obstacle: Option<RescueObstacle>,
 ) -> Result<(), DatabaseError> {
     let sql = "
         WITH saved AS (
             UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7,
-                   was_missed = was_missed OR 'missing' IN (state, $4::text)
+                   was_missed = was_missed OR 'missing' IN (state, $4::text), rescue_obstacle = $9,
+                   survey_due_at = CASE WHEN $4::text IN ('running', 'finished') THEN now() ELSE survey_due_at END
              WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
         ), reopened AS (
             DELETE FROM build_endings WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)
@@ -212,6 +223,7 @@ pub async fn save(
         &next.counted_from,
         &decided_by,
         &reason,
+        &obstacle.map(<&str>::from),
     ];
     database.session().await?.execute(sql, params).await.map(drop)
 }
@@ -234,7 +246,7 @@ pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<Expecte
     let sql = "
         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
                EXISTS (SELECT FROM remotes AS m
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
@@ -257,7 +269,7 @@ pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec
     let sql = "
         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
                EXISTS (SELECT FROM remotes AS m
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
@@ -316,9 +328,10 @@ pub(super) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let push =
         read_row!(row => BuildTarget { event_id, repository_id, after_sha, commit_sha, sequence, pushed_at; ref_name });
     let expectation = read_row!(row => Expectation { started_at, counted_from; state });
+    let rescue_obstacle = row.try_get::<_, Option<&str>>("rescue_obstacle")?.and_then(|name| name.parse().ok());
     Ok(read_row!(row => ExpectedBuild {
         endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
         forge_read_at, forge_error;
-        push, expectation
+        push, expectation, rescue_obstacle
     }))
 }

@@ -41,6 +41,8 @@ pub struct DueRead {
     pub source: ForgeSource,
     /// Whether the build becomes missing unless this read finds a status.
     pub is_deciding: bool,
+    /// Whether a rescue waits for the statuses of the commits around it.
+    pub is_evidence_requested: bool,
     pub as_of: Timestamp,
 }
 
@@ -81,9 +83,9 @@ pub async fn due(
     let sql = format!(
         "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, r.name AS repository,
+                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
                 true AS is_on_forge, m.connection_id, m.upstream_id, now() AS as_of,
-                {IS_UNDECIDED} AS is_deciding
+                {IS_UNDECIDED} AS is_deciding, b.is_evidence_requested
            FROM {ON_FORGES}
           WHERE ({IS_OPEN} OR b.forge_is_running AND b.delivered_at > now() - interval '1 day'
                  OR b.state = 'finished' AND t.due_at > b.forge_read_at AND t.due_at <= now()
@@ -91,15 +93,17 @@ pub async fn due(
             AND {IS_CHECKED_HERE} AND now() >= CASE
                 WHEN {IS_UNDECIDED} AND b.forge_problem IS NULL THEN t.due_at
                 WHEN {IS_UNDECIDED} THEN b.forge_tried_at + least(b.forge_tried_at - t.due_at, interval '{backoff_max_s} seconds')
+                WHEN b.is_evidence_requested AND b.forge_problem IS NULL THEN now()
+                WHEN b.is_evidence_requested THEN b.forge_tried_at + interval '{backoff_max_s} seconds'
                 WHEN b.forge_tried_at IS NULL THEN b.delivered_at + interval '1 minute'
                 ELSE b.forge_tried_at + greatest({interval}, t.age / 6) END
-          ORDER BY is_deciding DESC, random() LIMIT {DUE_MAX}"
+          ORDER BY is_deciding DESC, b.is_evidence_requested DESC, random() LIMIT {DUE_MAX}"
     );
     let read = |row: &Row| -> Result<DueRead, DatabaseError> {
         let build = expected_builds::from_row(row)?;
         let name = build.repository.clone();
         let source = read_row!(row => ForgeSource { repository_id, connection_id, upstream_id; name });
-        Ok(read_row!(row => DueRead { is_deciding, as_of; build, source }))
+        Ok(read_row!(row => DueRead { is_deciding, is_evidence_requested, as_of; build, source }))
     };
     query(database, &sql, &storage_id, deadlines).await?.iter().map(read).collect()
 }
@@ -195,15 +199,17 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
         return Ok(());
     }
     let sql = "
-        INSERT INTO status_origins AS o (status_id, source, suite_id, run_id, branch, started_at)
-        SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.branch, n.started_at
-          FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::text[], $8::timestamptz[])
-               AS n (sha, context, source, suite_id, run_id, branch, started_at)
+        INSERT INTO status_origins AS o (status_id, source, suite_id, run_id, branch, started_at, trigger)
+        SELECT DISTINCT ON (s.status_id) s.status_id, n.source, n.suite_id, n.run_id, n.branch, n.started_at, n.trigger
+          FROM unnest($2::text[], $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::text[], $8::timestamptz[], $9::text[])
+               AS n (sha, context, source, suite_id, run_id, branch, started_at, trigger)
           JOIN commit_statuses AS s
             ON s.repository_id = $1 AND s.sha = n.sha AND s.context = n.context AND split_part(s.forge_key, ' ', 1) = n.run_id::text
          ORDER BY s.status_id
-            ON CONFLICT (status_id) DO UPDATE SET source = excluded.source, suite_id = excluded.suite_id, branch = excluded.branch
-         WHERE (o.source, o.suite_id, o.branch) IS DISTINCT FROM (excluded.source, excluded.suite_id, excluded.branch)";
+            ON CONFLICT (status_id) DO UPDATE
+           SET source = excluded.source, suite_id = excluded.suite_id, branch = excluded.branch, trigger = excluded.trigger
+         WHERE (o.source, o.suite_id, o.branch, o.trigger)
+               IS DISTINCT FROM (excluded.source, excluded.suite_id, excluded.branch, excluded.trigger)";
     let shas = Vec::from_iter(runs.iter().map(|run| run.status.sha));
     let contexts = Vec::from_iter(runs.iter().map(|run| run.status.context));
     let sources = Vec::from_iter(runs.iter().map(|run| run.origin.source.as_str()));
@@ -211,7 +217,9 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let run_ids = Vec::from_iter(runs.iter().map(|run| run.origin.run_id));
     let branches = Vec::from_iter(runs.iter().map(|run| run.origin.branch.as_deref()));
     let times = Vec::from_iter(runs.iter().map(|run| run.origin.started_at));
-    let params: Params<'_> = &[&repository_id, &shas, &contexts, &sources, &suite_ids, &run_ids, &branches, &times];
+    let triggers = Vec::from_iter(runs.iter().map(|run| run.origin.trigger.map(<&str>::from)));
+    let params: Params<'_> =
+        &[&repository_id, &shas, &contexts, &sources, &suite_ids, &run_ids, &branches, &times, &triggers];
     client.execute(sql, params).await.map(drop)
 }
 

@@ -17,6 +17,7 @@ pub mod blockers;
 pub mod branches;
 pub mod build_checks;
 pub mod build_demands;
+pub mod build_precedents;
 pub mod build_queues;
 pub mod build_reports;
 pub mod build_rescues;
@@ -136,6 +137,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0123_owner_erasure",
     "m0130_outdated_reports",
     "m0131_forge_bodies",
+    "m0132_build_precedents",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

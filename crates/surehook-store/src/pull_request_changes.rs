@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::build::{BuildTarget, Ending, Reports, Update, UpdateKind};
+use surehook_core::model::build::{BuildTarget, Ending, Reports, SkipRequest, Update, UpdateKind};
 use surehook_core::model::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
@@ -126,13 +126,19 @@ pub(super) async fn facts(
 pub(super) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     let sql = "
         SELECT event_id, repository_id, ref, head_sha, created_at, branch, is_from_fork, change = 'resumed' AS is_resumed,
-               least(updated_at, created_at) AS earliest_at
+               least(updated_at, created_at) AS earliest_at, has_skip_marker
           FROM pull_request_changes
          WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')";
     let read = |row: &Row| -> Result<Update, DatabaseError> {
         let kind = if row.try_get("is_resumed")? { UpdateKind::Reset } else { UpdateKind::Advance };
-        let target = target(row)?;
-        Ok(read_row!(row => Update { branch, is_from_fork, earliest_at; target, kind, inner_commits: Vec::new() }))
+        Ok(Update {
+            kind,
+            skip: if row.try_get("has_skip_marker")? { SkipRequest::Whole } else { SkipRequest::None },
+            branch: row.try_get("branch")?,
+            is_from_fork: row.try_get("is_from_fork")?,
+            earliest_at: row.try_get("earliest_at")?,
+            ..Update::of_target(target(row)?)
+        })
     };
     database.session().await?.query(sql, &[&event_ids]).await?.iter().map(read).collect()
 }

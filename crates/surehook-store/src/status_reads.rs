@@ -10,7 +10,7 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::expected_builds::{IS_CHECKED_HERE, IS_OPEN};
+use super::expected_builds::{IS_CHECKED_HERE, IS_OPEN, IS_UNCONFIRMED};
 
 /// A connection earns one read in this time, which is 600 an hour.
 const READ_COST_S: u32 = 6;
@@ -49,6 +49,14 @@ pub async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Resul
     client.execute(sql, &[&repository_id, &sha]).await.map(drop)
 }
 
+/// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.
+pub async fn request_first(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
+    let sql = "
+        INSERT INTO status_reads AS q (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
+            ON CONFLICT (repository_id, sha) DO UPDATE SET requested_at = q.requested_at WHERE q.requested_at IS NOT NULL";
+    Ok(database.session().await?.execute(sql, &[&repository_id, &sha]).await? == 1)
+}
+
 /// The repositories and commits with a recent request and a build, on this storage's server. New requests come
 /// before repeated ones, so that a failing forge delays no other.
 pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
@@ -62,7 +70,8 @@ pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uui
             AND (NOT {is_tried} OR q.started_at < now() - interval '{retry_after_s} seconds')
             AND (EXISTS (SELECT FROM expected_builds AS b
                           WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha)
-                 OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha))
+                 OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha)
+                 OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha))
           ORDER BY {is_tried}, greatest(q.requested_at, q.started_at) LIMIT {REQUESTED_MAX}"
     );
     let rows = database.session().await?.query(&sql, &[&storage_id]).await?;

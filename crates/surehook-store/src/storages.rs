@@ -1,5 +1,9 @@
 //! Whether storages have a server, the moves of mirrors between them, and forgetting those that are lost.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+
 use jiff::Timestamp;
 use surehook_core::model::message::ReasonCode;
 use surehook_outbox::internal::read_row;
@@ -144,6 +148,15 @@ pub async fn holds(client: &impl Sql, storage_id: Option<Uuid>, id: Uuid) -> Res
 pub async fn assign(client: &impl Sql, repository_id: Uuid, storage_id: Uuid) -> Result<(), DatabaseError> {
     let sql = "UPDATE repositories SET storage_id = $2 WHERE repository_id = $1";
     client.execute(sql, &[&repository_id, &storage_id]).await.map(drop)
+}
+
+/// The directory of a repository on the server that has it.
+pub async fn git_dir(database: &Database, repository_id: Uuid) -> Result<Option<PathBuf>, DatabaseError> {
+    let sql =
+        "SELECT s.root, r.path FROM repositories AS r JOIN storages AS s USING (storage_id) WHERE repository_id = $1";
+    let Some(row) = database.session().await?.query_opt(sql, &[&repository_id]).await? else { return Ok(None) };
+    let root = PathBuf::from(OsStr::from_bytes(row.try_get("root")?));
+    Ok(Some(root.join(OsStr::from_bytes(row.try_get("path")?))))
 }
 
 /// The ids and paths of the followed repositories that have no place in `storage_id`: they are elsewhere, or deleted.

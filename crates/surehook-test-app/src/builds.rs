@@ -21,8 +21,7 @@ impl TestApp {
     /// Runs the first check, as a server does when it starts.
     pub async fn start_deadline_check(&self) -> DeadlineCheck<'_> {
         let retention_days = RetentionConfig::default().published_days;
-        let checker =
-            Checker::new(self.database.clone(), self.storage.storage_id, self.storage.root.clone(), retention_days);
+        let checker = Checker::new(self.database.clone(), self.storage.storage_id, retention_days);
         let mut check = DeadlineCheck { test: self, checker };
         check.run_once().await;
         check

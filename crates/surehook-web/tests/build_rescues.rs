@@ -169,6 +169,9 @@ async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     set(&test, json!({ "send": "always" })).await.unwrap();
     checkout.commit("file", "4").await;
     deliver_commit(&test, &checkout, "main", "5").await;
+    checkout.commit("file", "before the marker").await;
+    checkout.ok(["commit", "--allow-empty", "--message", "Tidy [skip ci]"]).await;
+    deliver(&test, &checkout, "HEAD:refs/heads/main").await;
     test.execute(
         r#"UPDATE outbox_events SET payload = convert_to(
                replace(convert_from(payload, 'UTF8'), '"reconstructed":false', '"reconstructed":true'), 'UTF8')"#,
@@ -176,7 +179,7 @@ async fn pipeline_filtered_ends_an_expectation_unless_it_may_hide_a_push() {
     .await;
     receiver.respond_to_all(MockResponse::status(204));
     deliver_commit(&test, &checkout, "disabled", "6").await;
-    assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed missing missing");
+    assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed dismissed missing missing");
 }
 
 #[tokio::test]

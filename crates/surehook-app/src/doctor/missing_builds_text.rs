@@ -131,6 +131,9 @@ async fn webhook_outcome(
     quotes_body: bool,
 ) -> Result<Option<String>, AppError> {
     if !build.is_sent {
+        if let Some(obstacle) = build.rescue_obstacle {
+            return Ok(Some(format!("surehook sent no webhook, because {}", obstacle.describe())));
+        }
         let outcome = match deadline.send {
             _ if build.rescued_at.is_some() => "surehook tried to send the webhook, but it was not delivered",
             SendMode::Never => "surehook sent no webhook, because the endpoint only alerts",

@@ -3,15 +3,13 @@
 //! It learns of deliveries from the attempt feed, so the delivery path does no work for it. Each step can be repeated.
 
 use std::collections::HashSet;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use crate::deliveries::{has_delivered, has_withheld};
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::rescue::RescueDecision;
-use surehook_core::model::build::{BuildTarget, ExpectationState, QueueEntry};
-use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
-use surehook_outbox::internal::{event_webhooks, feed_cursor_at};
+use surehook_core::model::build::{BuildTarget, QueueEntry};
+use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::{self, BuildCheck};
@@ -19,15 +17,15 @@ use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
 use surehook_store::{build_queues, build_reports, build_rescues, status_reads};
 use uuid::Uuid;
 
+use super::declines::is_declined;
 use super::heads::read_heads;
+use super::overdue::Overdue;
 use super::queues::Queues;
 use super::rescue::Rescues;
-use super::{expected_pull_requests, seen_by};
+use super::{expected_pull_requests, read_reports};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
-/// Woodpecker's answer if a pipeline's conditions, a skip marker or a missing pipeline file leave nothing to build.
-const DECLINING_HEADER: &str = "pipeline-filtered: true";
 const ATTEMPTS_PER_PAGE: i64 = 200;
 /// After this long, the rest of a backlog of attempts is left to the next run.
 const READ_TIME_MAX: Duration = Duration::from_secs(20);
@@ -37,7 +35,6 @@ const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 pub struct Checker {
     database: Database,
     storage_id: Uuid,
-    storage_root: PathBuf,
     retention_days: u16,
     /// Set at the start and after an error: statuses may have been refused.
     was_interrupted: bool,
@@ -49,12 +46,11 @@ pub struct Checker {
 }
 
 impl Checker {
-    pub fn new(database: Database, storage_id: Uuid, storage_root: PathBuf, retention_days: u16) -> Self {
+    pub fn new(database: Database, storage_id: Uuid, retention_days: u16) -> Self {
         let now = Instant::now();
         Self {
             database,
             storage_id,
-            storage_root,
             retention_days,
             was_interrupted: true,
             is_idle: false,
@@ -159,7 +155,7 @@ impl Checker {
                 push: &update.target,
             };
             expected_builds::expect(&self.database, &delivered).await?;
-            if delivered.is_sent && self.is_declined(attempt).await? {
+            if delivered.is_sent && is_declined(&self.database, attempt, update).await? {
                 expected_builds::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
             }
             self.keep_alive(check).await?;
@@ -167,22 +163,11 @@ impl Checker {
         Ok(())
     }
 
-    /// Whether the CI server has answered one of the event's webhooks that it builds nothing. For a tag, that is `create`.
-    async fn is_declined(&self, attempt: &RecordedAttempt) -> Result<bool, DatabaseError> {
-        let webhooks = event_webhooks::list(&self.database, attempt.endpoint_id, attempt.event_id).await?;
-        let has_header = webhooks
-            .iter()
-            .flat_map(|webhook| webhook.response_headers.lines())
-            .any(|line| line.eq_ignore_ascii_case(DECLINING_HEADER));
-        Ok(has_header && !build_reports::may_hide_push(&self.database, attempt.event_id).await?)
-    }
-
     async fn review_rescues(&mut self, deadlines: &[BuildDeadline], check: &BuildCheck) -> Result<(), DatabaseError> {
         for (endpoint_id, event_id) in build_rescues::unsent(&self.database, self.storage_id).await? {
             if let Some(build) = expected_builds::find(&self.database, endpoint_id, event_id).await? {
                 let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == endpoint_id);
-                let mode = deadline.map_or(SendMode::Never, |deadline| deadline.send);
-                Rescues { database: &self.database, check }.review(&build, mode).await?;
+                Rescues { database: &self.database, check }.review(&build, deadline).await?;
             }
             self.keep_alive(check).await?;
         }
@@ -215,9 +200,9 @@ impl Checker {
         check: &BuildCheck,
         queues: Option<&Queues<'_>>,
     ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-        read_heads(&self.database, &self.storage_root, builds).await?;
+        read_heads(&self.database, deadline, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
-        let reports = seen_by(build_reports::reports(&self.database, &pushes, None).await?, deadline);
+        let reports = read_reports(&self.database, &pushes, deadline).await?;
         let mut overdue = Vec::new();
         for build in builds {
             let limits = (deadline.within_s, deadline.result_within_s);
@@ -232,23 +217,13 @@ impl Checker {
                 self.request_reads(&decision.unread).await?;
                 next = decision.next;
             }
-            if queues.is_some() && build.expectation.becomes_missing(next) {
-                let rescues = Rescues { database: &self.database, check };
-                if Box::pin(rescues.attempt(build, deadline, coverage, next.due_at(limits))).await?
-                    != RescueDecision::Miss
-                {
-                    next = build.expectation;
-                }
-            }
-            if queues.is_none() && build.expectation.becomes_missing(next) {
+            if build.expectation.becomes_missing(next) && queues.is_none() {
                 overdue.push(build.clone());
+            } else if build.expectation.becomes_missing(next) {
+                let overdue = Overdue { build, update: reports.update(&build.push), deadline, coverage, missing: next };
+                Box::pin(overdue.settle(&self.database, check)).await?;
             } else if next != build.expectation {
-                expected_builds::save(&self.database, build, next, coverage).await?;
-                if next.state == ExpectationState::Missing {
-                    let endpoint = deadline.name.as_str();
-                    let commit = build.push.commit_sha.as_str();
-                    tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
-                }
+                expected_builds::save(&self.database, build, next, coverage, None).await?;
             }
             self.keep_alive(check).await?;
         }

@@ -6,38 +6,26 @@
 use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use surehook_core::model::build::{ExpectationState, Reports};
 use surehook_forge::Client;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forge_statuses::{self, DueRead};
-use surehook_store::status_reads::{self, ForgeSource, ReadPermit};
-use surehook_store::{build_demands, build_reports, forges, installation};
+use surehook_store::status_reads::{self, ForgeSource};
+use surehook_store::{build_demands, build_reports, build_rescues, forges, installation};
 use uuid::Uuid;
 
-use super::reader::{DatabaseClock, ReadError, Reader, client_of};
-use super::seen_by;
+use super::reader::{DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, read_now};
+use super::rescue::may_be_rescued;
+use super::{evidence, read_reports, survey};
 
-/// After this long, the remaining reads are left to the next run, so that the other connections get theirs.
-const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// One failure may concern one repository. After this many repositories in a row, the remaining reads fail without a request.
 const FAILURES_MAX: usize = 2;
 /// The shortest time between two reads of a commit that is pending, however many webhooks and waiters it has.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// The outcome of a read outside the schedule.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ExtraRead {
-    Stored,
-    /// The repository is not on a forge, or another read has just started.
-    Unneeded,
-    /// The forge failed, the budget is spent, the installation is paused, or this process cannot decrypt the token. The
-    /// scheduled reads report a failure of the forge.
-    Failed,
-}
-
-/// Makes the reads that are due for a storage's repositories. Connections are read concurrently.
+/// Makes the reads and surveys that are due for a storage's repositories. Connections are read concurrently.
 pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), DatabaseError> {
     let deadlines = endpoints::build_deadlines(database).await?;
     if deadlines.is_empty() {
@@ -50,8 +38,10 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
     }
     let scheduled = by_connection.values().map(|reads| read_connection(database, reads, &deadlines, started));
     let scheduled = Vec::from_iter(scheduled);
-    let (scheduled, requested) = join(join_all(scheduled), read_requested(database, storage_id, started)).await;
-    scheduled.into_iter().chain([requested]).collect()
+    let requested = read_requested(database, storage_id, started);
+    let surveys = survey::run_due(database, storage_id, &deadlines, started);
+    let (scheduled, requested, surveys) = join3(join_all(scheduled), requested, surveys).await;
+    scheduled.into_iter().chain([requested, surveys]).collect()
 }
 
 /// Reads what the forge has now about the build of an event, within the connection's budget.
@@ -115,29 +105,6 @@ async fn usable_client(database: &Database, source: &ForgeSource) -> Result<Opti
     }
 }
 
-/// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
-/// the request budget and its writes, and so end reads from a forge that works.
-async fn read_now(
-    database: &Database,
-    client: Client,
-    source: &ForgeSource,
-    sha: &str,
-    interval: Duration,
-) -> Result<ExtraRead, DatabaseError> {
-    let started = Instant::now();
-    let as_of = match status_reads::start(database, source, sha, interval).await? {
-        ReadPermit::Granted(as_of) => as_of,
-        ReadPermit::TooSoon => return Ok(ExtraRead::Unneeded),
-        ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
-    };
-    let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
-    match Box::pin(reader.read_commit(source, sha)).await {
-        Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
-        Err(ReadError::Database(error)) => Err(error),
-        Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
-    }
-}
-
 /// `reads` are those of one connection.
 async fn read_connection(
     database: &Database,
@@ -180,7 +147,8 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads its pull request, and the commits of later pushes.
+/// Reads a build's commit. If the build would become missing, it also reads its pull request, the commits of later pushes,
+/// and those that can speak against its rescue.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -189,10 +157,10 @@ async fn read_build(
 ) -> Result<(), ReadError> {
     let push = &read.build.push;
     reader.read_commit(&read.source, &push.commit_sha).await?;
-    let mut reports = seen_by(build_reports::reports(database, &[push], None).await?, deadline);
+    let mut reports = read_reports(database, &[push], deadline).await?;
     if let Some(earlier) = reports.earlier_commit(push) {
         reader.read_commit(&read.source, earlier).await?;
-        reports = seen_by(build_reports::reports(database, &[push], None).await?, deadline);
+        reports = read_reports(database, &[push], deadline).await?;
     }
     let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_missing = |reports: &Reports| {
@@ -203,10 +171,23 @@ async fn read_build(
     if read.is_deciding && is_overdue {
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
-            if !is_missing(&seen_by(build_reports::reports(database, &[push], None).await?, deadline)) {
+            if !is_missing(&read_reports(database, &[push], deadline).await?) {
                 break;
             }
         }
+    }
+    let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, deadline);
+    if is_rescue_near || read.is_evidence_requested {
+        if let Some(evidence) = Box::pin(evidence::surroundings(database, push)).await? {
+            for sha in evidence.commits() {
+                reader.read_commit(&read.source, sha).await?;
+            }
+        }
+        build_rescues::record_evidence(database, &read.build).await?;
+    }
+    // The deadline check examines an unconfirmed build only after a requested read.
+    if read.build.expectation.state == ExpectationState::Dismissed && !is_running {
+        status_reads::request(&database.session().await?, push.repository_id, &push.commit_sha).await?;
     }
     Ok(forge_statuses::record_read(database, read, is_running, reader.note(push.repository_id)).await?)
 }

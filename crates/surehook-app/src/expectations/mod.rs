@@ -1,13 +1,17 @@
 //! The builds that endpoints expect: lists them, and dismisses missing ones.
 
 mod checker;
+mod declines;
+mod evidence;
 mod forge;
 mod heads;
+mod overdue;
 mod queues;
 mod reader;
 mod redelivery;
 mod relayed;
 mod rescue;
+mod survey;
 mod view;
 
 use jiff::Timestamp;
@@ -15,18 +19,20 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 pub use surehook_core::model::build::ExpectationState;
 use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in};
-use surehook_core::model::build::{Ending, QueuePlace, Reports};
+use surehook_core::model::build::{BuildTarget, Ending, QueuePlace, Reports};
 use surehook_core::model::problem::Kind;
-use surehook_core::model::state::StateWord;
+use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, build_deadlines};
-use surehook_store::alerts;
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
+use surehook_store::{alerts, build_precedents, build_reports};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
-pub(crate) use self::forge::{ExtraRead, refresh};
+pub(crate) use self::forge::refresh;
+pub(crate) use self::reader::ExtraRead;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, builds_of};
@@ -37,7 +43,7 @@ use super::{App, AppError, Page, PageRequest, endpoints, filters};
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BuildQuery {
-    /// `expected`, which includes queued builds, `running`, `finished`, `missing` or `dismissed`.
+    /// `expected`, which includes queued builds, `running`, `finished`, `missing`, or `dismissed`, which includes unconfirmed ones.
     #[schema(value_type = Option<String>)]
     pub state: Option<ExpectationState>,
     /// An endpoint's name or id.
@@ -86,16 +92,34 @@ row_view! {
         pub started_at: Option<Timestamp> = build.expectation.started_at,
         /// Why surehook dismissed the build, for people. Null in other states, and if an operator dismissed it.
         pub reason: Option<String> = ending.map(|ending| ending.describe().to_owned()),
+        /// It is `dismissed` although surehook cannot tell whether it needs a build. A late status still counts.
+        #[serde(default)]
+        pub is_unconfirmed: bool = ending.is_some_and(Ending::is_unconfirmed),
+        /// Why `if-missing` left a missing build to a person, for people.
+        #[serde(default)]
+        pub unsent_reason: Option<String> =
+            build.rescue_obstacle.filter(|_| !build.is_sent).map(|obstacle| obstacle.describe().to_owned()),
     }
 }
 
 impl StateWord for ExpectedBuildView {
     fn word(&self) -> &'static str {
-        if self.is_queued { "queued" } else { self.state.into() }
+        if self.is_queued {
+            "queued"
+        } else if self.is_unconfirmed {
+            UNCONFIRMED
+        } else {
+            self.state.into()
+        }
     }
 }
 
 impl ExpectedBuildView {
+    /// Why it was dismissed, or not rescued.
+    pub fn explanation(&self) -> Option<String> {
+        self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("not sent, because {reason}")))
+    }
+
     /// The branch, the pull request, or the full name of another ref.
     pub fn subject(&self) -> String {
         match number_in(&self.ref_name) {
@@ -167,14 +191,27 @@ fn default_true() -> bool {
     true
 }
 
-/// The facts as the endpoint with this deadline sees them.
-fn seen_by(mut reports: Reports, deadline: &BuildDeadline) -> Reports {
-    if deadline.shares_builds {
-        // No other push competes for a commit's builds.
-        reports.shared.clear();
-    }
+/// Reads the facts about these pushes to one ref, as the endpoint with this deadline sees them.
+async fn read_reports(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    deadline: &BuildDeadline,
+) -> Result<Reports, DatabaseError> {
+    seen_by(database, build_reports::reports(database, pushes, None).await?, deadline).await
+}
+
+async fn seen_by(
+    database: &Database,
+    mut reports: Reports,
+    deadline: &BuildDeadline,
+) -> Result<Reports, DatabaseError> {
+    reports.shares_builds = deadline.shares_builds;
     reports.has_own_webhook = deadline.send != SendMode::Always;
-    reports.for_endpoint(deadline.endpoint_id, &deadline.context)
+    if let Some(update) = reports.own.values().next().filter(|_| deadline.expects_only_usual) {
+        let precedents = build_precedents::of_repository(database, update.target.repository_id).await?;
+        reports.precedents = Some(precedents.matching(&deadline.context));
+    }
+    Ok(reports.for_endpoint(deadline.endpoint_id, &deadline.context))
 }
 
 fn expected_pull_requests(deadline: &BuildDeadline) -> ExpectedPullRequests {

@@ -1,25 +1,38 @@
 //! Copies the facts about single builds from one forge connection: statuses, check runs, and the end of a pull request.
 
 use std::collections::{HashMap, HashSet};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::build::BuildTarget;
 use surehook_core::model::build::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::forge::{ForgeError, ForgeStatus};
-use surehook_core::model::status::StatusOrigin;
+use surehook_core::model::status::{AWAITS_APPROVAL, StatusOrigin};
 use surehook_forge::Client;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::forge_statuses::{self, ReadStatus};
-use surehook_store::status_reads::ForgeSource;
+use surehook_store::status_reads::{self, ForgeSource, ReadPermit};
 use surehook_store::statuses::{CONTEXTS_MAX, NewStatus};
 use surehook_store::{forges, pull_request_changes};
 use uuid::Uuid;
 
 use crate::statuses::{CONTEXT_CHARS_MAX, plain};
 
+/// After this long, the remaining reads are left to the next run, so that the other connections get theirs.
+pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// The differences that two equal clocks can show, because the forge's is read in whole seconds.
 const EQUAL_CLOCKS_MS: std::ops::RangeInclusive<i128> = 0..=1100;
+
+/// The outcome of a read outside the schedule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExtraRead {
+    Stored,
+    /// The repository is not on a forge, or another read has just started.
+    Unneeded,
+    /// The forge failed, the budget is spent, the installation is paused, or this process cannot decrypt the token. The
+    /// scheduled reads report a failure of the forge.
+    Failed,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadError {
@@ -53,6 +66,31 @@ pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Resul
     let forge = forges::find(&database.session().await?, connection_id).await?;
     let forge = forge.ok_or_else(|| ForgeError::NotFound("the connection was removed".into()))?;
     Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error).into()))??)
+}
+
+/// Reads one commit outside the schedule, within the budget for that.
+///
+/// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
+/// the request budget and its writes, and so end reads from a forge that works.
+pub(super) async fn read_now(
+    database: &Database,
+    client: Client,
+    source: &ForgeSource,
+    sha: &str,
+    interval: Duration,
+) -> Result<ExtraRead, DatabaseError> {
+    let started = Instant::now();
+    let as_of = match status_reads::start(database, source, sha, interval).await? {
+        ReadPermit::Granted(as_of) => as_of,
+        ReadPermit::TooSoon => return Ok(ExtraRead::Unneeded),
+        ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
+    };
+    let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
+    match Box::pin(reader.read_commit(source, sha)).await {
+        Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
+        Err(ReadError::Database(error)) => Err(error),
+        Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
+    }
 }
 
 impl<'a> Reader<'a> {
@@ -116,16 +154,11 @@ impl<'a> Reader<'a> {
     }
 
     async fn fetch(&mut self, source: &ForgeSource, name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
-        let mut found = self.client.statuses(source.upstream_id, name, sha).await?;
-        match self.client.check_runs(name, sha).await {
-            Ok(runs) => found.extend(runs),
-            // Not every kind of token can have this permission, and most CI servers report statuses.
-            Err(error @ (ForgeError::Rejected(_) | ForgeError::NotFound(_))) => {
-                self.notes.insert(source.repository_id, error.to_string());
-            }
-            Err(error) => return Err(error),
+        let results = self.client.results(source.upstream_id, name, sha).await?;
+        if let Some(reason) = results.unreadable {
+            self.notes.insert(source.repository_id, reason);
         }
-        Ok(found)
+        Ok(results.statuses)
     }
 
     async fn store(&self, source: &ForgeSource, sha: &str, mut found: Vec<ForgeStatus>) -> Result<(), DatabaseError> {
@@ -137,7 +170,9 @@ impl<'a> Reader<'a> {
             status.context = plain(&status.context).chars().take(CONTEXT_CHARS_MAX).collect();
             status.description = status.description.as_deref().map(plain);
             status.creator = status.creator.as_deref().map(plain);
-            keys.push(format!("{} {} {}", status.id, status.state, status.reported_at));
+            // A job keeps its state and its time while it waits for an approval.
+            let wait = if status.description.as_deref() == Some(AWAITS_APPROVAL) { " waiting" } else { "" };
+            keys.push(format!("{} {} {}{wait}", status.id, status.state, status.reported_at));
         }
         let DatabaseClock { as_of, started } = self.clock;
         let now = as_of.checked_add(started.elapsed()).unwrap_or(as_of);

@@ -1,18 +1,33 @@
 //! Sends the withheld webhooks of a build that has not started, and withdraws them if they are no longer needed.
 
-use jiff::Timestamp;
-use surehook_core::model::build::rescue::{OverdueBuild, RescueDecision, Successor, WebhookState};
-use surehook_core::model::build::{Coverage, ExpectationState};
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::build::ExpectationState;
+use surehook_core::model::build::rescue::RescueObstacle;
+use surehook_core::model::build::verdict::{Proof, RescueFacts, Verdict, WebhookState};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
-use surehook_outbox::store::operate::{DeliveryStatus, ReplaySettings, Replayed};
+use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::BuildCheck;
-use surehook_store::build_rescues;
-use surehook_store::expected_builds::ExpectedBuild;
+use surehook_store::build_reports;
+use surehook_store::build_rescues::{self, RescueState};
+use surehook_store::expected_builds::{self, ExpectedBuild};
 use surehook_store::remotes::polls;
 
+use super::evidence;
 use super::redelivery::use_current_name;
+
+/// A rescue starts only within this time after a poll and a read of the forge's statuses.
+const EVIDENCE_AGE_MAX: SignedDuration = SignedDuration::from_secs(30);
+/// Both are repeated this long before a retry, and at most this often.
+const RETRY_LEAD: SignedDuration = SignedDuration::from_secs(10);
+/// They are repeated this often while the time of the next attempt is unknown.
+const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_mins(2);
+
+/// With `always`, the webhook was withheld before the option changed.
+pub(super) fn may_be_rescued(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
+    deadline.send != SendMode::Never && !build.is_sent
+}
 
 /// The rescues of one run of the deadline check.
 pub(super) struct Rescues<'a> {
@@ -21,48 +36,48 @@ pub(super) struct Rescues<'a> {
 }
 
 impl Rescues<'_> {
-    /// Handles a build that is about to become missing. It does so only after [`RescueDecision::Miss`].
-    pub(super) async fn attempt(
+    /// The facts about a build that has been overdue since `due_at`. Requests the poll or read that they lack.
+    pub(super) async fn facts(
         &self,
         build: &ExpectedBuild,
         deadline: &BuildDeadline,
-        coverage: Coverage<'_>,
         due_at: Option<Timestamp>,
-    ) -> Result<RescueDecision, DatabaseError> {
-        // With `always`, the webhook was withheld before the option changed.
-        let may_send = deadline.send != SendMode::Never && !build.is_sent;
-        let has_started = build.expectation.started_at.or(coverage.started_at).is_some();
-        if !may_send || has_started {
-            return Ok(RescueDecision::Miss);
-        }
+    ) -> Result<RescueFacts, DatabaseError> {
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
-        let facts = build_rescues::facts(self.database, build).await?;
-        let awaits_poll = facts.fetched_at.is_some() && facts.fetched_at < due_at;
-        if awaits_poll && facts.can_request_poll {
-            polls::request(&self.database.session().await?, build.push.repository_id).await?;
+        let webhooks = state_of(&webhooks, self.check.checked_at);
+        if let Some(proof) = self.outdated(build).await? {
+            return Ok(RescueFacts { webhooks, proof });
         }
-        let is_tag = build.push.ref_name.starts_with("refs/tags/");
-        let overdue = OverdueBuild {
-            webhooks: state_of(&webhooks, self.check.checked_at),
-            successor: successor(self.database, build, self.check.checked_at).await?,
-            is_unreadable: facts.is_unreadable,
-            awaits_poll,
-            may_be_released: is_tag && coverage.assumed_for.is_some() && !facts.is_commit_rescued,
-            age: self.check.alive_at.duration_since(build.delivered_at),
-            within_s: deadline.within_s,
+        let state = build_rescues::state(self.database, build, deadline.within_s).await?;
+        let proof = if webhooks != WebhookState::Withheld {
+            Proof::Refuted(RescueObstacle::MayBeBuilt)
+        } else if state.has_awaited_sibling {
+            // The refs of one commit are rescued together, because the build of one could be mistaken for the other's.
+            Proof::Pending(RescueObstacle::MayBeBuilt)
+        } else if let Some(lack) = self.refresh(build, &state, due_at.max(self.ago(EVIDENCE_AGE_MAX))).await? {
+            Proof::Pending(lack)
+        } else {
+            self.obstacle(build, deadline, &state).await?.map_or(Proof::Complete, Proof::Refuted)
         };
-        match overdue.decide() {
-            RescueDecision::Send => self.send(build, deadline, &webhooks).await,
-            decision => Ok(decision),
-        }
+        Ok(RescueFacts { webhooks, proof })
     }
 
     /// Handles a rescue that has not been delivered. A late one could repeat a build, or cancel a newer one.
-    pub(super) async fn review(&self, build: &ExpectedBuild, mode: SendMode) -> Result<(), DatabaseError> {
+    pub(super) async fn review(
+        &self,
+        build: &ExpectedBuild,
+        deadline: Option<&BuildDeadline>,
+    ) -> Result<(), DatabaseError> {
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
-        let is_needed = mode != SendMode::Never
+        let mut is_needed = false;
+        if let Some(deadline) = deadline.filter(|deadline| may_be_rescued(build, deadline))
             && build.expectation.state == ExpectationState::Expected
-            && successor(self.database, build, self.check.checked_at).await? == Successor::None;
+            && self.outdated(build).await?.is_none()
+        {
+            let state = build_rescues::state(self.database, build, deadline.within_s).await?;
+            self.refresh_before_retry(build, &state).await?;
+            is_needed = self.obstacle(build, deadline, &state).await?.is_none();
+        }
         match state_of(&webhooks, self.check.checked_at) {
             WebhookState::Unsettled | WebhookState::Other if is_needed => Ok(()),
             WebhookState::Unsettled => {
@@ -74,23 +89,23 @@ impl Rescues<'_> {
     }
 
     /// One transaction records the rescue and queues its webhooks, so a crash neither loses nor repeats it.
-    async fn send(
-        &self,
-        build: &ExpectedBuild,
-        deadline: &BuildDeadline,
-        webhooks: &[EventWebhook],
-    ) -> Result<RescueDecision, DatabaseError> {
+    pub(super) async fn send(&self, build: &ExpectedBuild, deadline: &BuildDeadline) -> Result<Verdict, DatabaseError> {
+        let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
+        // An operator may have just redelivered them.
+        if state_of(&webhooks, self.check.checked_at) != WebhookState::Withheld {
+            return Ok(Verdict::Wait);
+        }
         use_current_name(self.database, build).await?;
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         if !build_rescues::start(&transaction, build).await? {
-            return Ok(RescueDecision::Wait);
+            return Ok(Verdict::Wait);
         }
         for webhook in webhooks {
             match event_webhooks::redeliver_in(&transaction, webhook.delivery_id, &ReplaySettings::default()).await? {
                 Replayed::Appended { .. } => {}
-                Replayed::AlreadyReplaying => return Ok(RescueDecision::Wait),
-                _ => return Ok(RescueDecision::Miss),
+                Replayed::AlreadyReplaying => return Ok(Verdict::Wait),
+                _ => return Ok(Verdict::Miss(None)),
             }
         }
         transaction.commit().await?;
@@ -100,29 +115,80 @@ impl Rescues<'_> {
         let repository = build.repository.as_str();
         let commit = build.push.commit_sha.as_str();
         tracing::info!(endpoint, repository, commit, "a build has not started; sending its webhook");
-        Ok(RescueDecision::Send)
+        Ok(Verdict::Rescue)
     }
-}
 
-/// The newest later update of the ref that needs a build. Attempts before `read_until` have their expected builds.
-pub(super) async fn successor(
-    database: &Database,
-    build: &ExpectedBuild,
-    read_until: Timestamp,
-) -> Result<Successor, DatabaseError> {
-    for (event_id, known) in build_rescues::later_updates(database, build).await? {
-        match known {
-            Some(Successor::None) => {}
-            Some(successor) => return Ok(successor),
+    /// `None` unless a newer event outdates the build's. That event's build can still cover it, or turn out to be unneeded.
+    async fn outdated(&self, build: &ExpectedBuild) -> Result<Option<Proof>, DatabaseError> {
+        let endpoint_id = build.endpoint_id;
+        let newer =
+            event_webhooks::outdating_event(&self.database.session().await?, endpoint_id, build.push.event_id).await?;
+        let Some(newer) = newer else { return Ok(None) };
+        let is_awaited = match expected_builds::find(self.database, endpoint_id, newer).await? {
+            Some(newer) => newer.expectation.state == ExpectationState::Expected,
             None => {
-                let webhooks = event_webhooks::list(database, build.endpoint_id, event_id).await?;
-                if state_of(&webhooks, read_until) == WebhookState::Unsettled {
-                    return Ok(Successor::Awaited);
-                }
+                let webhooks = event_webhooks::list(self.database, endpoint_id, newer).await?;
+                state_of(&webhooks, self.check.checked_at) == WebhookState::Unsettled
             }
-        }
+        };
+        let obstacle = RescueObstacle::Outdated;
+        Ok(Some(if is_awaited { Proof::Pending(obstacle) } else { Proof::Refuted(obstacle) }))
     }
-    Ok(Successor::None)
+
+    async fn obstacle(
+        &self,
+        build: &ExpectedBuild,
+        deadline: &BuildDeadline,
+        state: &RescueState,
+    ) -> Result<Option<RescueObstacle>, DatabaseError> {
+        let repository_id = build.push.repository_id;
+        let Some(mut evidence) = Box::pin(evidence::surroundings(self.database, &build.push)).await? else {
+            return Ok(Some(RescueObstacle::Unreadable));
+        };
+        evidence.statuses =
+            build_reports::statuses_of(self.database, repository_id, &Vec::from_iter(evidence.commits())).await?;
+        evidence.samples = build_reports::latest_statuses(self.database, repository_id).await?;
+        evidence.has_unread_source = state.has_unread_source;
+        evidence.sibling_rescued_at = state.sibling_rescued_at;
+        Ok(evidence.obstacle(&deadline.context, &deadline.host))
+    }
+
+    /// Requests a poll, and a read of the statuses, unless they happened after `since`. Returns what is still lacking.
+    async fn refresh(
+        &self,
+        build: &ExpectedBuild,
+        state: &RescueState,
+        since: Option<Timestamp>,
+    ) -> Result<Option<RescueObstacle>, DatabaseError> {
+        let needs_poll = state.fetched_at.is_some() && state.fetched_at < since;
+        if needs_poll && state.can_request_poll {
+            polls::request(&self.database.session().await?, build.push.repository_id).await?;
+        }
+        if needs_poll {
+            return Ok(Some(RescueObstacle::Unfetched));
+        }
+        if build.is_on_forge && state.evidence_read_at < since {
+            build_rescues::request_evidence(self.database, build).await?;
+            return Ok(Some(RescueObstacle::Unreadable));
+        }
+        Ok(None)
+    }
+
+    /// While the CI server refuses a rescue, a person can run the build by hand or roll back.
+    async fn refresh_before_retry(&self, build: &ExpectedBuild, state: &RescueState) -> Result<(), DatabaseError> {
+        let Some(explanation) = operate::explain(self.database, build.delivery_id).await? else { return Ok(()) };
+        let age_max = match explanation.lane {
+            LaneStatus::Idle => return Ok(()),
+            LaneStatus::BackingOff { until } if until.duration_since(explanation.as_of) > RETRY_LEAD => return Ok(()),
+            LaneStatus::BackingOff { .. } => RETRY_LEAD,
+            _ => UNSCHEDULED_INTERVAL,
+        };
+        self.refresh(build, state, self.ago(age_max)).await.map(drop)
+    }
+
+    fn ago(&self, age: SignedDuration) -> Option<Timestamp> {
+        self.check.alive_at.checked_sub(age).ok()
+    }
 }
 
 fn state_of(webhooks: &[EventWebhook], read_until: Timestamp) -> WebhookState {

@@ -31,8 +31,8 @@ pub(crate) enum BuildState {
     Missing,
     /// By an operator.
     Dismissed,
-    /// The CI server answered that it builds nothing.
-    Declined,
+    /// The CI server or the author wants no build, or it is unconfirmed.
+    Excused(Ending),
     /// Its ref or pull request ended before a result.
     Ended(Ending),
 }
@@ -85,7 +85,7 @@ pub(crate) async fn builds_of(
         let expected = builds.get(&endpoint_id).copied().zip(deadline);
         let stored = expected.map(|(build, _)| build.expectation);
         let reports = match deadline {
-            Some(deadline) => seen_by(all.clone(), deadline),
+            Some(deadline) => seen_by(database, all.clone(), deadline).await?,
             // An endpoint that expects no build shows any status, so its exemption must not end the build.
             None => all.clone().for_endpoint(Uuid::nil(), "*"),
         };
@@ -97,8 +97,13 @@ pub(crate) async fn builds_of(
         let relevant = reports.clone().limited_to(containing.as_ref().unwrap_or(&HashSet::new()));
         let place = places.get(&(event_id, endpoint_id)).copied().unwrap_or_default();
         let mut view = describe(push, relevant.coverage(push), any, stored, deadline, place);
-        if view.state == BuildState::Dismissed && endings.get(&(event_id, endpoint_id)) == Some(&Ending::Declined) {
-            view.state = BuildState::Declined;
+        if view.state == BuildState::Dismissed {
+            match endings.get(&(event_id, endpoint_id)).copied() {
+                Some(Ending::AwaitsApproval) => view = BuildView { state: BuildState::Running, due_at: None, ..view },
+                Some(ending @ (Ending::Declined | Ending::SkipRequested)) => view.state = BuildState::Excused(ending),
+                Some(ending) if ending.is_unconfirmed() => view.state = BuildState::Excused(ending),
+                _ => {}
+            }
         }
         if let Some((build, deadline)) = expected.filter(|_| view.state == BuildState::Missing) {
             let sentences = Box::pin(explain_missing_build(database, deadline, build, app.actor.is_admin)).await?;

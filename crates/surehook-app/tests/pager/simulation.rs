@@ -97,7 +97,7 @@ impl Simulation {
             test.add_endpoint(name, &host.url(&format!("/{name}")), options).await;
         }
         let pager = RecordingPager::start(&test).await;
-        let mut checker = Checker::new(test.database.clone(), test.storage.storage_id, test.storage.root.clone(), 7);
+        let mut checker = Checker::new(test.database.clone(), test.storage.storage_id, 7);
         checker.run_once().await.unwrap();
         test.execute(CLOCK).await;
         let started_at = test.sql.query_one("SELECT started_at FROM test_clock.state", &[]).await.unwrap().get(0);

@@ -2,6 +2,7 @@
 
 pub mod backup;
 pub mod commit;
+pub mod heads;
 pub mod hook_socket;
 pub mod hosted;
 pub mod imported;

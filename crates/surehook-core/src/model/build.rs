@@ -3,17 +3,21 @@
 //! The store gathers the facts as [`Reports`]. `attribution` and `rivals` decide which statuses belong to an update, and
 //! `checks` which of those are current. `coverage` adds later updates and the end of the ref. [`Expectation::advance`] applies
 //! the deadlines, and [`Queue::decide`] postpones them while the CI server works on earlier builds.
-//! `rescue` decides whether a withheld webhook is sent first.
+//! `verdict` then decides what becomes of an overdue build, from the facts of `precedent` and `rescue`.
 
 mod attribution;
 mod checks;
+mod class;
 mod coverage;
+pub mod precedent;
 pub mod pull_request;
 mod queue;
 pub mod rescue;
 mod rivals;
 #[cfg(test)]
 mod tests;
+mod update;
+pub mod verdict;
 
 use std::collections::{HashMap, HashSet};
 
@@ -25,10 +29,12 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub use self::attribution::{Report, Sighting, SightingKind};
+pub use self::class::UpdateClass;
 pub use self::coverage::{Coverage, Progress, Reports};
 pub use self::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueDecision, QueueEntry, QueuePlace};
 pub use self::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush};
-use super::event::{OPTIONS_SHORTENED, PushEvent};
+pub use self::update::{SkipRequest, Update, UpdateKind, short_ref_name};
+use super::event::PushEvent;
 
 /// The progress of a build that an endpoint expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
@@ -54,15 +60,25 @@ pub enum Ending {
     Excluded,
     NoNewCommits,
     OutOfScope,
-    /// The endpoint has `skip_ci`, and the change has a skip marker.
+    /// The change has a skip marker, or the forge has skipped its pipeline.
     SkipRequested,
     /// The endpoint's filter for refs or paths leaves it out.
     Filtered,
-    /// The CI server answered the webhook with `Pipeline-Filtered: true`.
+    /// The CI server answered the webhook that it builds nothing.
     Declined,
+    NoPrecedent,
+    UnknownPrecedent,
+    /// See [`SkipRequest::LastPush`].
+    MayHidePush,
+    AwaitsApproval,
 }
 
 impl Ending {
+    /// Whether surehook cannot tell if a build is still to come. A late status then counts.
+    pub fn is_unconfirmed(self) -> bool {
+        matches!(self, Self::NoPrecedent | Self::UnknownPrecedent | Self::MayHidePush | Self::AwaitsApproval)
+    }
+
     pub fn describe(self) -> &'static str {
         match self {
             Self::RefDeleted => "the ref was deleted",
@@ -75,6 +91,10 @@ impl Ending {
             Self::SkipRequested => "the change asks to skip CI",
             Self::Filtered => "the change does not pass the endpoint's filters",
             Self::Declined => "the CI server answered that its own filters skip the change",
+            Self::NoPrecedent => "the CI server is not known to build this kind of update in this repository",
+            Self::UnknownPrecedent => "not all of this repository's earlier builds can be read; check the token",
+            Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
+            Self::AwaitsApproval => "the build waits for a person's approval",
         }
     }
 }
@@ -107,74 +127,6 @@ impl BuildTarget {
 
     fn names(&self, sha: &str) -> bool {
         sha == self.commit_sha || sha == self.after_sha
-    }
-}
-
-/// What an update asks of a CI server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum UpdateKind {
-    /// A fast-forward, or a new head of a pull request. It needs its own build.
-    Advance,
-    /// It needs its own build, although its commit is usually old.
-    Tag,
-    /// A branch that is created or forced, or a pull request that is reopened or leaves draft. Any build of its commit
-    /// will do.
-    Reset,
-    /// A reset that lists no commits, so a CI server may rightly build nothing.
-    NoCommits,
-}
-
-/// A [`BuildTarget`] with the facts that decide which statuses count for it.
-#[derive(Clone, Debug)]
-pub struct Update {
-    pub target: BuildTarget,
-    pub kind: UpdateKind,
-    /// The name by which a forge attributes a build to it: its branch or tag, or a pull request's source branch.
-    pub branch: String,
-    pub is_from_fork: bool,
-    /// It happened between this time and `target.pushed_at`, when surehook learned of it.
-    pub earliest_at: Timestamp,
-    /// The other commits that it brought.
-    pub inner_commits: Vec<String>,
-}
-
-impl Update {
-    /// `None` for a deletion, and for a ref that leads to no commit.
-    pub fn of_push(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
-        let is_complete = push.incomplete.iter().all(|reason| reason == OPTIONS_SHORTENED);
-        let kind = match push.total_commits {
-            _ if push.tag().is_some() => UpdateKind::Tag,
-            _ if !push.created && !push.forced => UpdateKind::Advance,
-            0 if is_complete => UpdateKind::NoCommits,
-            _ => UpdateKind::Reset,
-        };
-        let branch = push.short_name().to_owned();
-        let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
-        let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
-        let inner_commits = push.commits.into_iter().map(|commit| commit.id).filter(|id| *id != commit_sha).collect();
-        let target = BuildTarget {
-            event_id,
-            repository_id: push.repository.id,
-            ref_name: push.name,
-            after_sha: push.after,
-            commit_sha,
-            sequence: push.sequence,
-            pushed_at,
-        };
-        Some(Self { target, kind, branch, is_from_fork: false, earliest_at: pushed_at, inner_commits })
-    }
-
-    /// For a target whose event has expired. Only the statuses that follow it count.
-    pub fn of_expired(target: BuildTarget) -> Self {
-        let name = target.ref_name.as_str();
-        let branch = name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(name).to_owned();
-        let earliest_at = target.pushed_at;
-        Self { target, kind: UpdateKind::Tag, branch, is_from_fork: false, earliest_at, inner_commits: Vec::new() }
-    }
-
-    /// Every object whose statuses can concern it.
-    pub fn commits(&self) -> impl Iterator<Item = &String> {
-        [&self.target.commit_sha, &self.target.after_sha].into_iter().chain(&self.inner_commits)
     }
 }
 
@@ -249,10 +201,15 @@ impl Expectation {
 
     /// Whether the change to `next` is a new miss.
     pub fn becomes_missing(self, next: Self) -> bool {
-        self.state != ExpectationState::Missing && next.state == ExpectationState::Missing
+        !self.is_past_deadline() && next.state == ExpectationState::Missing
     }
 
-    /// The only place where a build becomes missing.
+    /// Whether its deadline has been dealt with.
+    pub fn is_past_deadline(self) -> bool {
+        matches!(self.state, ExpectationState::Missing | ExpectationState::Dismissed)
+    }
+
+    /// Applies the deadlines. A dismissed build changes only when it reports.
     pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
         if self.state == ExpectationState::Finished {
             // A further stage or a rerun gets the whole time for its result.
@@ -262,8 +219,15 @@ impl Expectation {
         }
         let mut next = Self { started_at: self.started_at.or(coverage.started_at), ..self };
         // A build that starts late gets the whole time for its result.
-        if self.state == ExpectationState::Missing && next.started_at != self.started_at {
+        if self.is_past_deadline() && next.started_at != self.started_at {
             next.counted_from = now;
+        }
+        if let Some(approved_at) = coverage.approved_at {
+            next.counted_from = next.counted_from.max(approved_at);
+        }
+        if self.state == ExpectationState::Dismissed && !coverage.has_result() {
+            let has_started = next != self && coverage.ending.is_none();
+            return if has_started { Self { state: ExpectationState::Running, ..next } } else { self };
         }
         next.state = match next.due_at(limits) {
             _ if coverage.has_result() => ExpectationState::Finished,

@@ -5,6 +5,8 @@ use surehook_outbox::store::operate::{DeadLetterState, DeliveryStatus};
 const DELIVERED: &str = "delivered";
 /// The word for a delivery that is no longer retried.
 pub const DEAD_LETTER: &str = "dead letter";
+/// The word for an update that has no result, and may need none.
+pub const UNCONFIRMED: &str = "unconfirmed";
 
 /// A state whose word in text and pages can differ from its value in JSON.
 pub trait StateWord {

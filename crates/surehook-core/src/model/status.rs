@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
 use utoipa::ToSchema;
 
+/// The description of a pending status whose forge says that a person must approve the build.
+pub const AWAITS_APPROVAL: &str = "waiting for approval";
+
 /// The state that a CI server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -33,6 +36,12 @@ pub struct CommitStatus {
 }
 
 impl CommitStatus {
+    /// A plain status can say so only in its description, as Woodpecker's does.
+    pub fn awaits_approval(&self) -> bool {
+        let names_approval = |text: &String| text.to_ascii_lowercase().contains("approval");
+        self.state == StatusState::Pending && self.description.as_ref().is_some_and(names_approval)
+    }
+
     /// The target URL, if it is safe to link to.
     pub fn link(&self) -> Option<&str> {
         let is_web = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
@@ -51,9 +60,50 @@ pub struct StatusOrigin {
     pub run_id: Option<i64>,
     /// The branch or tag that was built, without `refs/heads/` or `refs/tags/`.
     pub branch: Option<String>,
+    pub trigger: Option<Trigger>,
     pub started_at: Option<Timestamp>,
     /// The job did not run. Its state is a success.
     pub is_skipped: bool,
+}
+
+/// What started a build. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Trigger {
+    /// A push to a branch or a tag.
+    Push,
+    Branch,
+    Tag,
+    PullRequest,
+    Manual,
+    /// A schedule, a comment, or another event that says nothing about the commit's push.
+    Unrelated,
+    /// A push or pull request whose whole pipeline the forge has skipped.
+    Skipped,
+}
+
+impl Trigger {
+    /// The trigger in a context such as Woodpecker's `ci/woodpecker/pr/test`, Buildbot's `buildbot/pull_request/test`,
+    /// or Gitea Actions' `CI / test (push)`.
+    pub fn named_in(context: &str) -> Option<Self> {
+        if let Some((_, event)) = context.strip_suffix(')').and_then(|start| start.rsplit_once(" (")) {
+            return if event == "push" { Some(Self::Push) } else { Self::of_word(event) };
+        }
+        // In a shorter context, such as `docker/push`, the word is the name of a job.
+        let [_, second, third, ..] = Vec::from_iter(context.split('/'))[..] else { return None };
+        Self::of_word(second).or(Self::of_word(third))
+    }
+
+    fn of_word(word: &str) -> Option<Self> {
+        match word {
+            "push" | "branch" => Some(Self::Branch),
+            "tag" => Some(Self::Tag),
+            "pr" | "pr-head" | "pr-merge" => Some(Self::PullRequest),
+            "manual" | "deployment" | "workflow_dispatch" => Some(Self::Manual),
+            "cron" | "schedule" => Some(Self::Unrelated),
+            _ => word.starts_with("pull_request").then_some(Self::PullRequest),
+        }
+    }
 }
 
 /// Of the newest statuses of several contexts, the one that decides the result: a failure, else a pending one, else the newest.

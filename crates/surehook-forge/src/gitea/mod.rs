@@ -15,7 +15,6 @@ const PROFILE: Profile = Profile {
     default_url: None,
     has_subgroups: false,
     redelivers_hooks: false,
-    has_check_runs: false,
     has_advisory_forks: false,
     redirects_former_names: true,
     has_token_route: false,

@@ -3,27 +3,26 @@
 pub(crate) mod app_setup;
 pub(crate) mod hooks;
 pub(crate) mod pull_requests;
+mod runs;
 
 use serde::Deserialize as _;
 use serde_json::Value;
 use surehook_core::model::forge::{
     DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
 };
-use surehook_core::model::status::{StatusOrigin, StatusState};
+use surehook_core::model::status::StatusOrigin;
 
 use super::api::{Paging, VersionHeader, escaped};
+use super::dialect::{ForgeCommit, ResultsFuture};
 use super::{Client, Dialect, Profile, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
-/// The app whose check suites are workflow runs.
-const ACTIONS: &str = "github-actions";
 
 const PROFILE: Profile = Profile {
     label: "GitHub",
     default_url: Some("https://github.com"),
     has_subgroups: false,
     redelivers_hooks: true,
-    has_check_runs: true,
     has_advisory_forks: true,
     redirects_former_names: false,
     has_token_route: false,
@@ -37,15 +36,6 @@ const PROFILE: Profile = Profile {
 };
 
 pub(super) struct Github;
-
-/// What a check run of GitHub Actions does not say about itself.
-#[derive(Clone, Debug, PartialEq)]
-struct WorkflowRun {
-    suite_id: i64,
-    workflow_id: i64,
-    is_for_pull_request: bool,
-    branch: Option<String>,
-}
 
 impl Dialect for Github {
     fn profile(&self) -> &'static Profile {
@@ -99,6 +89,15 @@ impl Dialect for Github {
         })
     }
 
+    fn add_runs<'a>(
+        &self,
+        client: &'a Client,
+        commit: ForgeCommit<'a>,
+        statuses: Vec<ForgeStatus>,
+    ) -> ResultsFuture<'a> {
+        Box::pin(runs::add(client, commit.full_name, commit.sha, statuses))
+    }
+
     fn status(&self, fields: &Value) -> Option<ForgeStatus> {
         Some(ForgeStatus {
             id: fields["id"].as_i64().unwrap_or_default(),
@@ -114,39 +113,6 @@ impl Dialect for Github {
 }
 
 impl Client {
-    /// The check runs of a commit, as statuses whose context is the name of the run. Other forges have none.
-    pub async fn check_runs(&self, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
-        if !self.dialect().profile().has_check_runs {
-            return Ok(Vec::new());
-        }
-        // By default, a suite lists only one of its jobs with the same name.
-        let route = format!("/repos/{full_name}/commits/{sha}/check-runs?filter=all");
-        let parse = |fields: &Value| check_run(fields, self.clock());
-        let mut runs = self.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id).await?;
-        if runs.iter().any(|run| run.creator.as_deref() == Some(ACTIONS)) {
-            let workflows = self.workflow_runs(full_name, sha).await?;
-            for ForgeStatus { origin, .. } in &mut runs {
-                if let Some(workflow) = workflows.iter().find(|workflow| Some(workflow.suite_id) == origin.suite_id) {
-                    let trigger = if workflow.is_for_pull_request { "pull request" } else { "ref" };
-                    origin.source = format!("workflow {} for a {trigger}", workflow.workflow_id);
-                    origin.branch.clone_from(&workflow.branch);
-                    // Every further suite of one workflow and branch is a rerun.
-                    origin.suite_id = None;
-                }
-            }
-        }
-        Ok(runs)
-    }
-
-    /// Empty if the token cannot read them. The suites and their times then tell the check runs apart.
-    async fn workflow_runs(&self, full_name: &str, sha: &str) -> Result<Vec<WorkflowRun>, ForgeError> {
-        let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
-        match self.api.newest(&route, PAGING, Some("workflow_runs"), workflow_run, |run| run.suite_id).await {
-            Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Ok(Vec::new()),
-            found => found,
-        }
-    }
-
     /// The webhook whose URL contains `marker`: the app's own, or else one of the organization. GitHub only.
     ///
     /// The error is [`ForgeError::NotFound`] for a user's token, and that or [`ForgeError::Rejected`] if the credential
@@ -207,42 +173,4 @@ impl Client {
     fn hook_route(&self, hook_id: i64) -> String {
         if hook_id < 0 { "/app/hook".to_owned() } else { format!("/orgs/{}/hooks/{hook_id}", self.settings.org) }
     }
-}
-
-/// A run that is still queued may have no time of its own, and then gets `now`.
-fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus> {
-    let state = match fields["conclusion"].as_str() {
-        None => StatusState::Pending,
-        Some("success" | "neutral" | "skipped") => StatusState::Success,
-        Some("failure" | "action_required") => StatusState::Failure,
-        Some(_) => StatusState::Error,
-    };
-    let app = line(&fields["app"]["slug"]).or(fields["app"]["id"].as_i64().map(|id| id.to_string()));
-    Some(ForgeStatus {
-        id: fields["id"].as_i64().unwrap_or_default(),
-        state,
-        context: text(&fields["name"])?,
-        description: text(&fields["output"]["title"]).or_else(|| text(&fields["conclusion"])),
-        target_url: line(&fields["details_url"]).or_else(|| line(&fields["html_url"])),
-        creator: text(&fields["app"]["slug"]),
-        reported_at: time(&fields["completed_at"]).or(time(&fields["started_at"])).or(now)?,
-        origin: StatusOrigin {
-            source: format!("app {}", app.unwrap_or_default()),
-            suite_id: fields["check_suite"]["id"].as_i64(),
-            run_id: fields["id"].as_i64(),
-            // Another app's suite keeps the commit's first branch, also for the builds of later ones.
-            branch: line(&fields["check_suite"]["head_branch"]).filter(|_| fields["app"]["slug"] == ACTIONS),
-            started_at: time(&fields["started_at"]),
-            is_skipped: fields["conclusion"] == "skipped",
-        },
-    })
-}
-
-fn workflow_run(fields: &Value) -> Option<WorkflowRun> {
-    Some(WorkflowRun {
-        suite_id: fields["check_suite_id"].as_i64()?,
-        workflow_id: fields["workflow_id"].as_i64()?,
-        is_for_pull_request: fields["event"].as_str().is_some_and(|event| event.starts_with("pull_request")),
-        branch: line(&fields["head_branch"]),
-    })
 }

@@ -111,6 +111,10 @@ pub(crate) fn build_change(dialect: &dyn PullDialect, body: &Value) -> Option<Pu
         "opened" | "synchronize" | "synchronized" => PullRequestChange::Updated,
         "reopened" | "ready_for_review" => PullRequestChange::Resumed,
         "edited" if dialect.was_draft(body) == Some(true) => PullRequestChange::Resumed,
+        // The target branch has changed. Gitea uses the second name.
+        "edited" if body["changes"]["base"].is_object() || body["changes"]["ref"].is_object() => {
+            PullRequestChange::Resumed
+        }
         _ => return None,
     };
     let base_id = fields["base"]["repo"]["id"].as_i64().or(body["repository"]["id"].as_i64());

@@ -1,6 +1,7 @@
 //! GitLab's REST API.
 
 mod hooks;
+mod pipelines;
 mod pull_requests;
 
 use serde_json::Value;
@@ -8,14 +9,14 @@ use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
 use surehook_core::model::status::{StatusOrigin, StatusState};
 
 use super::api::{Paging, escaped};
-use super::{Dialect, Profile, line, text, time};
+use super::dialect::{ForgeCommit, ResultsFuture};
+use super::{Client, Dialect, Profile, line, text, time};
 
 const PROFILE: Profile = Profile {
     label: "GitLab",
     default_url: Some("https://gitlab.com"),
     has_subgroups: true,
     redelivers_hooks: false,
-    has_check_runs: false,
     has_advisory_forks: false,
     redirects_former_names: false,
     has_token_route: true,
@@ -101,6 +102,15 @@ impl Dialect for Gitlab {
         })
     }
 
+    fn add_runs<'a>(
+        &self,
+        client: &'a Client,
+        commit: ForgeCommit<'a>,
+        statuses: Vec<ForgeStatus>,
+    ) -> ResultsFuture<'a> {
+        Box::pin(pipelines::add(client, commit.repository_id, commit.sha, statuses))
+    }
+
     /// GitLab renames a deleted project or group. The projects of such a group have no other mark.
     fn is_deleted(&self, fields: &Value) -> bool {
         let is_renamed =
@@ -121,6 +131,7 @@ fn origin(fields: &Value) -> StatusOrigin {
         run_id: fields["id"].as_i64(),
         branch: is_branch.then(|| name.to_owned()),
         started_at: time(&fields["created_at"]),
+        trigger: None,
         is_skipped: false,
     }
 }

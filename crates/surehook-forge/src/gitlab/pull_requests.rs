@@ -76,6 +76,7 @@ impl PullDialect for Gitlab {
             "open" => PullRequestChange::Updated,
             "update" if fields["oldrev"].is_string() => PullRequestChange::Updated,
             "update" if self.was_draft(body) == Some(true) => PullRequestChange::Resumed,
+            "update" if body["changes"]["target_branch"].is_object() => PullRequestChange::Resumed,
             "reopen" => PullRequestChange::Resumed,
             _ => return None,
         };

@@ -153,11 +153,14 @@ async fn a_missing_permission_is_named_and_hides_no_pull_request() {
     for (result, permission) in [
         (client.pull_requests_of(1, "acme/a", None).await.map(drop), "pull_requests"),
         (client.statuses(1, "acme/a", SHA).await.map(drop), "statuses"),
-        (client.check_runs("acme/a", SHA).await.map(drop), "checks"),
     ] {
         let message = result.unwrap_err().to_string();
         assert!(message.starts_with(&format!("the app lacks the permission {permission}=read")), "{message}");
     }
+    let (forge, client) = installed().await;
+    forge.set_app_permissions(&["contents", "statuses"]);
+    let message = client.results(1, "acme/a", SHA).await.unwrap().unreadable.unwrap();
+    assert!(message.starts_with("the app lacks the permission checks=read"), "{message}");
 }
 
 #[tokio::test]

@@ -78,6 +78,8 @@ macro_rules! __endpoint_options {
             expect_within_s(i32) -> Option<i32> { default: None, parse: deadline, retries: false }
             /// The deadline for a final status, from the delivery. Setting 0 removes it.
             expect_result_within_s(i32) -> Option<i32> { default: None, parse: deadline, retries: false }
+            /// The updates that must get that status: `all`, or the `usual` kinds, which their repository's CI server has built.
+            expect_builds(String) -> String { default: "all".into(), parse: one_of(&["all", "usual"]), retries: false }
             /// The delivered pull requests that must get that status too: `all`, `no-forks` or `none`.
             expect_pull_requests(String) -> String {
                 default: "all".into(), parse: one_of(&["all", "no-forks", "none"]), retries: false

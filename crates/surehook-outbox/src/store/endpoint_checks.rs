@@ -156,6 +156,8 @@ pub struct BuildDeadline {
     pub pull_requests: String,
     /// Whether one build counts for all refs that are pushed to its commit together.
     pub shares_builds: bool,
+    /// Whether a build can be missing only if the CI server has built that kind of update.
+    pub expects_only_usual: bool,
     pub send: SendMode,
     pub format: String,
     pub has_url: bool,
@@ -236,6 +238,7 @@ pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDead
     let sql = "SELECT endpoint_id, name, expect_status AS context, coalesce(expect_within_s, 300) AS within_s,
                       expect_result_within_s AS result_within_s, expect_pull_requests AS pull_requests, updated_at,
                       expect_build_per = 'commit' AS shares_builds, send, format, url <> '' AS has_url,
+                      expect_builds = 'usual' AS expects_only_usual,
                       coalesce(lower(substring(url FROM '^https?://(?:[^/@]*@)?([^/?#]+)')), nullif(url, ''), endpoint_id::text) AS host
                  FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed'";
     let rows = database.session().await?.query(sql, &[]).await?;
@@ -243,7 +246,7 @@ pub async fn build_deadlines(database: &super::Database) -> Result<Vec<BuildDead
         .map(|row| {
             Ok(read_row!(row => BuildDeadline {
                 endpoint_id, name, host, context, within_s, result_within_s, pull_requests, shares_builds, updated_at,
-                send, format, has_url,
+                send, format, has_url, expects_only_usual,
             }))
         })
         .collect()

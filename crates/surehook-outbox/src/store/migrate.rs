@@ -86,6 +86,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0124_unique_ids",
     "m0125_owner_boundaries",
     "m0127_withheld",
+    "m0129_expect_builds",
 ];
 
 /// From this migration on, `functions.sql` applies.

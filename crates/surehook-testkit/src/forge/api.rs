@@ -198,6 +198,11 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
             let reply = page(state, call, runs, Value::clone);
             Reply { body: json!({ "workflow_runs": reply.body }), ..reply }
         }
+        (Gitlab, "GET", &["projects", id, "pipelines"]) => {
+            let sha = call.parameter("sha")?;
+            let pipelines = by_id(id)?.runs.iter().filter(|pipeline| pipeline["sha"] == sha);
+            page(state, call, Vec::from_iter(pipelines.cloned()), Value::clone)
+        }
         (Github, "GET", &["orgs", org, "hooks"]) if is_organization(state, org) => {
             page(state, call, Vec::from_iter(&state.hook), |(url, _)| bodies::hook(state, org, url))
         }

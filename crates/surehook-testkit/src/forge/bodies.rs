@@ -83,7 +83,8 @@ pub(super) fn reports(state: &State, repository: &Repository, sha: &str, are_che
 /// The runs of GitHub Actions for a commit.
 pub(super) fn workflow_runs(repository: &Repository, sha: &str) -> Vec<Value> {
     let found = repository.reports.iter().rev().filter(|report| report.sha == sha);
-    found.filter_map(|report| report.fields.get("workflow_run").cloned()).collect()
+    let listed = repository.runs.iter().filter(|run| run["head_sha"] == sha);
+    found.filter_map(|report| report.fields.get("workflow_run")).chain(listed).cloned().collect()
 }
 
 fn report(forge: &State, report: &Report) -> Value {

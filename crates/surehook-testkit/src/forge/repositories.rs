@@ -43,6 +43,8 @@ pub struct Repository {
     pub is_marked_for_deletion: bool,
     /// Replaces the clone URL in the API.
     pub clone_url: Option<String>,
+    /// Its workflow runs on GitHub, or its pipelines on GitLab, as the API lists them.
+    pub runs: Vec<Value>,
     pub(super) path: PathBuf,
     pub(super) reports: Vec<Report>,
     pub(super) pulls: Vec<PullRequest>,
@@ -86,6 +88,7 @@ impl State {
             is_hidden: false,
             is_marked_for_deletion: false,
             clone_url: None,
+            runs: Vec::new(),
             path,
             reports: Vec::new(),
             pulls: Vec::new(),

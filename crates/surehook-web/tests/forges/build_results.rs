@@ -30,13 +30,13 @@ pub(super) async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: 
     (site, added)
 }
 
-async fn push(site: &ForgeSite, branch: &str) -> String {
+pub(super) async fn push(site: &ForgeSite, branch: &str) -> String {
     let sha = site.mock.commit(APP, branch);
     deliver(site).await;
     sha
 }
 
-async fn deliver(site: &ForgeSite) {
+pub(super) async fn deliver(site: &ForgeSite) {
     site.fetch(APP).await;
     site.test.drained().await;
 }

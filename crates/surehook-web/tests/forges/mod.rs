@@ -6,6 +6,8 @@ mod app_setup;
 mod apps;
 mod budget;
 mod build_results;
+mod build_runs;
+mod build_verdicts;
 mod builds;
 mod filtered_builds;
 mod hooks;

@@ -34,7 +34,7 @@ impl Installation {
         let storage = &test.storage;
         Self {
             started_at: test.sql.query_one("SELECT started_at FROM test_clock.state", &[]).await.unwrap().get(0),
-            checker: Checker::new(test.database.clone(), storage.storage_id, storage.root.clone(), RETENTION_DAYS),
+            checker: Checker::new(test.database.clone(), storage.storage_id, RETENTION_DAYS),
             listener: test.listen().await,
             pager: Receiver::accepting().await,
             site: ForgeSite::new(test, Dialect::Gitea).await,

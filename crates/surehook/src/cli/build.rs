@@ -21,7 +21,7 @@ pub enum BuildCommand {
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
         To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY")]
     List {
-        /// Only builds in this state; expected includes the queued ones
+        /// Only builds in this state; expected includes the queued ones, and dismissed the unconfirmed ones
         #[arg(long, value_parser = ["expected", "running", "finished", "missing", "dismissed"])]
         state: Option<String>,
         /// Only builds of this endpoint
@@ -92,5 +92,6 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("STATE", build.word().to_owned()),
         ("DELIVERED", delivered),
         ("STARTED", when_or(build.started_at, now, "-")),
+        ("REASON", build.explanation().unwrap_or_else(|| "-".into())),
     ]
 }

@@ -29,12 +29,7 @@ impl DeadlineChecks {
     pub(super) fn new(context: &StorageContext) -> Self {
         let retention_days = context.config.retention.published_days;
         Self {
-            checker: Checker::new(
-                context.database.clone(),
-                context.storage.storage_id,
-                context.storage.root.clone(),
-                retention_days,
-            ),
+            checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days),
             has_deadlines: Condition::new(&context.database, HAS_BUILD_DEADLINES),
         }
     }

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
-use surehook_core::model::build::{Ending, ExpectationState};
-use surehook_core::model::state::StateWord;
+use surehook_core::model::build::ExpectationState;
+use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
 use utoipa::ToSchema;
@@ -40,6 +40,9 @@ pub struct EndpointProgress {
     /// The state is `waiting`, and the CI server is working on builds that were delivered earlier.
     #[serde(default)]
     pub is_queued: bool,
+    /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
+    #[serde(default)]
+    pub is_unconfirmed: bool,
     /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
     #[serde(default)]
     pub builds_ahead: usize,
@@ -96,6 +99,7 @@ pub enum ProgressResult {
 impl StateWord for EndpointProgress {
     fn word(&self) -> &'static str {
         match self.state {
+            _ if self.is_unconfirmed => UNCONFIRMED,
             ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
             ProgressState::NotSent if self.delivery_id.is_some() && !self.is_withheld() => {
@@ -114,6 +118,7 @@ impl EndpointProgress {
     pub(crate) fn result(&self) -> ProgressResult {
         use ProgressState as State;
         match self.state {
+            _ if self.is_unconfirmed => ProgressResult::NotSent,
             State::Filtered | State::NotSent => ProgressResult::NotSent,
             State::Delivered | State::Passed => ProgressResult::Success,
             State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
@@ -129,12 +134,13 @@ impl EndpointProgress {
     }
 
     fn is_withheld(&self) -> bool {
-        self.state == ProgressState::NotSent && self.detail == LEFT_TO_FORGE
+        self.state == ProgressState::NotSent && self.detail.starts_with(LEFT_TO_FORGE)
     }
 
     pub(super) fn is_delivered(&self) -> bool {
         use ProgressState::{Delivered, Failed, Missing, Passed, Running, Superseded, Waiting};
-        matches!(self.state, Delivered | Waiting | Running | Passed | Failed | Superseded | Missing)
+        self.is_unconfirmed
+            || matches!(self.state, Delivered | Waiting | Running | Passed | Failed | Superseded | Missing)
     }
 
     pub(super) fn without_delivery(EndpointMatch { endpoint_id, name, .. }: EndpointMatch, absence: Absence) -> Self {
@@ -152,6 +158,7 @@ impl EndpointProgress {
             status_code: None,
             target_url: None,
             is_queued: false,
+            is_unconfirmed: false,
             builds_ahead: 0,
             notes: Vec::new(),
             has_ended: false,
@@ -184,6 +191,7 @@ impl EndpointProgress {
             status_code: cause.and_then(|cause| cause.status_code),
             target_url: None,
             is_queued: false,
+            is_unconfirmed: false,
             builds_ahead: 0,
             notes: Vec::new(),
             has_ended: false,
@@ -208,9 +216,7 @@ impl EndpointProgress {
                 let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
                 (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
             }
-            (BuildState::Declined, _) => {
-                (ProgressState::Delivered, format!("no build; {}", Ending::Declined.describe()))
-            }
+            (BuildState::Excused(ending), _) => (self.state, format!("{webhook}; no build; {}", ending.describe())),
             (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
             (BuildState::Running, Some(text)) if build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
@@ -237,6 +243,7 @@ impl EndpointProgress {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
         self.notes.clone_from(&build.notes);
+        self.is_unconfirmed = matches!(build.state, BuildState::Excused(ending) if ending.is_unconfirmed());
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
         self.has_ended = matches!(build.state, BuildState::Ended(_));

@@ -8,9 +8,13 @@ use std::collections::{HashMap, HashSet};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use super::precedent::Precedents;
 use super::rivals::{Rivals, SharedPush};
-use super::{Progress, Update, UpdateKind};
-use crate::model::status::{CommitStatus, StatusOrigin, StatusState};
+use super::{Progress, Update, UpdateKind, short_ref_name};
+use crate::model::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
+
+/// The start of the names of the branches on which GitHub's merge queue builds.
+const MERGE_QUEUE: &str = "gh-readonly-queue/";
 
 /// A status, with what its forge says about it.
 #[derive(Clone, Debug)]
@@ -58,6 +62,10 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) endpoint_id: Uuid,
     /// See [`super::Reports::has_own_webhook`].
     pub(super) has_own_webhook: bool,
+    /// See [`super::Reports::shares_builds`].
+    pub(super) shares_builds: bool,
+    /// The repository's precedents, if the endpoint expects only usual builds and the update has one.
+    pub(super) precedents: Option<&'a Precedents>,
 }
 
 impl Report {
@@ -67,6 +75,11 @@ impl Report {
 
     pub(super) fn is_pending(&self) -> bool {
         self.status.state == StatusState::Pending
+    }
+
+    /// What the forge says has started the build, or else what the context names.
+    pub(super) fn trigger(&self) -> Option<Trigger> {
+        self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
     }
 
     /// Whether the forge says that it is a build of another ref.
@@ -112,7 +125,7 @@ impl<'a> Attribution<'_, 'a> {
         };
         let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
         let candidates = Vec::from_iter(own.map(|(_, dated)| *dated));
-        let division = Rivals::new(update, self.shared, self.sightings, self.endpoint_id).divide(all, candidates);
+        let division = Rivals::new(self).divide(all, candidates);
         let mut own = self.until_next_push(division.first, update.target.pushed_at);
         if let Some(first) = division.further.first() {
             // The pushes up to that status are rivals, whose builds are already removed.
@@ -120,16 +133,32 @@ impl<'a> Attribution<'_, 'a> {
             own.extend(self.until_next_push(division.further, from));
             own.sort_by_key(|dated| dated.report.status.status_id);
         }
+        // An update that usually has its own build is not satisfied by that of another kind.
+        let is_for_other_kind =
+            |dated: &Dated<'_>| dated.report.trigger().is_some_and(|trigger| !update.class.fits(trigger));
+        if self.precedents.is_some() && own.iter().all(is_for_other_kind) {
+            own.clear();
+        }
         (own, division.taken_by)
     }
 
     /// Whether the update is satisfied by a build that was made for another one.
-    pub(super) fn accepts_any_build(&self) -> bool {
+    pub(super) fn accepts_any_build(&self, all: &[Dated<'_>]) -> bool {
         match self.update.kind {
-            UpdateKind::Advance | UpdateKind::Tag => false,
+            UpdateKind::Advance => self.shares_builds && self.was_in_merge_queue(all),
+            UpdateKind::Tag => false,
             UpdateKind::Reset => !self.is_commit_new(),
             UpdateKind::NoCommits => true,
         }
+    }
+
+    fn was_in_merge_queue(&self, all: &[Dated<'_>]) -> bool {
+        let built = all.iter().filter_map(|dated| dated.report.origin.branch.as_deref());
+        let pushed = self.others().filter_map(|other| match &other.kind {
+            SightingKind::Pushed { ref_name } => Some(short_ref_name(ref_name)),
+            SightingKind::PullRequest { .. } | SightingKind::Present => None,
+        });
+        built.chain(pushed).any(|branch| branch.starts_with(MERGE_QUEUE))
     }
 
     /// Whether the commit came into the repository with this update.

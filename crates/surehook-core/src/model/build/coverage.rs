@@ -8,10 +8,11 @@ use uuid::Uuid;
 
 use super::attribution::{Attribution, Dated, Report, Sighting, dated};
 use super::checks;
+use super::precedent::Precedents;
 use super::rivals::SharedPush;
 use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind};
 use crate::model::filter::Demand;
-use crate::model::status::{CommitStatus, StatusState, decisive};
+use crate::model::status::{CommitStatus, StatusState, Trigger, decisive};
 
 /// The facts about some updates of one ref.
 #[derive(Clone, Default)]
@@ -34,6 +35,11 @@ pub struct Reports {
     pub demands: HashMap<(Uuid, Uuid), Demand>,
     /// The CI server keeps the forge's webhook, so an update's build can start before surehook learns of the update.
     pub has_own_webhook: bool,
+    /// The CI server builds a commit only once, so no other push competes for its builds.
+    pub shares_builds: bool,
+    /// Those of the CI server, if the endpoint expects only usual builds.
+    pub precedents: Option<Precedents>,
+    skipped_pipelines: Vec<Report>,
     endpoint_id: Uuid,
 }
 
@@ -44,6 +50,8 @@ pub struct Progress<'a> {
     started_at: Timestamp,
     /// When that status began to apply to the update.
     reported_at: Timestamp,
+    awaits_approval: bool,
+    approved_at: Option<Timestamp>,
 }
 
 /// The evidence that an update was built, or needs no build.
@@ -59,6 +67,12 @@ pub struct Coverage<'a> {
     pub is_optional: bool,
     /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub assumed_for: Option<&'a str>,
+    /// The forge has skipped the update's pipeline.
+    pub is_skipped: bool,
+    /// The build, or a later one that can have canceled it, waits for a person.
+    pub awaits_approval: bool,
+    /// When the build continued after such a wait.
+    pub approved_at: Option<Timestamp>,
 }
 
 /// The builds of an update's commit.
@@ -71,10 +85,14 @@ struct Builds<'a> {
 }
 
 impl Reports {
-    /// The facts as one endpoint sees them: only the statuses whose context matches. An invalid glob matches nothing.
+    /// The facts as one endpoint sees them: only the statuses whose context matches, of builds that an update can have
+    /// started. An invalid glob matches nothing.
     pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
+            let is_skipped = |report: &mut Report| report.origin.trigger == Some(Trigger::Skipped);
+            self.skipped_pipelines.extend(reports.extract_if(.., is_skipped));
+            reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
             reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
             !reports.is_empty()
         });
@@ -104,13 +122,21 @@ impl Reports {
         self
     }
 
+    /// The update of one of the targets in question.
+    pub fn update(&self, push: &BuildTarget) -> Update {
+        self.own.get(&push.event_id).cloned().unwrap_or_else(|| Update::of_target(push.clone()))
+    }
+
     /// Prefers the commit's own result, then the first result of a later update, then a pending status.
     pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
-        let expired = Update::of_expired(push.clone());
-        let update = self.own.get(&push.event_id).unwrap_or(&expired);
+        let update = &self.update(push);
         let mut builds = self.builds(update);
         builds.own = builds.own.or_else(|| self.build_of_earlier_commit(update));
-        let of_commit = builds.own.or(builds.accepted);
+        // A rollback deploys nothing until its commit is built again.
+        let needs_own_build = update.is_forced && !self.shares_builds;
+        let accepted = builds.accepted.filter(|_| !needs_own_build);
+        let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_own_build);
+        let of_commit = builds.own.or(accepted);
 
         let after = Bound::Excluded(push.order());
         let end = self.endings.range((after, Bound::Unbounded)).next();
@@ -121,6 +147,7 @@ impl Reports {
             builds.own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.time_error)
         };
         let result = later.clone().find(|later| later.has_result() && !is_outlasted(later));
+        let newest = later.clone().next_back();
         let later = result.or_else(|| later.next());
 
         let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
@@ -130,8 +157,14 @@ impl Reports {
             status: deciding.map(|progress| progress.status),
             started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
             ending: excluded.or(end.map(|(_, ending)| *ending)),
-            is_optional: builds.own.is_none() && (builds.accepted.is_some() || update.kind == UpdateKind::NoCommits),
+            is_optional: builds.own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
+            is_skipped: self
+                .skipped_pipelines
+                .iter()
+                .any(|report| push.names(&report.status.sha) && !report.excludes(update)),
+            awaits_approval: of_commit.iter().chain(&newest).any(|progress| progress.awaits_approval),
+            approved_at: of_commit.iter().chain(&newest).filter_map(|progress| progress.approved_at).max(),
         }
     }
 
@@ -140,16 +173,19 @@ impl Reports {
         let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
         let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
         let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
-        let shared = self.shared.get(&update.target.event_id).map_or(&[][..], Vec::as_slice);
+        let shared =
+            self.shared.get(&update.target.event_id).filter(|_| !self.shares_builds).map_or(&[][..], Vec::as_slice);
         let attribution = Attribution {
             update,
             sightings,
             shared,
             endpoint_id: self.endpoint_id,
             has_own_webhook: self.has_own_webhook,
+            shares_builds: self.shares_builds,
+            precedents: self.precedents.as_ref().filter(|precedents| precedents.has(&update.class)),
         };
         let (own, taken_by) = attribution.own(&all);
-        let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build());
+        let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build(&all));
         Builds {
             own: Progress::of(&own),
             taken_by,
@@ -194,8 +230,13 @@ impl Reports {
 impl<'a> Progress<'a> {
     pub(super) fn of(statuses: &[Dated<'a>]) -> Option<Self> {
         let started_at = statuses.iter().map(|dated| dated.started_at).min()?;
-        let status = decisive(checks::current(statuses))?;
-        Some(Self { status, started_at, reported_at: status.created_at })
+        let current = checks::current(statuses);
+        let awaits_approval = current.iter().any(|status| status.awaits_approval());
+        let last_wait = statuses.iter().rposition(|dated| dated.report.status.awaits_approval());
+        let after_wait = last_wait.and_then(|index| statuses.get(index + 1)).filter(|_| !awaits_approval);
+        let approved_at = after_wait.map(|dated| dated.report.status.created_at);
+        let status = decisive(current)?;
+        Some(Self { status, started_at, reported_at: status.created_at, awaits_approval, approved_at })
     }
 
     pub fn has_result(&self) -> bool {

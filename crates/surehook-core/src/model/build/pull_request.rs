@@ -36,7 +36,7 @@ impl ExpectedPullRequests {
 pub enum PullRequestChange {
     /// It was opened, or has a new head.
     Updated,
-    /// It was reopened, or is no longer a draft.
+    /// It was reopened, is no longer a draft, or has another target branch.
     Resumed,
     Draft,
     /// It was closed or merged.

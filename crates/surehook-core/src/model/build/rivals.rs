@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::attribution::{Check, Dated, Sighting};
-use super::{BuildTarget, Update, UpdateKind};
+use super::attribution::{Attribution, Check, Dated};
+use super::{BuildTarget, SkipRequest, Update, UpdateKind};
 
 /// Pushes that are further apart are distinguished only by the times of their builds.
 pub const PUSHED_TOGETHER_WITHIN: SignedDuration = SignedDuration::from_mins(10);
@@ -36,6 +36,8 @@ pub(super) struct Rivals<'u, 'a> {
     own: Option<&'a SharedPush>,
     others: Vec<&'a SharedPush>,
     endpoint_id: Uuid,
+    /// The CI server is known to build the update and each of the others.
+    are_all_usual: bool,
 }
 
 /// An update's statuses, after its rivals have taken theirs.
@@ -55,7 +57,12 @@ pub(super) fn are_pushed_together(one: &BuildTarget, other: &BuildTarget) -> boo
 }
 
 impl<'u, 'a> Rivals<'u, 'a> {
-    pub(super) fn new(update: &'u Update, pushes: &'a [SharedPush], sightings: &[Sighting], endpoint_id: Uuid) -> Self {
+    pub(super) fn new(attribution: &Attribution<'u, 'a>) -> Self {
+        let Attribution { update, shared: pushes, sightings, endpoint_id, precedents, .. } = *attribution;
+        // An update with a precedent loses no build to one that the CI server is not known to build.
+        let is_as_likely = |other: &Update| {
+            precedents.is_none_or(|precedents| precedents.has(&other.class) && other.skip == SkipRequest::None)
+        };
         let needs_own_build = |update: &Update| match update.kind {
             UpdateKind::Advance | UpdateKind::Tag => true,
             UpdateKind::Reset => sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
@@ -67,9 +74,16 @@ impl<'u, 'a> Rivals<'u, 'a> {
                 && are_pushed_together(&other.update.target, &update.target)
                 && needs_own_build(&other.update)
                 && needs_own_build(update)
+                && is_as_likely(&other.update)
         };
         let own = pushes.iter().find(|push| push.update.target.event_id == update.target.event_id);
-        Self { update, own, others: pushes.iter().filter(is_rival).collect(), endpoint_id }
+        Self {
+            update,
+            own,
+            others: pushes.iter().filter(is_rival).collect(),
+            endpoint_id,
+            are_all_usual: precedents.is_some(),
+        }
     }
 
     /// `candidates` are those of `all` that are recent enough to be the update's. Both are in the order of their ids.
@@ -143,6 +157,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
             (UpdateKind::Tag, UpdateKind::Tag) => is_older,
             (UpdateKind::Tag, _) => rival.is_usual(context),
             (_, UpdateKind::Tag) => self.own.is_some_and(|own| !own.is_usual(context)),
+            _ if self.are_all_usual => is_older,
             // A branch that the CI server is known to build can share a build with another branch.
             (UpdateKind::Advance, _) => {
                 self.own.is_some_and(|own| !is_built_alone(own)) && (is_built_alone(rival) || is_older)
@@ -156,11 +171,15 @@ impl SharedPush {
     /// Whether the builds of this branch have the context.
     fn is_usual(&self, context: &str) -> bool {
         if self.usual_contexts.is_empty() {
-            !context.split(|character: char| !character.is_alphanumeric()).any(|word| TAG_WORDS.contains(&word))
+            !has_tag_word(context)
         } else {
             self.usual_contexts.iter().any(|usual| usual == context)
         }
     }
+}
+
+pub(super) fn has_tag_word(context: &str) -> bool {
+    context.split(|character: char| !character.is_alphanumeric()).any(|word| TAG_WORDS.contains(&word))
 }
 
 /// The number of builds that the statuses of one check prove. Pending statuses alone prove none, because a CI server can
@@ -188,7 +207,7 @@ fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> 
 }
 
 /// The positions of the results of one check, without those that only repeat the previous one.
-fn results(statuses: &[Dated<'_>]) -> Vec<usize> {
+pub(super) fn results(statuses: &[Dated<'_>]) -> Vec<usize> {
     let has_pending = statuses.iter().any(|dated| dated.report.is_pending());
     let mut positions = Vec::new();
     let mut unanswered = 0_usize;

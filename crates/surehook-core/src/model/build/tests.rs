@@ -3,7 +3,10 @@
 //! A row is a timeline in seconds. At 0, `main` is fast-forwarded to the new commit `a`, and delivered to an endpoint that
 //! expects any status within 300 s. Each `expect` runs the check of the deadlines at its time, so keep the steps in order.
 
+mod own_builds;
+mod precedents;
 mod queues;
+mod rescues;
 mod timeline;
 mod twins;
 
@@ -208,7 +211,7 @@ fn an_update_without_a_new_commit_accepts_an_earlier_build() {
             .of("topic")
             .kind(NoCommits)
             .expect(0, Finished),
-        built("a force push to a commit of another branch", Success).kind(Reset).expect(0, Finished),
+        built("a new branch at a commit of another", Success).kind(Reset).expect(0, Finished),
         row("also a build that predates surehook")
             .kind(NoCommits)
             .status(-9999, "a", "ci", Success)

@@ -6,14 +6,11 @@
 #[cfg(test)]
 mod tests;
 
-use super::push::{SKIP_MARKERS, commit_paths};
-use super::{Pattern, PushFilter, RefFilter};
-use crate::model::build::Ending;
+use super::push::commit_paths;
+use super::{Pattern, PushFilter, RefFilter, has_skip_marker};
 use crate::model::build::pull_request::ExpectedPullRequests;
+use crate::model::build::{Ending, SkipRequest};
 use crate::model::event::{Commit, PushEvent};
-
-/// The default of Jenkins' GitLab plugin. A push with it is sent, because other CI servers build it.
-const JENKINS_MARKER: &str = "[ci-skip]";
 
 /// The settings of an endpoint that decide which builds it expects of one repository.
 #[derive(Clone, Debug)]
@@ -84,7 +81,7 @@ impl BuildRules {
     /// Returns the last commit that passes the filter, unless that is the head.
     fn check_push(&self, push: &PushEvent, listed: Option<&[String]>) -> Result<Option<String>, Ending> {
         let filter = &self.filter;
-        if filter.skip_ci && is_skip_requested(push) {
+        if filter.skip_ci && SkipRequest::of(push) == SkipRequest::Whole {
             return Err(Ending::SkipRequested);
         }
         // The filter may have changed since the delivery.
@@ -92,9 +89,8 @@ impl BuildRules {
             return Err(Ending::Filtered);
         }
         let is_head = |commit: &Commit| push.head_commit.as_ref().is_some_and(|head| head.id == commit.id);
-        if listed.is_some_and(<[String]>::is_empty) && !push.commits.is_empty() {
-            return Err(Ending::NoNewCommits);
-        }
+        // A forge lists no commits for some pushes that bring new ones, such as those of GitHub's merge queue.
+        let listed = listed.filter(|listed| !listed.is_empty());
         let is_sent = |commit: &&Commit| listed.is_none_or(|listed| listed.contains(&commit.id));
         let sent = Vec::from_iter(push.commits.iter().filter(is_sent));
         let are_all_known = push.lists_all_files() || listed.is_some_and(|listed| listed.len() == sent.len());
@@ -130,19 +126,6 @@ impl BuildRules {
         let passes_paths = pull.paths.as_ref().is_none_or(|paths| filter.selects_change(&Vec::from_iter(paths)));
         if passes_base && passes_paths { Ok(()) } else { Err(Ending::Filtered) }
     }
-}
-
-/// Whether a commit message or a title asks a CI server to build nothing.
-pub fn has_skip_marker(text: &str) -> bool {
-    let text = text.to_ascii_lowercase();
-    text.contains(JENKINS_MARKER) || SKIP_MARKERS.iter().any(|marker| text.contains(marker))
-}
-
-/// An event that may combine several pushes must not let the last of them skip the others.
-fn is_skip_requested(push: &PushEvent) -> bool {
-    let is_marked = |commit: &Commit| has_skip_marker(&commit.message);
-    let are_others_marked = !push.commits_truncated && push.commits.iter().all(is_marked);
-    push.head_commit.as_ref().is_some_and(is_marked) && (!push.reconstructed || are_others_marked)
 }
 
 /// CI servers apply a branch filter to the target of a pull request. Patterns for other refs say nothing about that.

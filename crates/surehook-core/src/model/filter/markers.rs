@@ -1,13 +1,25 @@
-//! Keeps the last push of a reconstructed event from skipping the builds of the earlier ones.
+//! Recognizes skip markers, and keeps the last push of a reconstructed event from skipping the builds of the earlier ones.
 
-use super::has_skip_marker;
+use super::push::SKIP_MARKERS;
 use crate::model::event::PushEvent;
+
+/// The default of Jenkins' GitLab plugin. A push with it is sent, because other CI servers build it.
+const JENKINS_MARKER: &str = "[ci-skip]";
+/// Those of GitHub Actions and GitLab CI. They change no webhook, because neither takes one.
+const FORGE_MARKERS: [&str; 5] =
+    ["[skip actions]", "[actions skip]", "\nskip-checks: true", "\nskip-checks:true", "[skip-ci]"];
+
+/// Whether a commit message or a title asks a CI server to build nothing.
+pub fn has_skip_marker(text: &str) -> bool {
+    let lowercase = text.to_ascii_lowercase();
+    has_common_marker(text) || FORGE_MARKERS.iter().any(|marker| lowercase.contains(marker))
+}
 
 /// Turns `[skip ci]` in the head's message into `(skip ci)`, if the event may include an earlier push without a marker.
 /// Some CI servers read only that message.
 pub fn disable_misleading_skip_markers(push: &mut PushEvent) {
     let has_unmarked_commit =
-        push.commits_truncated || push.commits.iter().any(|commit| !has_skip_marker(&commit.message));
+        push.commits_truncated || push.commits.iter().any(|commit| !has_common_marker(&commit.message));
     if !push.reconstructed || !has_unmarked_commit {
         return;
     }
@@ -18,10 +30,15 @@ pub fn disable_misleading_skip_markers(push: &mut PushEvent) {
     }
 }
 
+fn has_common_marker(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    text.contains(JENKINS_MARKER) || SKIP_MARKERS.iter().any(|marker| text.contains(marker))
+}
+
 /// `text` has no closing bracket before its end.
 fn disable_last_marker(text: &str) -> String {
     match text.strip_suffix(']').and_then(|text| text.rsplit_once('[')) {
-        Some((start, words)) if has_skip_marker(text) => format!("{start}({words})"),
+        Some((start, words)) if has_common_marker(text) => format!("{start}({words})"),
         _ => text.to_owned(),
     }
 }

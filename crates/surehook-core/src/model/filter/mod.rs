@@ -7,8 +7,9 @@ mod pattern;
 mod push;
 mod refs;
 
-pub use demand::{BuildRules, DeliveredChange, Demand, PullRequestFacts, has_skip_marker};
-pub use markers::disable_misleading_skip_markers;
+pub use demand::{BuildRules, DeliveredChange, Demand, PullRequestFacts};
+pub use markers::{disable_misleading_skip_markers, has_skip_marker};
 pub use pattern::Pattern;
 pub use push::PushFilter;
+pub(crate) use push::SKIP_OPTION;
 pub use refs::{REVIEW_PREFIXES, RefFilter, is_review_ref};

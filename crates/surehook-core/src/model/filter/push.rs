@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Pattern, RefFilter};
 use crate::model::event::{Commit, PushEvent};
 
-const SKIP_OPTION: &str = "ci.skip";
+pub(crate) const SKIP_OPTION: &str = "ci.skip";
 pub(super) const SKIP_MARKERS: [&str; 3] = ["[skip ci]", "[ci skip]", "[no ci]"];
 
 /// Which pushes pass. The default passes all.

@@ -82,6 +82,7 @@ settings! {
     ExpectWithinS: "--expect-within", Some("Seconds until the first status");
     ExpectResultWithinS: "--expect-result-within", Some("Seconds until the result");
     ExpectPullRequests: "--expect-pull-requests", Some("Pull requests that need a build");
+    ExpectBuilds: "--expect-builds", Some("Updates that need a build");
     ExpectBuildPer: "--expect-build-per", Some("Refs pushed together need");
 
     // Remotes and forge connections.

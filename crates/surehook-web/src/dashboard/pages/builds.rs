@@ -13,7 +13,7 @@ const STATES: &[(&str, &str)] = &[
     ("missing", "Missing"),
     ("expected", "Expected or queued"),
     ("running", "Running"),
-    ("dismissed", "Dismissed"),
+    ("dismissed", "Dismissed or unconfirmed"),
 ];
 
 pub(super) fn routes() -> Routes {
@@ -83,7 +83,7 @@ fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
             td {
                 (ui::badge(tone, ui::label(build.word())))
                 @if build.is_queued { small { "behind " (count(build.builds_ahead, "earlier build", "earlier builds")) } }
-                @if let Some(reason) = &build.reason { small { (reason) } }
+                @if let Some(reason) = build.explanation() { small { (reason) } }
             }
             td {
                 a href=(delivery) { @if build.is_sent { (ui::time(build.delivered_at)) } @else { "Not sent" } }

@@ -37,7 +37,7 @@ pub enum EndpointCommand {
         surehook endpoint add job --repo team/app --url 'https://ci.example.com/build?commit={{ after }}'\n  \
         surehook endpoint add audit --repo '*' --url https://audit.example.com/ --secret-file secret.txt\n  \
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
-        surehook endpoint add actions --repo 'team/*' --format github --event-type push,pull_request --expect-status '*'\n  \
+        surehook endpoint add actions --repo 'team/*' --format github --event-type push,pull_request --expect-status '*' --expect-builds usual\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
         generated and printed once. The format cannot be changed later.")]

@@ -111,9 +111,14 @@ pub(in crate::cli) struct OptionArgs {
     /// Alert if a push gets no commit status whose context matches this glob; '*' for any, none to stop
     #[arg(long, value_name = "CONTEXT", help_heading = "Builds")]
     expect_status: Option<String>,
+    /// The updates that need that status; usual: only the kinds that a repository's CI is known to build [default: all]
+    ///
+    /// With usual, another update without a build is listed as unconfirmed. It opens no alert, and if-missing does not send it
+    #[arg(long, value_name = "WHICH", value_parser = ["all", "usual"], help_heading = "Builds")]
+    expect_builds: Option<String>,
     /// When to send webhooks; if-missing and never need --expect-status [default: always, or never without a URL]
     ///
-    /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline, and alerts after a second deadline. A CI server that reports late can then build twice
+    /// With if-missing and never, the CI server keeps the forge's own webhook. never only alerts. if-missing sends a ref's newest push or pull request once if its build has not started by the deadline and nobody has moved on, and alerts after a second deadline. A CI server that reports late can then build twice
     #[arg(long, value_name = "WHEN", value_parser = SendMode::WORDS.to_vec(), help_heading = "Builds")]
     send: Option<String>,
     /// The time allowed for the first status, from the delivery; a queue that moves postpones it [default: 5m]
@@ -179,6 +184,7 @@ impl OptionArgs {
             expect_within_s: self.expect_within,
             expect_result_within_s: self.expect_result_within,
             expect_pull_requests: self.expect_pull_requests,
+            expect_builds: self.expect_builds,
             expect_build_per: self.expect_build_per,
             branches: globs(refs.branches),
             tags: globs(refs.tags),
@@ -233,6 +239,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         expect_within_s,
         expect_result_within_s,
         expect_pull_requests,
+        expect_builds,
         expect_build_per,
         send,
         template_safe,
@@ -249,6 +256,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
     let current_timeout = format!("currently {} s, at most 60 s", f64::from(current_timeout_ms) / 1000.0);
     let expect_within = expect_status.as_ref().map(|_| expect_within_s.map_or("5 min".into(), seconds));
     let expect_pull_requests = expect_status.as_ref().map(|_| expect_pull_requests);
+    let expect_builds = expect_status.as_ref().map(|_| expect_builds);
     let expect_build_per = expect_status.as_ref().map(|_| expect_build_per);
     let send = expect_status.as_ref().map(|_| send);
     let alerts = if owner.is_some() { "off, because it has an owner" } else { "" };
@@ -276,6 +284,7 @@ pub(super) fn rows(options: &OptionsView) -> Vec<(&'static str, String)> {
         ("signature prefix", signature_prefix.unwrap_or_default()),
         ("send", send.unwrap_or_default()),
         ("expect status", expect_status.unwrap_or_default()),
+        ("expect builds", expect_builds.unwrap_or_default()),
         ("expect within", expect_within.unwrap_or_default()),
         ("expect result within", expect_result_within_s.map(seconds).unwrap_or_default()),
         ("expect pull requests", expect_pull_requests.unwrap_or_default()),

@@ -18,7 +18,7 @@ pub(super) fn added(saved: &SavedForge) -> String {
          Secret: {secret}\n\
          The secret is shown only once. For the steps, run: surehook forge show {name}\n\n\
          Next, find the pushes that get no build:\n  \
-         surehook endpoint add ci --repo '{org}/*' --format {kind} --expect-status '*'",
+         surehook endpoint add ci --repo '{org}/*' --format {kind} --expect-status '*' --expect-builds usual",
         count(*repositories, "repository", "repositories"),
         span_words(budget.sweep_s.into())
     )

@@ -111,6 +111,7 @@ async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitC
     }
     let (problem, advice) = match progress.result {
         ProgressResult::NotPushed => return Err(not_pushed(commit, &query)),
+        ProgressResult::NotSent if args.wait && has_unconfirmed_build(&progress) => ("has no build", ""),
         ProgressResult::NotSent if args.wait => ("was sent to no endpoint", "No build will start."),
         ProgressResult::Pending if args.wait => ("has no result yet", "Wait again, or raise --timeout."),
         ProgressResult::Failure if args.wait => ("did not succeed at every endpoint", ""),
@@ -188,6 +189,10 @@ fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
 fn cells(line: &EndpointProgress) -> [String; 3] {
     let detail = format!("{}  {}", line.detail, line.target_url.as_deref().unwrap_or_default());
     [cell(&line.endpoint, 100), line.word().to_owned(), cell(&detail, LINE_CHARS_MAX)]
+}
+
+fn has_unconfirmed_build(progress: &CommitProgress) -> bool {
+    progress.pushes.iter().flat_map(|push| &push.endpoints).any(|line| line.is_unconfirmed)
 }
 
 fn not_pushed(commit: &str, query: &CommitQuery) -> CliError {

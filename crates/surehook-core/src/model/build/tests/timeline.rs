@@ -3,9 +3,11 @@
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use crate::model::build::precedent::Precedents;
+use crate::model::build::rescue::{RescueEvidence, RescueObstacle};
 use crate::model::build::{
     AwaitedBuild, BuildTarget, Ending, Expectation, ExpectationState, Limits, Queue, QueueEntry, Report, Reports,
-    SharedPush, Sighting, SightingKind, Update, UpdateKind,
+    SharedPush, Sighting, SightingKind, Update, UpdateClass, UpdateKind,
 };
 use crate::model::event::Commit;
 use crate::model::filter::Demand;
@@ -26,6 +28,9 @@ pub(super) struct Timeline {
     /// The other builds of the endpoint's host.
     queue: Vec<QueueEntry>,
     expectation: Expectation,
+    neighbors: Vec<Update>,
+    has_unread_source: bool,
+    sibling_rescued_at: Option<Timestamp>,
     failures: Vec<String>,
 }
 
@@ -40,6 +45,9 @@ pub(super) fn row(name: &'static str) -> Timeline {
         delivered_at: at(0),
         queue: Vec::new(),
         expectation: Expectation { state: ExpectationState::Expected, started_at: None, counted_from: at(0) },
+        neighbors: Vec::new(),
+        has_unread_source: false,
+        sibling_rescued_at: None,
         failures: Vec::new(),
     }
 }
@@ -83,6 +91,7 @@ impl Timeline {
     pub(super) fn pull_request(mut self, is_from_fork: bool) -> Self {
         self.update.target.ref_name = "refs/pull/1/head".into();
         self.update.target.sequence = 0;
+        self.update.class = UpdateClass::PullRequest;
         self.update.is_from_fork = is_from_fork;
         self
     }
@@ -145,6 +154,74 @@ impl Timeline {
         self
     }
 
+    /// `--expect-build-per commit`
+    pub(super) fn per_commit(mut self) -> Self {
+        self.facts.shares_builds = true;
+        self
+    }
+
+    /// `--expect-builds usual`
+    pub(super) fn with_precedents(mut self, classes: &[UpdateClass]) -> Self {
+        self.facts.precedents = Some(Precedents(classes.iter().map(|class| (class.clone(), "ci".into())).collect()));
+        self
+    }
+
+    pub(super) fn forced(mut self) -> Self {
+        self.update.is_forced = true;
+        self
+    }
+
+    /// The update's event may include a push of this commit.
+    pub(super) fn combining(mut self, commit: &str) -> Self {
+        self.update.inner_heads.push(commit.into());
+        self
+    }
+
+    /// Another update of the branch, or another tag, that a rescue considers.
+    pub(super) fn neighbor(mut self, seconds: i64, ref_name: &str, commit: &str) -> Self {
+        let target = update(seconds, if seconds > 0 { 2 } else { -1 }, commit, UpdateKind::Advance).target;
+        self.neighbors.push(Update::of_target(BuildTarget { ref_name: ref_name.into(), ..target }));
+        self
+    }
+
+    /// The last neighbor was a force push.
+    pub(super) fn by_force(mut self) -> Self {
+        self.neighbors.last_mut().unwrap().is_forced = true;
+        self
+    }
+
+    pub(super) fn partly_unreadable(self) -> Self {
+        Self { has_unread_source: true, ..self }
+    }
+
+    pub(super) fn after_sibling_rescue(self, seconds: i64) -> Self {
+        Self { sibling_rescued_at: Some(at(seconds)), ..self }
+    }
+
+    pub(super) fn expect_obstacle(mut self, expected: Option<RescueObstacle>) -> Self {
+        let glob = std::mem::replace(&mut self.glob, "*");
+        let evidence = RescueEvidence {
+            update: self.update.clone(),
+            neighbors: self.neighbors.clone(),
+            earlier_commits: Vec::new(),
+            statuses: self.reports().statuses,
+            samples: Vec::new(),
+            has_unread_source: self.has_unread_source,
+            sibling_rescued_at: self.sibling_rescued_at,
+        };
+        let found = evidence.obstacle(glob, "ci.internal");
+        if found != expected {
+            self.failures.push(format!("{}: expected {expected:?}, got {found:?}", self.name));
+        }
+        Self { glob, ..self }
+    }
+
+    /// The last status has this description.
+    pub(super) fn described(mut self, text: &str) -> Self {
+        self.statuses.last_mut().unwrap().status.description = Some(text.into());
+        self
+    }
+
     /// The last status has this target URL.
     pub(super) fn link(mut self, url: &str) -> Self {
         self.statuses.last_mut().unwrap().status.target_url = Some(url.into());
@@ -164,6 +241,7 @@ impl Timeline {
             suite_id: Some(suite_id),
             run_id: Some(started_s),
             branch: None,
+            trigger: None,
             started_at: Some(at(started_s)),
             is_skipped: false,
         };
@@ -179,7 +257,7 @@ impl Timeline {
     /// The update was that of the tag `v1`.
     pub(super) fn tag(mut self) -> Self {
         self.update.target.ref_name = "refs/tags/v1".into();
-        self.update.branch = "v1".into();
+        self.update = Update { earliest_at: self.update.earliest_at, ..Update::of_target(self.update.target) };
         self.kind(UpdateKind::Tag)
     }
 
@@ -191,7 +269,7 @@ impl Timeline {
         }
         let mut target = update(seconds, -10 + shared.len() as i64, "a", kind).target;
         target.ref_name = ref_name.into();
-        shared.push(shared_push(Update { kind, ..Update::of_expired(target) }));
+        shared.push(shared_push(Update { kind, ..Update::of_target(target) }));
         self.sighting(seconds, SightingKind::Pushed { ref_name: ref_name.into() }, vec![ENDPOINT_ID])
     }
 
@@ -348,5 +426,5 @@ fn update(seconds: i64, sequence: i64, commit: &str, kind: UpdateKind) -> Update
         sequence,
         pushed_at: at(seconds),
     };
-    Update { kind, ..Update::of_expired(target) }
+    Update { kind, ..Update::of_target(target) }
 }

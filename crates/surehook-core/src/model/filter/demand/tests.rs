@@ -69,6 +69,8 @@ fn a_push_needs_a_build_of_its_head_or_of_its_last_commit_that_passes() {
         (skip_ci, &["src/a", "src/b [CI-Skip]"], none, Demand::NoBuild(SkipRequested)),
         (skip_ci, &["src/a [ci-skip]"], tag, Demand::NoBuild(SkipRequested)),
         (skip_ci, &["src/a [ci-skip]", "src/b"], none, HEAD),
+        (skip_ci, &["src/a [skip actions]"], none, Demand::NoBuild(SkipRequested)),
+        (skip_ci, &["src/a Tidy\n\n\nskip-checks: true"], none, Demand::NoBuild(SkipRequested)),
         (skip_ci, &["src/a ci-skip"], none, HEAD),
         (none, &["src/a [ci-skip]"], none, HEAD),
         (skip_ci, &["src/a", "src/b [skip ci]"], combined, head_or("1")),
@@ -144,7 +146,7 @@ fn only_the_commits_that_the_forge_lists_need_a_build() {
     let push = push(&["src/a", "docs/a", "docs/b"], &json!({ "commits_truncated": true }));
     for (filter, listed, expected) in [
         (json!({}), &["3"][..], HEAD),
-        (json!({}), &[], Demand::NoBuild(Ending::NoNewCommits)),
+        (json!({}), &[], HEAD),
         (json!({ "paths": ["src/**"] }), &["3", "2", "1"], head_or("1")),
         (json!({ "paths": ["src/**"] }), &["3", "2"], Demand::NoBuild(Filtered)),
         (json!({ "paths": ["src/**"] }), &["3", "unknown"], HEAD),

@@ -22,6 +22,7 @@ const NOT_FOUND: &[(&str, &str)] = &[("auto", "Unavailable, if the URL has worke
 const PULL_REQUESTS: &[(&str, &str)] = &[("all", "All"), ("no-forks", "Not those from forks"), ("none", "None")];
 const SEND: &[(&str, &str)] =
     &[("always", "Always"), ("if-missing", "If a build is missing"), ("never", "Never, only alert")];
+const EXPECTED_BUILDS: &[(&str, &str)] = &[("usual", "The kinds that the CI usually builds"), ("all", "All")];
 const BUILD_PER: &[(&str, &str)] = &[("ref", "A build for each ref"), ("commit", "One build of their commit")];
 const TEMPLATE_SAFE: &[(&str, &str)] =
     &[("own-text", "The template's own text"), ("none", "None"), ("all", "All, also event data")];
@@ -131,6 +132,7 @@ pub(super) fn changes(form: &Params) -> Result<EndpointPatch, AppError> {
         expect_within_s: number_or_zero("expect_within_s")?,
         expect_result_within_s: number_or_zero("expect_result_within_s")?,
         expect_pull_requests: text("expect_pull_requests"),
+        expect_builds: text("expect_builds"),
         expect_build_per: text("expect_build_per"),
         accept_statuses: lines("accept_statuses")
             .map(|lines| statuses(&lines))
@@ -241,10 +243,13 @@ pub(super) fn builds(values: &Params) -> Markup {
     let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let send = Field::new("send", "Send webhooks")
         .hint("With the last two, the CI server keeps the forge's webhook. A new endpoint without a URL only alerts.");
+    let expected = Field::new("expect_builds", "Updates that need a build")
+        .hint("Other updates without a build are listed as unconfirmed, and open no alert.");
     let build_per = Field::new("expect_build_per", "Refs pushed together need");
     let fields = html! {
         (context.example("ci/*").input(values.text("expect_status")))
         (send.select(values.text("send"), SEND))
+        (expected.select(values.text("expect_builds"), EXPECTED_BUILDS))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
             (number("expect_result_within_s", "Seconds until the result", "Leave empty for no limit."))

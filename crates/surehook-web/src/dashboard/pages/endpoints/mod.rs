@@ -235,6 +235,10 @@ fn settings(endpoint: &EndpointView) -> Markup {
         ("Send webhooks", html! { @if record.options.expect_status.is_some() { (record.options.send) } }),
         ("Expected status", chips(record.options.expect_status.as_slice())),
         (
+            "Updates that need a build",
+            html! { @if record.options.expect_status.is_some() { (record.options.expect_builds) } },
+        ),
+        (
             "Pull requests that need a build",
             html! { @if record.options.expect_status.is_some() { (record.options.expect_pull_requests) } },
         ),

@@ -1,0 +1,93 @@
+//! Gathers the facts about an overdue build, and carries out the verdict.
+
+use surehook_core::model::build::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
+use surehook_core::model::build::{Coverage, Expectation, ExpectationState, Update};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::build_checks::BuildCheck;
+use surehook_store::build_precedents;
+use surehook_store::expected_builds::{self, ExpectedBuild};
+
+use super::rescue::{Rescues, may_be_rescued};
+
+/// A build that has passed its deadline and is not queued.
+pub(super) struct Overdue<'a> {
+    pub(super) build: &'a ExpectedBuild,
+    pub(super) update: Update,
+    pub(super) deadline: &'a BuildDeadline,
+    pub(super) coverage: Coverage<'a>,
+    /// Its next state if it becomes missing.
+    pub(super) missing: Expectation,
+}
+
+impl Overdue<'_> {
+    pub(super) async fn settle(&self, database: &Database, check: &BuildCheck) -> Result<(), DatabaseError> {
+        let Self { build, deadline, coverage, missing, .. } = *self;
+        let rescues = Rescues { database, check };
+        let mut facts = OverdueBuild {
+            start: self.start(),
+            skip: self.update.skip,
+            precedent: self.precedent(database).await?,
+            rescue: None,
+            age: check.alive_at.duration_since(build.delivered_at),
+            within_s: deadline.within_s,
+        };
+        // These facts cost a poll and reads, so they are gathered only for a build that would otherwise page.
+        if may_be_rescued(build, deadline)
+            && facts.start == BuildStart::Unreported
+            && facts.decide() == Verdict::Miss(None)
+        {
+            let due_at = missing.due_at((deadline.within_s, deadline.result_within_s));
+            facts.rescue = Some(rescues.facts(build, deadline, due_at).await?);
+        }
+        let verdict = match facts.decide() {
+            Verdict::Rescue => rescues.send(build, deadline).await?,
+            verdict => verdict,
+        };
+        match verdict {
+            Verdict::Rescue | Verdict::Wait => Ok(()),
+            Verdict::Dismiss(ending) => {
+                let dismissed = Expectation { state: ExpectationState::Dismissed, ..missing };
+                expected_builds::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None)
+                    .await
+            }
+            Verdict::Miss(obstacle) => {
+                let endpoint = deadline.name.as_str();
+                let commit = build.push.commit_sha.as_str();
+                tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
+                expected_builds::save(database, build, missing, coverage, obstacle).await
+            }
+        }
+    }
+
+    fn start(&self) -> BuildStart {
+        if self.coverage.awaits_approval {
+            BuildStart::AwaitsApproval
+        } else if self.missing.started_at.is_some() {
+            BuildStart::Started
+        } else if self.coverage.is_skipped {
+            BuildStart::Skipped
+        } else {
+            BuildStart::Unreported
+        }
+    }
+
+    async fn precedent(&self, database: &Database) -> Result<Precedent, DatabaseError> {
+        if !self.deadline.expects_only_usual {
+            return Ok(Precedent::Unneeded);
+        }
+        // In this order, because a survey stores its precedents before it ends.
+        let is_survey_pending = build_precedents::is_survey_pending(database, self.build).await?;
+        let precedents = build_precedents::of_repository(database, self.build.push.repository_id).await?;
+        let precedents = precedents.matching(&self.deadline.context);
+        Ok(if precedents.has(&self.update.class) {
+            Precedent::Found
+        } else if is_survey_pending {
+            Precedent::Unknown
+        } else if self.build.forge_error.is_some() && precedents.0.is_empty() {
+            Precedent::Unreadable
+        } else {
+            Precedent::Absent
+        })
+    }
+}

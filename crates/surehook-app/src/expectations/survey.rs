@@ -1,0 +1,195 @@
+//! Searches for precedents, for the endpoints that expect only usual builds.
+//!
+//! A *survey* runs when an update without a precedent arrives, and again when it reports. It reads the statuses of a few
+//! existing heads of the same class, each only once, and stores what they and the update's own statuses prove.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_capture::repository::heads::{self, RefHeads};
+use surehook_core::model::build::precedent::{BuildCause, Precedents};
+use surehook_core::model::build::{Update, UpdateClass, short_ref_name};
+use surehook_forge::{LatestPulls, ListedPull};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::build_precedents::{self, DueSurvey};
+use surehook_store::build_reports;
+use surehook_store::status_reads::{self, ForgeSource};
+use uuid::Uuid;
+
+use super::heads::read_repository;
+use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
+
+/// The existing heads that are read for one class.
+const SAMPLED_HEADS_MAX: usize = 8;
+
+/// One survey of one repository.
+struct Survey<'a> {
+    database: &'a Database,
+    due: &'a DueSurvey,
+    deadline: &'a BuildDeadline,
+    source: Option<ForgeSource>,
+    refs: Vec<RefHeads>,
+    listed: LatestPulls,
+}
+
+/// Runs the surveys that are due for a storage's repositories.
+pub(super) async fn run_due(
+    database: &Database,
+    storage_id: Uuid,
+    deadlines: &[BuildDeadline],
+    started: Instant,
+) -> Result<(), DatabaseError> {
+    let usual = deadlines.iter().filter(|deadline| deadline.expects_only_usual);
+    let endpoint_ids = Vec::from_iter(usual.map(|deadline| deadline.endpoint_id));
+    if endpoint_ids.is_empty() {
+        return Ok(());
+    }
+    for due in build_precedents::due(database, storage_id, &endpoint_ids).await? {
+        let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
+            continue;
+        };
+        let is_complete = match Box::pin(survey(database, &due, deadline)).await {
+            Ok(is_complete) => is_complete,
+            Err(ReadError::Database(error)) => return Err(error),
+            // The reads of the builds themselves report a forge that fails.
+            Err(ReadError::Forge(_)) => false,
+        };
+        build_precedents::finish(database, &due, is_complete).await?;
+        if started.elapsed() >= READ_TIME_MAX {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether everything could be read.
+async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<bool, ReadError> {
+    let known = build_precedents::of_repository(database, due.repository_id).await?;
+    let matching = known.clone().matching(&deadline.context);
+    let mut updates = build_reports::updates(database, &due.event_ids).await?;
+    updates.retain(|update| !matching.has(&update.class));
+    if updates.is_empty() {
+        return Ok(true);
+    }
+    let Some(refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(false) };
+    let source = status_reads::source(database, due.repository_id).await?;
+    let mut listed = LatestPulls::default();
+    if let Some(source) = &source {
+        let client = client_of(database, source.connection_id).await?;
+        listed = client.latest_pull_requests(source.upstream_id, &source.name).await?;
+    }
+    let survey = Survey { database, due, deadline, source, refs, listed };
+    let mut commits = BTreeSet::from_iter(updates.iter().flat_map(|update| survey.sample(update)));
+    let is_complete = survey.read_statuses(&commits).await?;
+    commits.extend(updates.iter().flat_map(Update::possible_heads));
+    survey.learn(&Vec::from_iter(commits), &known).await?;
+    Ok(is_complete)
+}
+
+impl Survey<'_> {
+    /// The existing heads that can show a precedent for an update.
+    fn sample<'s>(&'s self, update: &'s Update) -> Vec<&'s str> {
+        let mut commits = Vec::from_iter(update.previous_head.as_deref());
+        if update.class == UpdateClass::PullRequest {
+            commits.extend(self.listed.pulls.iter().filter_map(head_of));
+        }
+        // The head of each ref comes before the former heads of any.
+        for depth in 0..SAMPLED_HEADS_MAX {
+            let alike = self.refs.iter().filter(|heads| heads.class == update.class);
+            commits.extend(alike.filter_map(|heads| heads.commits.get(depth)).map(String::as_str));
+        }
+        commits.retain(|commit| *commit != update.target.commit_sha);
+        commits.truncate(SAMPLED_HEADS_MAX);
+        commits
+    }
+
+    /// Returns false if the forge fails, or the budget for extra reads is spent.
+    async fn read_statuses(&self, commits: &BTreeSet<&str>) -> Result<bool, ReadError> {
+        let Some(source) = &self.source else { return Ok(true) };
+        let client = client_of(self.database, source.connection_id).await?;
+        for commit in commits {
+            if status_reads::request_first(self.database, source.repository_id, commit).await?
+                && read_now(self.database, client.clone(), source, commit, Duration::ZERO).await? == ExtraRead::Failed
+            {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn learn(&self, commits: &[&str], known: &Precedents) -> Result<(), DatabaseError> {
+        let repository_id = self.due.repository_id;
+        let statuses = build_reports::statuses_of(self.database, repository_id, commits).await?;
+        let reported = Vec::from_iter(statuses.keys().map(String::as_str));
+        let updates = build_precedents::updates_naming(self.database, repository_id, &reported).await?;
+        let mut cases = Vec::new();
+        for (commit, mut reports) in statuses {
+            reports.retain(|report| report.status.created_at <= self.due.captured_until);
+            cases.push((reports, self.causes(&commit, &updates)));
+        }
+        // The clear cases help to explain the others.
+        cases.sort_by_key(|(_, causes)| causes.len());
+        let mut learned = known.clone();
+        for (reports, causes) in &cases {
+            learned.learn(reports, causes);
+        }
+        // The number of precedents is limited, so those that this endpoint needs come first.
+        let needed = learned.clone().matching(&self.deadline.context);
+        let mut new = Vec::from_iter(learned.0.difference(&known.0));
+        new.sort_by_key(|precedent| !needed.0.contains(*precedent));
+        for (class, context) in new {
+            build_precedents::insert(self.database, repository_id, class, context).await?;
+        }
+        Ok(())
+    }
+
+    /// Everything that can have started a build of the commit.
+    fn causes(&self, commit: &str, updates: &[Update]) -> Vec<BuildCause> {
+        let within = SignedDuration::from_secs(self.deadline.within_s.into());
+        let seen = Vec::from_iter(updates.iter().filter(|update| update.possible_heads().any(|head| head == commit)));
+        let mut causes = Vec::from_iter(seen.iter().map(|update| BuildCause {
+            class: update.class.clone(),
+            name: update.branch.clone(),
+            from: Some(update.earliest_at),
+            until: update.target.pushed_at.checked_add(within).unwrap_or(Timestamp::MAX),
+        }));
+        let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
+        for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {
+            // A ref that was forced back has had the commit before.
+            if !seen.iter().any(|update| update.target.ref_name == heads.ref_name && !update.is_forced) {
+                let name = short_ref_name(&heads.ref_name).to_owned();
+                causes.push(BuildCause { class: heads.class.clone(), name, from: None, until: first_seen_at });
+            }
+        }
+        if causes.iter().all(|cause| cause.class != UpdateClass::PullRequest) {
+            causes.extend(self.unrelayed_pull_request(commit, &causes));
+        }
+        causes
+    }
+
+    /// A pull request that has or may have had the commit as its head, although surehook has no event of that.
+    fn unrelayed_pull_request(&self, commit: &str, refs: &[BuildCause]) -> Option<BuildCause> {
+        let branches = Vec::from_iter(refs.iter().filter(|cause| cause.class == UpdateClass::OrdinaryBranch));
+        let is_for_commit = |pull: &&ListedPull| {
+            head_of(pull) == Some(commit) || branches.iter().any(|branch| pull.branch.as_ref() == Some(&branch.name))
+        };
+        let class = UpdateClass::PullRequest;
+        match self.listed.pulls.iter().filter(is_for_commit).min_by_key(|pull| pull.created_at) {
+            Some(pull) => {
+                let name = pull.branch.clone().unwrap_or_default();
+                Some(BuildCause { class, name, from: pull.created_at, until: Timestamp::MAX })
+            }
+            None => {
+                let branch = branches.first()?;
+                let until = self.listed.incomplete_until?.min(branch.until);
+                Some(BuildCause { class, name: branch.name.clone(), from: None, until })
+            }
+        }
+    }
+}
+
+fn head_of(pull: &ListedPull) -> Option<&str> {
+    pull.state.as_ref().map(|state| state.head.as_str()).filter(|head| !head.is_empty())
+}

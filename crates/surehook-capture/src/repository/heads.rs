@@ -1,0 +1,73 @@
+//! Reads the commits that a repository's branches and tags have or once had as their heads. Blocking.
+
+use std::cmp::Reverse;
+use std::collections::HashSet;
+use std::path::Path;
+
+use gix::ObjectId;
+use surehook_core::model::build::UpdateClass;
+use surehook_core::text::text;
+use uuid::Uuid;
+
+use crate::capture::directory;
+use crate::payload::objects::Objects;
+
+/// The most branches that are read, and the most tags.
+const REFS_MAX: usize = 5_000;
+/// The most former heads of all branches together.
+const FORMER_HEADS_MAX: usize = 10_000;
+
+/// A branch or tag.
+pub struct RefHeads {
+    pub ref_name: String,
+    pub class: UpdateClass,
+    /// Its commit. For a special branch, the first parents follow, up to where it joins a branch before it in the list.
+    pub commits: Vec<String>,
+}
+
+/// Lists the default branch, and then the refs with the newest commits first. `None` if the repository cannot be read.
+pub fn list(git_dir: &Path, repository_id: Uuid) -> Option<Vec<RefHeads>> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let mut objects = Objects::new(&repository);
+    let default_ref = repository.head_name().ok()?.map(|name| text(name.as_bstr()));
+    let default_branch = default_ref.as_deref().and_then(|name| name.strip_prefix("refs/heads/"));
+    let references = repository.references().ok()?;
+    let branches = references.local_branches().ok()?.flatten().take(REFS_MAX);
+    let mut heads = Vec::new();
+    for reference in branches.chain(references.tags().ok()?.flatten().take(REFS_MAX)) {
+        if let Some(id) = reference.try_id()
+            && let Ok(Some(commit)) = objects.peel(id.detach())
+            && let Ok(link) = objects.link(commit)
+        {
+            heads.push((text(reference.name().as_bstr()), commit, link.seconds));
+        }
+    }
+    heads.sort_by_key(|(name, _, seconds)| (Some(name) != default_ref.as_ref(), Reverse(*seconds)));
+
+    let mut former_heads = HashSet::new();
+    let mut refs = Vec::new();
+    for (ref_name, head, _) in heads {
+        let class = UpdateClass::of(&ref_name, default_branch);
+        let mut commits = Vec::new();
+        for commit in first_parents(&mut objects, head) {
+            commits.push(commit.to_string());
+            if !class.is_special_branch() || former_heads.len() >= FORMER_HEADS_MAX || !former_heads.insert(commit) {
+                break;
+            }
+        }
+        refs.push(RefHeads { ref_name, class, commits });
+    }
+    Some(refs)
+}
+
+/// Up to `count` commits: this one, and its first parents. `None` if the repository cannot be read.
+pub fn ancestors(git_dir: &Path, repository_id: Uuid, commit: &str, count: usize) -> Option<Vec<String>> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let mut objects = Objects::new(&repository);
+    let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
+    Some(first_parents(&mut objects, commit).take(count).map(|id| id.to_string()).collect())
+}
+
+fn first_parents(objects: &mut Objects<'_>, head: ObjectId) -> impl Iterator<Item = ObjectId> {
+    std::iter::successors(Some(head), move |commit| objects.link(*commit).ok()?.parents.first().copied())
+}

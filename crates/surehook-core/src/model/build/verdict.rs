@@ -1,0 +1,174 @@
+//! Decides what becomes of a build that has passed its deadline and is not queued.
+//!
+//! A rescue needs proof that the webhook is lost and still wanted. With `--expect-builds usual`, a page needs a precedent.
+//! A fact that is not known yet makes the build wait, and is never replaced by an assumption.
+
+use jiff::SignedDuration;
+
+use super::rescue::RescueObstacle;
+use super::{Ending, QUEUE_WAIT_MAX, SkipRequest};
+
+/// A newer push can come one deadline later, and then has two of its own.
+const WAITED_DEADLINES_MAX: i64 = 3;
+
+/// The facts about an overdue build.
+#[derive(Clone, Copy, Debug)]
+pub struct OverdueBuild {
+    pub start: BuildStart,
+    pub skip: SkipRequest,
+    pub precedent: Precedent,
+    /// `None` if its webhooks were sent, or the endpoint sends none.
+    pub rescue: Option<RescueFacts>,
+    /// The time since its webhooks were delivered or withheld.
+    pub age: SignedDuration,
+    /// The deadline for a first status.
+    pub within_s: i32,
+}
+
+/// What the CI server has reported about a build that has no result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BuildStart {
+    Unreported,
+    /// The forge has skipped the whole pipeline.
+    Skipped,
+    AwaitsApproval,
+    Started,
+}
+
+/// Whether the CI server has built an update of the same class.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Precedent {
+    /// The endpoint expects a build of every update.
+    Unneeded,
+    Found,
+    Absent,
+    /// None was found, but some of the forge's results cannot be read.
+    Unreadable,
+    /// The search has not ended.
+    Unknown,
+}
+
+/// The facts about a build whose webhooks surehook may send.
+#[derive(Clone, Copy, Debug)]
+pub struct RescueFacts {
+    pub webhooks: WebhookState,
+    pub proof: Proof,
+}
+
+/// The state of the webhooks that one event has at one endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WebhookState {
+    Withheld,
+    /// One is pending, or the deadline check may not have read its last attempt.
+    Unsettled,
+    /// They were sent, have failed or have expired, or there are none.
+    Other,
+}
+
+/// Whether a webhook is known to be lost and still wanted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    Complete,
+    /// A poll, a read or another build may still remove this obstacle.
+    Pending(RescueObstacle),
+    Refuted(RescueObstacle),
+}
+
+/// The outcome of [`OverdueBuild::decide`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Rescue,
+    Wait,
+    /// It pages, with the reason if a rescue was refused.
+    Miss(Option<RescueObstacle>),
+    Dismiss(Ending),
+}
+
+impl OverdueBuild {
+    pub fn decide(self) -> Verdict {
+        match self.start {
+            BuildStart::Started => return Verdict::Miss(None),
+            BuildStart::AwaitsApproval => return Verdict::Dismiss(Ending::AwaitsApproval),
+            BuildStart::Skipped => return Verdict::Dismiss(Ending::SkipRequested),
+            BuildStart::Unreported => {}
+        }
+        if self.precedent != Precedent::Unneeded || self.rescue.is_some() {
+            match self.skip {
+                SkipRequest::Whole => return Verdict::Dismiss(Ending::SkipRequested),
+                SkipRequest::LastPush => return Verdict::Dismiss(Ending::MayHidePush),
+                SkipRequest::None => {}
+            }
+        }
+        match self.precedent {
+            Precedent::Absent => return Verdict::Dismiss(Ending::NoPrecedent),
+            Precedent::Unknown if self.can_wait() => return Verdict::Wait,
+            Precedent::Unknown | Precedent::Unreadable => return Verdict::Dismiss(Ending::UnknownPrecedent),
+            Precedent::Unneeded | Precedent::Found => {}
+        }
+        let Some(RescueFacts { webhooks, proof }) = self.rescue else { return Verdict::Miss(None) };
+        match (webhooks, proof) {
+            // A receiver that stays down has its own alert.
+            (WebhookState::Unsettled, _) => Verdict::Wait,
+            (_, Proof::Pending(_)) if self.can_wait() => Verdict::Wait,
+            (WebhookState::Other, _) => Verdict::Miss(None),
+            (WebhookState::Withheld, Proof::Pending(obstacle) | Proof::Refuted(obstacle)) => {
+                Verdict::Miss(Some(obstacle))
+            }
+            (WebhookState::Withheld, Proof::Complete) => Verdict::Rescue,
+        }
+    }
+
+    /// Without a limit, a ref that gets a push within every deadline would never alert.
+    fn can_wait(self) -> bool {
+        self.age < QUEUE_WAIT_MAX + SignedDuration::from_secs(WAITED_DEADLINES_MAX * i64::from(self.within_s))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RescueObstacle::{MayBeBuilt, Outdated};
+    use super::Verdict::{Dismiss, Miss, Rescue, Wait};
+    use super::WebhookState::{Other, Unsettled, Withheld};
+    use super::*;
+
+    #[test]
+    fn a_rescue_needs_proof_and_a_page_needs_a_precedent() {
+        let all = OverdueBuild {
+            start: BuildStart::Unreported,
+            skip: SkipRequest::None,
+            precedent: Precedent::Unneeded,
+            rescue: None,
+            age: SignedDuration::from_mins(5),
+            within_s: 300,
+        };
+        let usual = |precedent| OverdueBuild { precedent, ..all };
+        let with = |webhooks, proof| OverdueBuild { rescue: Some(RescueFacts { webhooks, proof }), ..all };
+        let old = |build| OverdueBuild { age: SignedDuration::from_hours(3), ..build };
+        let marked = |build| OverdueBuild { skip: SkipRequest::Whole, ..build };
+        let lost = with(Withheld, Proof::Complete);
+        for (build, expected) in [
+            (all, Miss(None)),
+            (marked(all), Miss(None)),
+            (OverdueBuild { start: BuildStart::Skipped, ..all }, Dismiss(Ending::SkipRequested)),
+            (OverdueBuild { start: BuildStart::AwaitsApproval, ..all }, Dismiss(Ending::AwaitsApproval)),
+            (usual(Precedent::Found), Miss(None)),
+            (marked(usual(Precedent::Found)), Dismiss(Ending::SkipRequested)),
+            (usual(Precedent::Absent), Dismiss(Ending::NoPrecedent)),
+            (OverdueBuild { start: BuildStart::Started, ..usual(Precedent::Absent) }, Miss(None)),
+            (usual(Precedent::Unknown), Wait),
+            (old(usual(Precedent::Unknown)), Dismiss(Ending::UnknownPrecedent)),
+            (lost, Rescue),
+            (old(lost), Rescue),
+            (marked(lost), Dismiss(Ending::SkipRequested)),
+            (OverdueBuild { skip: SkipRequest::LastPush, ..lost }, Dismiss(Ending::MayHidePush)),
+            (OverdueBuild { precedent: Precedent::Absent, ..lost }, Dismiss(Ending::NoPrecedent)),
+            (old(with(Unsettled, Proof::Complete)), Wait),
+            (with(Other, Proof::Complete), Miss(None)),
+            (with(Withheld, Proof::Pending(Outdated)), Wait),
+            (old(with(Withheld, Proof::Pending(Outdated))), Miss(Some(Outdated))),
+            (with(Withheld, Proof::Refuted(MayBeBuilt)), Miss(Some(MayBeBuilt))),
+        ] {
+            assert_eq!(build.decide(), expected, "{build:?}");
+        }
+    }
+}
