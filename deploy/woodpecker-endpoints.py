@@ -17,11 +17,17 @@ from pathlib import Path
 from typing import Any
 
 TIMEOUT_S = 60
-# Pull requests have their own endpoint, so that the build of a branch cannot hide that theirs is missing.
+# Each kind of update has its own endpoint, so that one build of a commit cannot hide that another is missing.
 TABLES = """
 [endpoints."{name}"]
+event_types = ["push", "create"]
+branches = ["**"]
+expect_status = "ci/woodpecker/{{push,manual}}/*"
+{shared}
+[endpoints."{name}-tag"]
 event_types = ["push", "create", "release"]
-expect_status = "ci/woodpecker/{{push,tag}}/*"
+tags = ["**"]
+expect_status = "ci/woodpecker/tag/*"
 {shared}
 [endpoints."{name}-pr"]
 event_types = ["pull_request"]

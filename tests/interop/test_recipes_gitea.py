@@ -3,6 +3,7 @@
 import os
 import re
 import shlex
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -136,7 +137,7 @@ def woodpecker(site: Site) -> Iterator[Woodpecker]:
 
 
 def scopes_for(*repositories: Any) -> dict[str, list[str]]:
-    suffixes = ("", "-pr")
+    suffixes = ("", "-tag", "-pr")
     return {f"woodpecker-acme--{each['id']}{end}": [each["full_name"]] for each in repositories for end in suffixes}
 
 
@@ -178,6 +179,19 @@ def test_the_woodpecker_script_can_be_repeated_as_the_organization_changes(site:
     assert "organization owner" in site.run_script(woodpecker, status=1)
 
 
+def add_earlier_builds(site: Site, name: str) -> None:
+    """Gives main, a branch, a tag and a pull request a build each, as a repository in use has."""
+    clone = site.clone(name)
+    clone.git("push", "origin", "HEAD:refs/tags/v0.9")
+    builds = [("push", head(clone)), ("tag", head(clone))]
+    proposed = commit_and_push(clone, "earlier")
+    open_pull_request(site.owner, name, "earlier")
+    for event, commit in [*builds, ("push", proposed), ("pr", proposed)]:
+        status = {"context": f"ci/woodpecker/{event}/test", "state": "success"}
+        site.forge.post(f"repos/acme/{name}/statuses/{commit}", status)
+    shutil.rmtree(clone.directory)
+
+
 def work_for_woodpecker(site: Site, name: str) -> list[Pipeline]:
     """Makes five changes, and returns the three pipelines that they need."""
     clone = site.clone(name)
@@ -195,6 +209,8 @@ def test_woodpecker_builds_everything_once(site: Site, woodpecker: Woodpecker, s
     woodpecker.activate(site.create_repository("old-name"), is_webhook_active=False)
     woodpecker.activate(site.create_repository("disabled"), is_webhook_active=False)
     woodpecker.disabled.add("acme/disabled")
+    for name in ("old-name", "disabled"):
+        add_earlier_builds(site, name)
     site.connect()
     site.run_script(woodpecker, send)
     site.forge.request("PATCH", "repos/acme/old-name", {"name": "lost"})

@@ -17,6 +17,7 @@ from harness.work import (
     commit_and_push,
     head,
     open_pull_request,
+    push_and_build,
     summaries,
     wait_for_builds,
 )
@@ -36,6 +37,18 @@ def work_for_a_week(team: teams.Team, clones: dict[str, Clone]) -> None:
     week.renew_the_token(team, clones["search"])
     week.work_without_builds(team, clones["tools"], clones["handbook"])
     wait_for_builds(team, "new", head(team.create_repository("new")), PUSH)
+    build_each_kind_once(team, clones["shop"])
+
+
+def build_each_kind_once(team: teams.Team, clone: Clone) -> None:
+    built = push_and_build(team, clone)
+    clone.git("push", "origin", "HEAD:refs/tags/v0.9")
+    wait_for_builds(team, "shop", built, PUSH, count=2)
+    clone.git("switch", "--create", "earlier")
+    proposed = push_and_build(team, clone, "earlier")
+    open_pull_request(team.developer, "shop", "earlier")
+    wait_for_builds(team, "shop", proposed, PULL_REQUEST)
+    clone.git("switch", "main")
 
 
 def work_during_an_outage(team: teams.Team, clone: Clone) -> list[tuple[str, str]]:
@@ -70,6 +83,7 @@ def test_nothing_is_sent_until_an_outage_and_then_each_ref_is_built_once(tmp_pat
         assert team.surehook("delivery", "list", "--state=delivered") == []
         print(f"builds in the ordinary week: {team.buildbot.build_counts().total()}")
 
+        earlier_builds = team.buildbot.build_counts()["acme/shop"]
         needed = work_during_an_outage(team, clones["shop"])
         for commit, context in needed:
             wait_for_builds(team, "shop", commit, context)
@@ -77,7 +91,7 @@ def test_nothing_is_sent_until_an_outage_and_then_each_ref_is_built_once(tmp_pat
         time.sleep(QUIET_S)
         print(f"requests: {len(team.sent)}; messages: {summaries(team)}")
         print(team.run_as_operator("surehook endpoint show ci; surehook endpoint show ci-pull-requests"))
-        assert team.buildbot.build_counts()["acme/shop"] == len(needed)
+        assert team.buildbot.build_counts()["acme/shop"] == earlier_builds + len(needed)
         # The outage itself is reported if the attempts fail for over a minute.
         assert {kind for _, kind, _ in summaries(team)} <= {"circuit_open", "endpoint_failing"}
         assert team.surehook("build", "list", "--state=missing") == []

@@ -224,4 +224,7 @@ def start(
                 team.add_webhook(f"{team.buildbot.url}/change_hook/gitea", secret, ["push", "pull_request"])
             else:
                 team.run_as_operator(SEND_ALWAYS)
+                # The default pages for more updates than the guide's value, including a repository's first build.
+                for name in CI_ENDPOINTS:
+                    team.surehook("endpoint", "set", name, "--expect-builds=all")
             yield team, clones
