@@ -1,6 +1,6 @@
 //! Reports the lanes and repositories that share an id, because a sequence went back under an earlier release.
 
-use surehook_core::model::problem::{Kind, Member, Problem};
+use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_store::duplicate_ids::{self, DELETE_SHARED_LANES, DuplicateIds};
 
@@ -40,6 +40,5 @@ fn finding(subject: &str, effect: &str, names: &[String]) -> Finding {
         named.push(format!("and {} more", names.len() - NAMED_MAX));
     }
     let details = format!("a sequence of the database went back; {effect}: {}", named.join(", "));
-    let problem = Problem::new(Kind::DatabaseRewound, subject, "", details);
-    Finding::problem(problem.with_members([Member::new(subject, subject)]))
+    Finding::problem(Problem::new(Kind::DatabaseRewound, subject, "", details))
 }
