@@ -77,10 +77,10 @@ impl Driver {
         self.note("surehook is connected");
         self.surehook.connect(self.setup, &self.ci_host.url("/hook"), self.rules.is_woodpecker).await;
         self.wait(DEADLINE_S).await;
+        self.surehook.poll_now().await;
     }
 
     async fn play_scene(&mut self, steps: &[Step]) {
-        self.surehook.record_idle_poll().await;
         self.ci.lock().now.scene += 1;
         self.ci.lock().now.poll_period += 1;
         // With `always`, a delayed webhook is the first one, and is sent whatever people have done meanwhile.
@@ -122,7 +122,7 @@ impl Driver {
     async fn change_ref(&mut self, change: &RefChange, sends_hooks: bool) {
         let at = self.now();
         let mock = &self.surehook.site.mock;
-        let webhooks = self.repository.apply(mock, change);
+        let webhooks = self.repository.apply(mock, change, self.surehook.timestamp(at.time_s));
         let request = webhooks.iter().find_map(|(event, body)| self.ci.lock().evaluate(event, body));
         let verdict = request.as_ref().map_or(Verdict::NoPipeline, |request| request.verdict);
         let is_connected = at.scene > 0;
@@ -180,7 +180,7 @@ impl Driver {
         let mut is_result_overdue = !self.setup.has_result_deadline;
         for _ in 0..DEADLINES_MAX {
             self.wait(DEADLINE_S).await;
-            self.surehook.postpone_scheduled_poll().await;
+            self.surehook.poll_now().await;
             let builds = self.settle().await;
             if has_state(&builds, "expected") {
                 continue;

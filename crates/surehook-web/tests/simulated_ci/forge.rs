@@ -1,6 +1,6 @@
 //! The story's repository in the mock Gitea, and the webhooks that Gitea sends for its changes.
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{MockForge, NULL_ID};
@@ -43,7 +43,7 @@ impl StoryRepository {
     }
 
     /// Makes the change, and returns its webhooks without sending them.
-    pub(super) fn apply(&self, mock: &MockForge, change: &RefChange) -> Vec<Webhook> {
+    pub(super) fn apply(&self, mock: &MockForge, change: &RefChange, now: Timestamp) -> Vec<Webhook> {
         let after = self.commit_ids[change.after].as_str();
         let file = mock.path(APP).join(&change.ref_name);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -51,6 +51,7 @@ impl StoryRepository {
         if let Some(pull) = change.pull {
             return vec![change_pull(mock, pull, after)];
         }
+        mock.update(APP, |repository| repository.activity_at = now);
         let before = change.before.map_or(NULL_ID, |before| self.commit_ids[before].as_str());
         let mut webhooks = mock.push_hooks(APP, &change.ref_name, before, after);
         for (_, body) in webhooks.iter_mut().filter(|(event, _)| *event == "push") {

@@ -91,18 +91,6 @@ impl Installation {
         self.poll_if_due().await;
     }
 
-    /// Git dominates the cost of a seed. While nobody pushes, it therefore runs only for polls that surehook requests.
-    pub(super) async fn postpone_scheduled_poll(&self) {
-        let sql = "UPDATE remotes SET next_poll_at = now() + interval '5 minutes'
-                    WHERE NOT EXISTS (SELECT FROM forge_awaited_refs)";
-        self.site.test.execute(sql).await;
-    }
-
-    /// Stores the result that the postponed polls would have had.
-    pub(super) async fn record_idle_poll(&self) {
-        self.site.test.execute("UPDATE remotes SET last_poll_at = now(), last_success_at = now()").await;
-    }
-
     pub(super) async fn poll_if_due(&self) {
         Box::pin(self.site.test.run_due_polls()).await;
     }
