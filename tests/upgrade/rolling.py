@@ -119,8 +119,10 @@ class Clients:
             delivered = {push["after"] for push in arrivals(self.site, "healthy")}
             return all(delivered.intersection(self.commits[name][count:]) for name, count in pushed.items())
 
-        wait_for(f"progress in the phase: {description}", is_done)
-        print(f"{description}: {self.rounds}", flush=True)
+        try:
+            wait_for(f"progress in the phase: {description}", is_done)
+        finally:
+            print(f"{description}: {self.rounds}", flush=True)
 
     def push_hosted(self, _number):
         with self.balancer.server(needs_git=True) as address:
