@@ -73,7 +73,13 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     if updates.is_empty() {
         return Ok(true);
     }
-    let Some(refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(false) };
+    let Some(mut refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(false) };
+    for update in &updates {
+        let is_own = |heads: &&mut RefHeads| heads.ref_name == update.target.ref_name;
+        if let Some(heads) = refs.iter_mut().find(is_own) {
+            heads.commits.extend(update.previous_head.clone());
+        }
+    }
     let source = status_reads::source(database, due.repository_id).await?;
     let mut listed = LatestPulls::default();
     if let Some(source) = &source {

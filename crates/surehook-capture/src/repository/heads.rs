@@ -21,7 +21,7 @@ const FORMER_HEADS_MAX: usize = 10_000;
 pub struct RefHeads {
     pub ref_name: String,
     pub class: UpdateClass,
-    /// Its commit. For a special branch, the first parents follow, up to where it joins a branch before it in the list.
+    /// Its commit. For a special branch, the first parents follow, except those of a branch before it in the list.
     pub commits: Vec<String>,
 }
 
@@ -48,12 +48,10 @@ pub fn list(git_dir: &Path, repository_id: Uuid) -> Option<Vec<RefHeads>> {
     let mut refs = Vec::new();
     for (ref_name, head, _) in heads {
         let class = UpdateClass::of(&ref_name, default_branch);
-        let mut commits = Vec::new();
-        for commit in first_parents(&mut objects, head) {
-            commits.push(commit.to_string());
-            if !class.is_special_branch() || former_heads.len() >= FORMER_HEADS_MAX || !former_heads.insert(commit) {
-                break;
-            }
+        let mut commits = vec![head.to_string()];
+        if class.is_special_branch() && former_heads.insert(head) {
+            let is_new = |commit: &ObjectId| former_heads.len() < FORMER_HEADS_MAX && former_heads.insert(*commit);
+            commits.extend(first_parents(&mut objects, head).skip(1).take_while(is_new).map(|id| id.to_string()));
         }
         refs.push(RefHeads { ref_name, class, commits });
     }

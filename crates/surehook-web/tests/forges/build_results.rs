@@ -376,5 +376,7 @@ async fn a_tag_that_was_built_before_its_poll_is_not_rescued() {
          SELECT repository_id, '{sha}', 'success', 'ci/tag', 'ci', now() - interval '10 minutes' FROM repositories"
     ))
     .await;
-    assert_eq!(check.states_after(2).await, "expected finished");
+    // The build is only assumed to be the tag's, so the branch is not rescued either.
+    assert_eq!(check.states_after(2).await, "missing finished");
+    assert!(receiver.requests().is_empty());
 }

@@ -5,13 +5,18 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use strum::{EnumString, IntoStaticStr};
 use url::{Position, Url};
 
 use super::attribution::{Dated, Report, dated};
 use super::{ContextGlob, Progress, Update, UpdateClass};
 use crate::model::status::{CommitStatus, Trigger};
+
+/// A push that has had no status for this long does not explain a build that starts later.
+const OWN_BUILD_DELAY_MAX: SignedDuration = SignedDuration::from_mins(5);
+/// A CI server can send a result twice. A rerun can look the same, but takes longer than this.
+const DUPLICATE_GAP_MAX: SignedDuration = SignedDuration::from_secs(2);
 
 /// Why a rescue was left to a person. It is stored, so names must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
@@ -118,19 +123,20 @@ impl RescueEvidence {
     fn is_built_again(&self, commit: &str, server: &CiServer<'_>) -> bool {
         let from = self.update.earliest_at;
         let pushes = self.neighbors.iter().filter(|other| other.target.commit_sha == commit);
-        let pushed_from = pushes.map(|other| other.earliest_at.min(from)).max();
+        let push = pushes.max_by_key(|other| other.target.sequence);
         let mut statuses = self.relevant_statuses(commit, server);
-        statuses.retain(|dated| Some(dated.started_at) >= pushed_from);
+        statuses.retain(|dated| push.is_none_or(|push| dated.started_at >= push.earliest_at.min(from)));
         statuses.retain(|dated| dated.report.trigger() != Some(Trigger::Unrelated));
         let before = Vec::from_iter(statuses.iter().filter(|dated| dated.report.status.created_at < from).copied());
-        let was_complete = Progress::of(&before).map_or(pushed_from.is_none(), |progress| progress.has_result());
+        let is_own_build_over = match Progress::of(&before) {
+            Some(progress) => progress.has_result(),
+            None => push.is_none_or(|push| from.duration_since(push.target.pushed_at) > OWN_BUILD_DELAY_MAX),
+        };
         statuses.iter().enumerate().filter(|(_, dated)| dated.started_at >= from).any(|(index, dated)| {
             let report = dated.report;
-            let is_earlier_result =
-                |other: &&Dated<'_>| !other.report.is_pending() && other.report.check() == report.check();
-            match statuses[..index].iter().rfind(is_earlier_result) {
-                Some(result) => !is_duplicate(&result.report.status, &report.status),
-                None => was_complete || report.trigger() == Some(Trigger::Manual),
+            match statuses[..index].iter().rfind(|other| other.report.check() == report.check()) {
+                Some(previous) => starts_another_build(previous.report, report),
+                None => is_own_build_over || report.trigger() == Some(Trigger::Manual),
             }
         })
     }
@@ -216,12 +222,17 @@ fn version_numbers(name: &str) -> impl Iterator<Item = u64> {
     name.split(|character: char| !character.is_ascii_digit()).filter_map(|digits| digits.parse().ok())
 }
 
-/// Whether a CI server has only sent a result twice.
-fn is_duplicate(result: &CommitStatus, next: &CommitStatus) -> bool {
-    /// A rerun can have the same link, but takes longer than this.
-    const GAP_MAX_S: i64 = 2;
-    let is_same = result.state == next.state && result.target_url.is_some() && result.target_url == next.target_url;
-    is_same && next.created_at.duration_since(result.created_at).as_secs() <= GAP_MAX_S
+/// `previous` and `next` are consecutive statuses of one check.
+fn starts_another_build(previous: &Report, next: &Report) -> bool {
+    let has_same_link = previous.status.target_url == next.status.target_url;
+    if previous.is_pending() {
+        // A link of another form leads to the same build, which has left a queue.
+        let form = |report: &Report| report.status.target_url.as_ref().map(|url| url.replace(char::is_numeric, ""));
+        return next.is_pending() && !has_same_link && form(previous) == form(next);
+    }
+    let gap = next.status.created_at.duration_since(previous.status.created_at);
+    let is_duplicate = has_same_link && previous.status.state == next.status.state && gap <= DUPLICATE_GAP_MAX;
+    !is_duplicate
 }
 
 /// With the port.

@@ -60,6 +60,12 @@ fn a_rollback_prevents_a_rescue_and_the_build_of_the_previous_push_does_not() {
         lost("a tag's build").status(10, "z", "ci/tag/release", Success).expect_obstacle(None),
         busy("the previous build ends").status(10, "y", PUSH, Success).expect_obstacle(None),
         busy("it starts a further stage").status(10, "y", "ci/push/verify", Pending).expect_obstacle(None),
+        busy("it leaves a queue").link("queue/7").status(10, "y", PUSH, Pending).link("build/2").expect_obstacle(None),
+        busy("a restart beside it")
+            .link("build/2")
+            .status(10, "y", PUSH, Pending)
+            .link("build/3")
+            .expect_obstacle(Some(OtherCommitBuilt)),
         busy("a manual run beside it").status(10, "y", MANUAL, Pending).expect_obstacle(Some(OtherCommitBuilt)),
         lost("a later push that needs no build").neighbor(20, MAIN, "b").expect_obstacle(None),
         lost("but was run by hand")
