@@ -75,6 +75,10 @@
 --  58. crates/surehook-outbox/migrations/m0119_send_mode.sql
 --  59. crates/surehook-outbox/migrations/m0121_worker.sql
 --  60. crates/surehook-outbox/migrations/m0122_owner_events.sql
+--  61. crates/surehook-outbox/migrations/m0124_unique_ids.sql
+--  62. crates/surehook-outbox/migrations/m0125_owner_boundaries.sql
+--  63. crates/surehook-outbox/migrations/m0127_withheld.sql
+--  64. crates/surehook-outbox/migrations/m0129_expect_builds.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -229,12 +233,17 @@ CREATE TABLE endpoints (
     disabled_at timestamp with time zone,
     -- When it was last resumed. Earlier failures do not count toward disable_after_s.
     resumed_at timestamp with time zone,
-    -- always, if-missing or never. With the last two, workers skip every delivery that is not a redelivery or replay.
+    -- always, if-missing or never. Workers withhold the events of repositories with if-missing, and all events with
+    -- never, except for redeliveries and replays.
     send text NOT NULL DEFAULT 'always'::text,
     -- How a 404 counts: auto is a transient failure if the URL has worked, and reject is always a rejection.
     not_found text NOT NULL DEFAULT 'auto'::text,
     -- When the URL last changed. Earlier successes were those of another URL.
     url_changed_at timestamp with time zone,
+    -- No scope was given, so OWNER/* stands for the events of the owner, which include no pushes.
+    has_default_scope boolean NOT NULL DEFAULT false,
+    -- all, or usual: a build is missing only if the CI server has built that kind of update in that repository.
+    expect_builds text NOT NULL DEFAULT 'all'::text,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -250,6 +259,7 @@ CREATE TABLE endpoints (
     CONSTRAINT endpoints_event_types_check CHECK (cardinality(event_types) > 0),
     CONSTRAINT endpoints_excluded_scopes_check CHECK (jsonb_typeof(excluded_scopes) = 'array'::text),
     CONSTRAINT endpoints_expect_build_per_check CHECK (expect_build_per = ANY (ARRAY['ref'::text, 'commit'::text])),
+    CONSTRAINT endpoints_expect_builds_check CHECK (expect_builds = ANY (ARRAY['all'::text, 'usual'::text])),
     CONSTRAINT endpoints_expect_pull_requests_check CHECK (expect_pull_requests = ANY (ARRAY['all'::text,
         'no-forks'::text, 'none'::text])),
     CONSTRAINT endpoints_expect_result_within_s_check CHECK (expect_result_within_s >= 1
@@ -346,7 +356,8 @@ CREATE TABLE outbox_attempts (
     cause text,
     -- Up to 4 KiB of response headers as "name: value" lines, without credentials. Deleted together with response_body.
     response_headers bytea,
-    -- A more precise code for cause, such as connection_refused or certificate_expired. NULL if none is known.
+    -- A more precise code for cause, such as connection_refused or certificate_expired, or withheld if the delivery was
+    -- skipped because of endpoints.send. NULL if none is known.
     cause_code text,
     CONSTRAINT outbox_attempts_pkey PRIMARY KEY (lane_id, seq, attempt, created_at),
     CONSTRAINT outbox_attempts_attempt_check CHECK (attempt >= 0),
@@ -406,6 +417,8 @@ CREATE TABLE outbox_deliveries (
     created_at timestamp with time zone NOT NULL,
     -- The event's original ctid in its partition. Only a hint: readers fall back to event_id.
     event_place tid,
+    -- Whether this is a redelivery under a new id, for which replay is false. Releases up to 0.6.0 do not set it.
+    has_new_id boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_deliveries_pkey PRIMARY KEY (lane_id, seq, created_at),
     CONSTRAINT outbox_deliveries_seq_check CHECK (seq > 0)
 ) PARTITION BY RANGE (created_at);
@@ -479,7 +492,8 @@ CREATE TABLE outbox_dlq (
     queued_at timestamp with time zone,
     -- The cause_code of the last attempt. Set by a trigger.
     cause_code text,
-    -- A later push to the same ref was delivered to the endpoint, so this dead letter causes no alert.
+    -- A newer event about the same ref or pull request was delivered to the endpoint or withheld from it, so this dead
+    -- letter causes no alert.
     is_outdated boolean NOT NULL DEFAULT false,
     -- A purge has removed body.
     is_erased boolean NOT NULL DEFAULT false,
@@ -600,9 +614,12 @@ CREATE TABLE outbox_identity (
     since timestamp with time zone NOT NULL,
     -- The identity has changed at least once.
     restored boolean NOT NULL,
+    -- Workers may start their scans at this staged_id, so a new event needs a higher one.
+    staged_floor bigint NOT NULL DEFAULT 0,
     CONSTRAINT outbox_identity_pkey PRIMARY KEY (singleton),
     CONSTRAINT outbox_identity_singleton_check CHECK (singleton)
 );
+CREATE INDEX outbox_identity_staged_floor ON outbox_identity (staged_floor);
 
 -- Bulk operations that any process can advance step by step. Finished jobs are kept.
 CREATE TABLE outbox_jobs (
@@ -673,8 +690,8 @@ CREATE TABLE outbox_jobs (
     -- A copy of after_delivery_id. An older worker, which would ignore cause, does not set it, so its step is rolled
     -- back.
     cause_checked_id uuid,
-    -- For a backfill: by aggregate and ref, the order of the newest push that the endpoint already has. Older pushes
-    -- are skipped. NULL: none are.
+    -- For a backfill: by aggregate and ref, the order of the newest push that outdates others. The id of each outdated
+    -- pull request event is also a key. NULL: outdated events are sent.
     newest_pushes jsonb,
     CONSTRAINT outbox_jobs_pkey PRIMARY KEY (job_id),
     CONSTRAINT outbox_jobs_backfill CHECK (kind <> 'backfill'::text OR num_nulls(endpoint_id, since, until) = 0),
@@ -712,8 +729,14 @@ CREATE TABLE outbox_lane_keys (
     ordering_key text NOT NULL,
     -- The lane.
     lane_id bigint NOT NULL,
+    -- Above 0 only if another lane had the same id before ids were unique. doctor reports such lanes.
+    duplicate_rank integer NOT NULL DEFAULT 0,
     CONSTRAINT outbox_lane_keys_pkey PRIMARY KEY (endpoint_id, ordering_key)
 );
+CREATE INDEX outbox_lane_keys_duplicates ON outbox_lane_keys (lane_id) WHERE duplicate_rank > 0;
+CREATE UNIQUE INDEX outbox_lane_keys_lane_id_key ON outbox_lane_keys (lane_id, duplicate_rank);
+CREATE TRIGGER check_sequence BEFORE INSERT ON outbox_lane_keys FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('outbox_lanes_lane_id_seq', 'lane_id');
 
 -- A lane is the ordered queue of one endpoint and ordering key. Its row holds its progress and the retry state of its
 -- head, the first pending delivery.
@@ -963,6 +986,8 @@ CREATE TABLE outbox_staged_events (
     autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
 CREATE INDEX outbox_staged_events_by_key ON outbox_staged_events (ordering_key COLLATE "C", staged_id);
 CREATE INDEX outbox_staged_events_by_name ON outbox_staged_events (aggregate_name COLLATE "C", staged_id);
+CREATE TRIGGER check_sequence BEFORE INSERT ON outbox_staged_events FOR EACH ROW
+    EXECUTE FUNCTION outbox_check_staged_id('outbox_staged_events_staged_id_seq', 'staged_id');
 CREATE TRIGGER outbox_staged_events_reserved AFTER INSERT ON outbox_staged_events FOR EACH ROW
     WHEN ((new.event_type = ANY (ARRAY['RepositoryPushed'::text, 'push'::text])) OR starts_with(new.event_type,
     'surehook.'::text) OR starts_with(new.aggregate_id, 'surehook.alerts/'::text) OR starts_with(new.ordering_key,
@@ -1010,6 +1035,8 @@ CREATE TABLE outbox_unmatched_events (
     CONSTRAINT outbox_unmatched_events_pkey PRIMARY KEY (count_id),
     CONSTRAINT outbox_unmatched_events_events_check CHECK (events > 0)
 );
+CREATE TRIGGER check_sequence BEFORE INSERT ON outbox_unmatched_events FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('outbox_unmatched_events_count_id_seq', 'count_id');
 
 -- A clock that advances only while a worker tracks failing endpoints, so that surehook's outages do not count against
 -- them.
@@ -1152,6 +1179,40 @@ SELECT d.event_id, d.aggregate_id, e.event_type, ep.url AS webhook_url,
  WHERE NOT EXISTS (SELECT 1 FROM outbox_deliveries AS newer
                     WHERE newer.delivery_id = d.delivery_id AND newer.lane_id = d.lane_id AND newer.seq > d.seq);
 
+-- Internal. Moves a sequence past the highest value of an indexed column, if it is behind.
+CREATE OR REPLACE FUNCTION outbox_advance_sequence(id_sequence regclass, id_table regclass, id_column text)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+DECLARE
+    -- Leaves room for the ids of uncommitted rows, and for those that are drawn between the comparison and setval.
+    gap CONSTANT bigint := 10000;
+    highest bigint;
+BEGIN
+    -- The lower bound keeps the scan from visiting deleted rows.
+    EXECUTE format('SELECT %1$I FROM %2$s WHERE %1$I > $1 ORDER BY 1 DESC LIMIT 1', id_column, id_table)
+       INTO highest USING coalesce(pg_sequence_last_value(id_sequence), 0);
+    IF highest IS NULL THEN
+        RETURN;
+    END IF;
+    BEGIN
+        -- Without the lock, a slower session could move the sequence back again.
+        PERFORM pg_advisory_xact_lock(1936223010, id_sequence::integer);
+        -- After a restart at any value, the sequence has no last value, and only nextval shows its position.
+        IF highest > coalesce(pg_sequence_last_value(id_sequence), nextval(id_sequence)) THEN
+            PERFORM setval(id_sequence, highest + gap);
+            RAISE LOG 'surehook advanced the sequence %, which was behind the table %', id_sequence, id_table;
+        END IF;
+        -- Rolling back this block releases the lock before the caller commits, and does not undo setval.
+        RAISE SQLSTATE 'SH010';
+    EXCEPTION WHEN SQLSTATE 'SH010' THEN
+        NULL;
+    END;
+END $function$;
+
 -- Records one event for one idle lane, and claims that lane. Internal.
 CREATE OR REPLACE FUNCTION outbox_append_claimed(id uuid, type text, aggregate text, name text, key text, body bytea,
     endpoint uuid, lane_key text, worker uuid, version timestamp with time zone, lease_ms integer)
@@ -1210,6 +1271,64 @@ BEGIN
     IF NEW.format = 'template' THEN
         NEW.routing := NULL;
     END IF;
+    RETURN NEW;
+END $function$;
+
+-- Internal. Advances a lagging sequence before an insert. Its arguments are the sequence and the column.
+CREATE OR REPLACE FUNCTION outbox_check_sequence()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    last_id bigint := coalesce(pg_sequence_last_value(TG_ARGV[0]::regclass), 0);
+BEGIN
+    -- Serializable producers that read the end of an index, and then insert there, would abort each other.
+    IF current_setting('transaction_isolation') = 'serializable' AND last_id > 0 THEN
+        RETURN NULL;
+    END IF;
+    -- An unordered endpoint gets a lane for each event, so this table has a check whose plan is cached.
+    IF TG_TABLE_NAME = 'outbox_lane_keys' THEN
+        PERFORM FROM outbox_lane_keys WHERE lane_id > last_id ORDER BY lane_id LIMIT 1;
+        IF NOT FOUND THEN
+            RETURN NULL;
+        END IF;
+    END IF;
+    PERFORM outbox_advance_sequence(TG_ARGV[0]::regclass, TG_RELID, TG_ARGV[1]);
+    RETURN NULL;
+END $function$;
+
+-- Internal. Draws a staged_id again if it is not above those of earlier events. It has the arguments of
+-- outbox_check_sequence.
+CREATE OR REPLACE FUNCTION outbox_check_staged_id()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+ SET plan_cache_mode TO 'force_generic_plan'
+AS $function$
+DECLARE
+    -- As in outbox_check_sequence.
+    may_read_events boolean := current_setting('transaction_isolation') <> 'serializable' OR NEW.staged_id = 1;
+    drawn_id bigint := NEW.staged_id;
+BEGIN
+    PERFORM FROM outbox_identity WHERE staged_floor >= drawn_id
+    UNION ALL
+    (SELECT FROM outbox_staged_events WHERE may_read_events AND staged_id >= drawn_id ORDER BY staged_id LIMIT 1);
+    IF NOT FOUND THEN
+        RETURN NEW;
+    END IF;
+    -- A row that is loaded with its id, as from a dump, keeps it.
+    BEGIN
+        IF currval(TG_ARGV[0]) <> drawn_id THEN
+            RETURN NEW;
+        END IF;
+    EXCEPTION WHEN object_not_in_prerequisite_state THEN
+        RETURN NEW;
+    END;
+    PERFORM outbox_advance_sequence(TG_ARGV[0]::regclass, TG_RELID, TG_ARGV[1]);
+    PERFORM outbox_advance_sequence(TG_ARGV[0]::regclass, 'outbox_identity', 'staged_floor');
+    NEW.staged_id := nextval(TG_ARGV[0]);
     RETURN NEW;
 END $function$;
 
@@ -1959,6 +2078,16 @@ AS $function$
     SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
 $function$;
 
+-- Internal. Whether a row of outbox_attempts withheld its delivery.
+CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE PARALLEL SAFE
+AS $function$
+    -- 0.6.0 stores no code. Its workers skip for no other reason, and an operator's skip has no worker.
+    SELECT (ends = 'skipped' AND coalesce(cause_code = 'withheld', worker IS NOT NULL)) IS TRUE
+$function$;
+
 -- The most events in a batch, given the number of endpoints. Internal.
 CREATE OR REPLACE FUNCTION outbox_limit_batch(events_max integer)
  RETURNS integer
@@ -2402,6 +2531,14 @@ BEGIN
     SELECT s.endpoint_id, s.format, s.ordered, s.routed, s.event_types
       FROM (SELECT * FROM outbox_find_by_scope($2, $3, false) UNION ALL SELECT * FROM outbox_unscoped_endpoints($1)) AS s
      WHERE (SELECT e.owner IS NULL FROM endpoints AS e WHERE e.endpoint_id = s.endpoint_id);
+    -- A later owner with the same name gets no notices about an erased endpoint.
+    IF subject IS NOT NULL THEN
+        PERFORM FROM endpoints AS e JOIN outbox_purges AS j ON j.owner = e.owner
+          WHERE e.endpoint_id = subject AND subject = ANY (j.owner_endpoint_ids);
+        IF FOUND THEN
+            RETURN;
+        END IF;
+    END IF;
     RETURN QUERY
     SELECT e.endpoint_id, e.format, e.ordered, e.routing IS NOT NULL, e.event_types FROM endpoints AS e
      WHERE starts_with($1, 'surehook.endpoint.') AND e.owner = (SELECT owner FROM endpoints WHERE endpoint_id = subject)
@@ -2478,6 +2615,20 @@ AS $function$
                 ELSE false END
 $function$;
 
+-- Internal. Whether an endpoint has its owner's default scope, and no setting that asks for pushes.
+CREATE OR REPLACE FUNCTION outbox_scope_omits_pushes(endpoint uuid)
+ RETURNS boolean
+ LANGUAGE plpgsql
+ STABLE
+AS $function$
+BEGIN
+    -- An earlier release changes a scope without clearing has_default_scope.
+    RETURN EXISTS (SELECT FROM endpoints AS e
+                    WHERE e.endpoint_id = endpoint AND e.has_default_scope AND e.aggregate_group = e.owner
+                      AND (e.event_types && '{push,RepositoryPushed}') IS NOT TRUE
+                      AND e.format NOT IN ('github', 'gitea', 'gitlab') AND e.expect_status IS NULL);
+END $function$;
+
 -- The endpoints whose scopes include an aggregate, each once. Internal.
 CREATE OR REPLACE FUNCTION outbox_scoped_endpoints(aggregate_id text, aggregate_name text)
  RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
@@ -2505,6 +2656,7 @@ AS $function$
                     SELECT * FROM outbox_reserved_event_endpoints($1, $2, $3) WHERE given.is_reserved
                     OFFSET 0) AS e
      WHERE outbox_subscribes_to(e.event_types, e.format, $1)
+       AND ($1 <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(e.endpoint_id))
 $function$;
 
 -- Maintains outbox_lanes.turn.
@@ -2961,6 +3113,9 @@ END $function$;
 --  52. crates/surehook-store/migrations/m0118_app_setup.sql
 --  53. crates/surehook-store/migrations/m0120_build_rescues.sql
 --  54. crates/surehook-store/migrations/m0123_owner_erasure.sql
+--  55. crates/surehook-store/migrations/m0130_outdated_reports.sql
+--  56. crates/surehook-store/migrations/m0131_forge_bodies.sql
+--  57. crates/surehook-store/migrations/m0132_build_precedents.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3152,14 +3307,33 @@ CREATE TABLE build_endings (
     -- The endpoint.
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
-    -- skip_requested, filtered or declined (by the CI server).
+    -- skip_requested, filtered or declined (by the CI server). For an unconfirmed build: no_precedent,
+    -- unknown_precedent, may_hide_push or awaits_approval.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
         REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
-        'skip_requested'::text, 'filtered'::text, 'declined'::text]))
+        'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
+        'may_hide_push'::text, 'awaits_approval'::text]))
+);
+
+-- Internal. The classes of updates that a repository's CI servers have built. They outlast the statuses, so that a
+-- broken CI server keeps them.
+CREATE TABLE build_precedents (
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- ordinary_branch, special_branch, tag or pull_request.
+    kind text NOT NULL,
+    -- The start of the name of a special branch or a tag. Empty for the other kinds.
+    family text NOT NULL,
+    -- A context of such a build, in lowercase.
+    context text NOT NULL,
+    CONSTRAINT build_precedents_pkey PRIMARY KEY (repository_id, kind, family, context),
+    CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'special_branch'::text,
+        'tag'::text, 'pull_request'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -3196,6 +3370,8 @@ CREATE TABLE commit_statuses (
 CREATE INDEX commit_statuses_by_commit ON commit_statuses (repository_id, sha, status_id);
 CREATE INDEX commit_statuses_by_repository ON commit_statuses (repository_id, created_at);
 CREATE INDEX commit_statuses_by_time ON commit_statuses (created_at);
+CREATE TRIGGER check_sequence BEFORE INSERT ON commit_statuses FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('commit_statuses_status_id_seq', 'status_id');
 
 -- Unused one-time sign-in links.
 CREATE TABLE dashboard_links (
@@ -3279,6 +3455,15 @@ CREATE TABLE expected_builds (
     rescued_at timestamp with time zone,
     -- Whether it has ever been missing. Releases before 0.6.0 do not set it.
     was_missed boolean NOT NULL DEFAULT false,
+    -- When to search for a precedent of its class, if the endpoint expects only usual builds. NULL: done.
+    survey_due_at timestamp with time zone DEFAULT now(),
+    -- When the statuses of all commits that can speak against its rescue were last read from the forge.
+    evidence_read_at timestamp with time zone,
+    -- Whether a rescue waits for another such read.
+    is_evidence_requested boolean NOT NULL DEFAULT false,
+    -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, unreadable or
+    -- unfetched.
+    rescue_obstacle text,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT expected_builds_interruptions_check CHECK (interruptions >= 0),
@@ -3286,6 +3471,7 @@ CREATE TABLE expected_builds (
         'finished'::text, 'missing'::text, 'dismissed'::text]))
 );
 CREATE INDEX expected_builds_by_time ON expected_builds (delivered_at);
+CREATE INDEX expected_builds_dismissed_by_commit ON expected_builds (commit_sha) WHERE state = 'dismissed'::text;
 CREATE INDEX expected_builds_durations ON expected_builds (repository_id, endpoint_id, progressed_at)
     WHERE state = 'finished'::text AND progressed_at IS NOT NULL;
 CREATE INDEX expected_builds_finished_by_commit ON expected_builds (commit_sha) WHERE state = 'finished'::text;
@@ -3297,6 +3483,7 @@ CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint
     delivered_at)) WHERE started_at IS NOT NULL;
 CREATE INDEX expected_builds_unsent_rescues ON expected_builds (rescued_at) WHERE rescued_at IS NOT NULL
     AND NOT is_sent AND NOT was_missed;
+CREATE INDEX expected_builds_unsurveyed ON expected_builds (endpoint_id, survey_due_at) WHERE survey_due_at IS NOT NULL;
 
 -- The repositories of which a status has expired. Unlike others without statuses, they have had a CI.
 CREATE TABLE expired_status_repositories (
@@ -3455,9 +3642,13 @@ CREATE TABLE forge_hooks (
     -- It was acknowledged without its event, as for an excluded repository. Recovery does not request it, but a
     -- redelivery is not a duplicate.
     is_dropped boolean NOT NULL DEFAULT false,
+    -- If the id is the hash of an event: how often the webhook at each level, such as repository or organization, has
+    -- sent it.
+    arrivals jsonb,
     CONSTRAINT forge_hooks_pkey PRIMARY KEY (connection_id, delivery_id),
     CONSTRAINT forge_hooks_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
+    CONSTRAINT forge_hooks_arrivals_check CHECK (jsonb_typeof(arrivals) = 'object'::text),
     CONSTRAINT forge_hooks_check CHECK (state = 'stored'::text OR num_nulls(attempt_id, sent_at) = 0),
     CONSTRAINT forge_hooks_check1 CHECK ((requests = 0) = (requested_at IS NULL)),
     CONSTRAINT forge_hooks_delivery_id_check CHECK (octet_length(delivery_id) >= 1
@@ -3573,7 +3764,7 @@ CREATE TABLE forge_pull_requests (
         'unsent'::text]))
 );
 
--- Replaced by forge_reports. Only release 0.5.0 uses it.
+-- Unused since release 0.6.0, which replaced it with forge_reports.
 CREATE TABLE forge_pushers (
     -- The connection.
     connection_id uuid NOT NULL,
@@ -3683,6 +3874,8 @@ CREATE TABLE forge_reports (
 CREATE INDEX forge_reports_by_age ON forge_reports (received_at);
 CREATE INDEX forge_reports_by_event ON forge_reports (event_id) WHERE event_id IS NOT NULL;
 CREATE INDEX forge_reports_pending ON forge_reports (connection_id, upstream_id, report_id) WHERE is_pending;
+CREATE TRIGGER check_sequence BEFORE INSERT ON forge_reports FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('forge_reports_report_id_seq', 'report_id');
 
 -- The secrets of forge connections.
 CREATE TABLE forge_secrets (
@@ -3782,6 +3975,8 @@ CREATE TABLE forge_waiting_events (
         REFERENCES forges(connection_id) ON DELETE CASCADE
 );
 CREATE INDEX forge_waiting_events_in_order ON forge_waiting_events (connection_id, upstream_id, waiting_id);
+CREATE TRIGGER check_sequence BEFORE INSERT ON forge_waiting_events FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('forge_waiting_events_waiting_id_seq', 'waiting_id');
 
 -- The forge connections, with the state of their listings and inbound hooks.
 CREATE TABLE forges (
@@ -4202,6 +4397,8 @@ CREATE TABLE repositories (
     retired_from bytea,
     -- As in watches, for an imported repository outside any watch.
     typed_path bytea,
+    -- Above 0 only if an older repository had the same number before numbers were unique. doctor reports it.
+    duplicate_rank integer NOT NULL DEFAULT 0,
     CONSTRAINT repositories_pkey PRIMARY KEY (repository_id),
     CONSTRAINT repositories_storage_id_fkey FOREIGN KEY (storage_id) REFERENCES storages(storage_id),
     CONSTRAINT repositories_watch_id_fkey FOREIGN KEY (watch_id) REFERENCES watches(watch_id) ON DELETE SET NULL,
@@ -4225,11 +4422,15 @@ CREATE INDEX repositories_by_retired_path ON repositories (retired_from) WHERE r
 CREATE INDEX repositories_deleted_by_name ON repositories (name) WHERE state = 'deleted'::text;
 CREATE INDEX repositories_detached_by_name ON repositories (name) WHERE state = 'detached'::text;
 CREATE INDEX repositories_detached_by_path ON repositories (path) WHERE state = 'detached'::text;
+CREATE INDEX repositories_duplicates ON repositories (number) WHERE duplicate_rank > 0;
 CREATE INDEX repositories_with_typed_path ON repositories (storage_id) WHERE typed_path IS NOT NULL;
 CREATE UNIQUE INDEX repositories_name_key ON repositories (name) WHERE state <> ALL (ARRAY['deleted'::text,
     'detached'::text]);
+CREATE UNIQUE INDEX repositories_number_key ON repositories (number, duplicate_rank) WHERE number > 0;
 CREATE UNIQUE INDEX repositories_path_key ON repositories (storage_id, path) WHERE state <> ALL (ARRAY['deleted'::text,
     'detached'::text]);
+CREATE TRIGGER check_sequence BEFORE INSERT ON repositories FOR EACH STATEMENT
+    EXECUTE FUNCTION outbox_check_sequence('repositories_number_seq', 'number');
 CREATE TRIGGER repositories_moved AFTER UPDATE OF state, storage_id ON repositories FOR EACH ROW
     WHEN (new.state <> old.state OR new.storage_id IS DISTINCT FROM old.storage_id)
     EXECUTE FUNCTION surehook_notify_schedule();
@@ -4345,6 +4546,9 @@ CREATE TABLE status_origins (
     branch text,
     -- When the build started, by the database's clock.
     started_at timestamp with time zone,
+    -- What started the build: push, pull_request, manual, unrelated (such as a schedule), or skipped for a pipeline
+    -- that did not run. NULL: unknown.
+    trigger text,
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE
@@ -4613,6 +4817,7 @@ END $function$;
 --   3. crates/surehook-store/migrations/20261230_forge_encryption.sql
 --   4. crates/surehook-store/migrations/20261231_forge_name_case.sql
 --   5. crates/surehook-store/migrations/20270103_event_type_index.sql
+--   6. crates/surehook-store/migrations/m0126_unique_numbers.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
