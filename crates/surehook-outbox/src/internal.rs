@@ -150,8 +150,8 @@ pub mod endpoints {
     pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
     pub use crate::store::endpoint_checks::{
         BuildDeadline, BuildFilter, BuildFilterBatch, FailingEndpoint, build_deadlines, build_filter_batches,
-        build_filters, expecting_builds, failing, has_alert_endpoint, has_application_events, named_event_types,
-        recent_aggregates, retained_settings, url_receives_any, with_deliveries_of, with_filters,
+        build_filters, expecting_builds, expecting_usual_builds, failing, has_alert_endpoint, has_application_events,
+        named_event_types, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of, with_filters,
     };
     pub use crate::store::endpoint_failures::{shared_failure, with_owner};
     pub use crate::store::endpoint_lists::{

@@ -83,15 +83,16 @@ impl<'a> Rule<'a> {
     }
 
     fn decide_forge(&self, forge: ForgeKind, source: &mut Source<'_>) -> Decision {
+        let endpoint_id = self.subscription.endpoint_id;
         let kinds = match &source.push {
             Ok(push) => source.forge_events(forge, &push.event),
             Err(reason) if source.event.event_type != EVENT_TYPE => return Decision::Skip(reason.clone()),
-            Err(_) => return Decision::Send(vec![source.forge_webhook(forge, ForgeEvent::Push)]),
+            Err(_) => return Decision::Send(vec![source.forge_webhook(forge, ForgeEvent::Push, endpoint_id)]),
         };
         let webhooks: Vec<_> = kinds
             .iter()
             .filter(|kind| self.subscribes_to(**kind))
-            .map(|kind| source.forge_webhook(forge, *kind))
+            .map(|kind| source.forge_webhook(forge, *kind, endpoint_id))
             .collect();
         if webhooks.is_empty() {
             let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();

@@ -5,9 +5,11 @@ use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use serde_json::Value;
+use surehook_core::model::build::SkipRequest;
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::filter::disable_misleading_skip_markers;
 use surehook_core::model::forge::ForgeKind;
+use surehook_outbox::internal::endpoints::expecting_usual_builds;
 use surehook_outbox::model::routing::{Event, Subscription, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::reports::bodies::{self, BodySource, ReportedWebhook};
@@ -32,6 +34,8 @@ pub(super) struct Source<'a> {
     origin: Option<ForgeKind>,
     /// The webhooks that it sent for this push, if an endpoint has its format.
     reported: Vec<ReportedWebhook>,
+    /// The endpoints that get a skip marker as it is, although it may hide an earlier push. They list it as unconfirmed.
+    keeping_markers: Vec<Uuid>,
     rendered: HashMap<(ForgeKind, ForgeEvent), Webhook>,
 }
 
@@ -69,12 +73,19 @@ impl<'a> Source<'a> {
                 }
             }
         };
+        let mut keeping_markers = Vec::new();
+        let is_rendered = origin.is_some() && reported.iter().all(|reported| reported.body.is_none());
+        if is_rendered && push.as_ref().is_ok_and(|push| SkipRequest::of(&push.event) == SkipRequest::LastPush) {
+            let endpoint_ids = Vec::from_iter(subscriptions.iter().map(|to| to.endpoint_id));
+            keeping_markers = expecting_usual_builds(client, &endpoint_ids).await?;
+        }
         Ok(Self {
             event,
             payload: Bytes::copy_from_slice(event.payload),
             push,
             origin,
             reported,
+            keeping_markers,
             rendered: HashMap::new(),
         })
     }
@@ -115,11 +126,17 @@ impl<'a> Source<'a> {
         events
     }
 
-    pub(super) fn forge_webhook(&mut self, forge: ForgeKind, kind: ForgeEvent) -> Webhook {
+    pub(super) fn forge_webhook(&mut self, forge: ForgeKind, kind: ForgeEvent, endpoint_id: Uuid) -> Webhook {
         let push = match &self.push {
             Ok(push) => push,
             Err(error) => return Webhook::failed(kind.as_str(), error),
         };
+        if self.keeping_markers.contains(&endpoint_id) {
+            let mut webhook = forge.render(kind, push);
+            // Webhooks with the same name share one stored body.
+            webhook.name = format!("{}:{endpoint_id}", webhook.name);
+            return webhook;
+        }
         let render = || {
             let Some(origin) = self.origin else { return forge.render(kind, push) };
             let reported = self.reported.iter_mut().find(|reported| reported.kind == kind.report_kind());

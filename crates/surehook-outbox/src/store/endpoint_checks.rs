@@ -181,6 +181,13 @@ pub async fn expecting_builds(client: &impl Sql) -> Result<Vec<Uuid>, DatabaseEr
     client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
+/// Those of these endpoints that expect only usual builds.
+pub async fn expecting_usual_builds(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT endpoint_id FROM endpoints
+                WHERE endpoint_id = ANY ($1) AND expect_status IS NOT NULL AND expect_builds = 'usual'";
+    client.query(sql, &[&endpoint_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// The settings that decide which builds of one aggregate an endpoint expects.
 #[derive(Clone, Debug)]
 pub struct BuildFilter {

@@ -107,3 +107,18 @@ async fn a_push_that_lists_no_commits_needs_a_build_unless_buildbot_declines_it(
         assert_eq!(check.states_after(2).await, expected);
     }
 }
+
+#[tokio::test]
+async fn an_endpoint_that_expects_usual_builds_gets_a_skip_marker_unchanged() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Gitea, &receiver, json!({ "format": "gitea", "expect_builds": "usual" })).await;
+    let other = Receiver::accepting().await;
+    site.test.add_endpoint("other", &other.url("/"), json!({ "repository": "*", "format": "gitea" })).await;
+    let _worker = site.test.start_worker();
+    site.mock.commit(APP, "main");
+    let marked = site.mock.git(APP, ["commit-tree", "main^{tree}", "-p", "main", "-m", "Not yet [skip ci]"]);
+    site.mock.git(APP, ["update-ref", "refs/heads/main", &marked]);
+    deliver(&site).await;
+    assert!(receiver.requests()[0].text().contains("[skip ci]"));
+    assert!(other.requests()[0].text().contains("(skip ci)"));
+}

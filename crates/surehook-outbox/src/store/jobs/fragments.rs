@@ -98,10 +98,11 @@ macro_rules! missing {
 }
 
 /// The names of the webhooks of the event for which the endpoint has a delivery, as an array.
-/// A rendering that was replaced for this endpoint also counts under its shared name.
+/// Each counts under both its shared name and the name of a rendering for this endpoint alone.
 macro_rules! enqueued_webhooks {
     () => {
-        "ARRAY(SELECT unnest(ARRAY[d.webhook_name, replace(d.webhook_name, ':' || $1::uuid, '')]) FROM outbox_deliveries AS d
+        "ARRAY(SELECT unnest(ARRAY[d.webhook_name, replace(d.webhook_name, ':' || $1::uuid, ''), d.webhook_name || ':' || $1::uuid])
+                 FROM outbox_deliveries AS d
                 WHERE d.event_id = e.event_id AND d.created_at >= e.created_at
                   AND (SELECT true FROM outbox_lane_keys AS k
                         WHERE k.endpoint_id = $1::uuid AND k.ordering_key IN (e.ordering_key, e.event_id::text) AND k.lane_id = d.lane_id))"
