@@ -26,6 +26,9 @@ use crate::{App, AppError};
 /// Marks an endpoint whose stored filter is unknown, so that its export is not taken for one without a filter.
 const UNREADABLE_FILTER: &str = "unreadable_filter";
 
+/// Marks `repositories = ["OWNER/*"]` as the owner's default scope, which selects no pushes.
+const DEFAULT_SCOPE: &str = "default_scope";
+
 /// A change to one of these replaces the others of its group.
 const GROUPS: [[&str; 2]; 3] =
     [["secret", "secret_next"], ["client_certificate", "client_key"], ["body_template", "content_type"]];
@@ -45,6 +48,7 @@ pub(super) fn defaults() -> Values {
     let mut values = describe(&Settings::default(), Format::Native, Routing::default());
     values.extend(members(json!({ "headers": null, "repositories": [], "aggregate_id": null, "alerts": false })));
     values.insert(ALLOW_MISSING.into(), false.into());
+    values.insert(DEFAULT_SCOPE.into(), false.into());
     values
 }
 
@@ -103,7 +107,9 @@ fn describe(settings: &Settings, format: Format, routing: Routing) -> Values {
 fn describe_stored(endpoint: &StoredEndpoint, routing: Routing, repositories: BTreeSet<String>) -> Option<Values> {
     let mut values = describe(&endpoint.settings, Format::parse(&endpoint.format)?, routing);
     values.extend(members(match &endpoint.settings.aggregate_id {
-        _ if endpoint.settings.has_default_scope => json!({ "repositories": [] }),
+        _ if endpoint.settings.has_default_scope => {
+            json!({ "repositories": owner_scope(&values), DEFAULT_SCOPE: true })
+        }
         Some(id) if repositories.is_empty() => json!({ "aggregate_id": id }),
         _ if configure::is_for_alerts(endpoint) && repositories.iter().all(|name| name == "*") => {
             json!({ "alerts": true, "event_types": [] })
@@ -169,16 +175,21 @@ pub(super) fn is_managed_by_application(values: &Values) -> bool {
     is_subscriber || values.contains_key("owner")
 }
 
-/// `OWNER/*`, if these normalized values have an owner and no scope.
-fn default_scope(values: &Values) -> Option<String> {
-    let owner = values.get("owner")?.as_str()?;
-    let has_scope = values.contains_key("repositories") || values.contains_key("aggregate_id");
-    (!has_scope).then(|| format!("{owner}/*"))
+fn has_default_scope(values: &Values) -> bool {
+    values.get(DEFAULT_SCOPE) == Some(&Value::Bool(true))
+}
+
+/// The value of `repositories` that stands for the default scope.
+fn owner_scope(values: &Values) -> Option<Value> {
+    Some(json!([format!("{}/*", values.get("owner")?.as_str()?)]))
 }
 
 fn create_request(name: &str, mut values: Values) -> Result<CreateEndpoint, AppError> {
     let format = take::<String>(&mut values, "format")?.map(|format| format.to_lowercase());
     let alerts = take(&mut values, "alerts")?.unwrap_or_default();
+    if take(&mut values, DEFAULT_SCOPE)? == Some(true) && values.get("repositories") == owner_scope(&values).as_ref() {
+        values.remove("repositories");
+    }
     let headers = Some(take_headers(&mut values)?).filter(|headers| !headers.is_empty());
     let settings = EndpointPatch { headers, ..request(&values)? };
     Ok(CreateEndpoint { name: name.into(), format, alerts, backfill_since: None, settings })
@@ -205,9 +216,9 @@ pub(super) async fn check(
         return Err(at_key("owner", AppError::conflict("owner cannot be changed."))
             .hint("Declare another endpoint under a new name."));
     }
-    // As in any other update, repeating the default scope keeps it. Earlier releases have exported it.
-    if stored.and_then(default_scope).is_some_and(|scope| values.get("repositories") == Some(&json!([scope]))) {
-        values.remove("repositories");
+    // As in any other update, repeating the default scope keeps it. Earlier releases exported it without the mark.
+    if stored.is_some_and(has_default_scope) {
+        values.insert(DEFAULT_SCOPE.into(), true.into());
     }
     // The name of an existing endpoint is taken.
     let trial_name = if stored.is_some() { Uuid::new_v4().to_string() } else { name.to_owned() };
@@ -345,6 +356,7 @@ pub(super) async fn save(
 /// Names only the settings that change, because some of them make waiting deliveries retry.
 fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     let mut changes = step.changes();
+    changes.remove(DEFAULT_SCOPE);
     for group in GROUPS {
         if group.iter().any(|key| changes.contains_key(*key)) {
             changes.extend(group.map(|key| (key.to_owned(), json!(step.wanted.get(key)))));
@@ -362,7 +374,7 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
     };
     Ok(EndpointPatch {
         replace_url: true,
-        use_default_scope: default_scope(&step.wanted).is_some(),
+        use_default_scope: has_default_scope(&step.wanted),
         headers: has_headers.then(|| take_headers(&mut step.wanted.clone())).transpose()?,
         adaptive_timeout: is_removed("timeout_ms"),
         clear_ca_certificates: is_removed("ca_certificates"),

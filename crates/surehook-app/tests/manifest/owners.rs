@@ -68,7 +68,9 @@ async fn a_manifest_without_repositories_has_the_default_scope() {
     for manifest in [default, &explicit] {
         assert_eq!(site.apply(manifest, json!({})).await["changes"], json!([]), "{manifest}");
     }
-    assert_eq!(site.exported_tables().await["endpoints"]["hook"].get("repositories"), None);
+    let exported = &site.exported_tables().await["endpoints"]["hook"];
+    assert_eq!(json!([exported["repositories"], exported["default_scope"]]), json!([["acme/*"], true]));
     site.apply(&default.replace("hook", "second"), json!({})).await;
+    site.apply(&format!("{explicit}\ndefault_scope = true").replace("hook", "third"), json!({})).await;
     assert_eq!(site.app.count(gets_pushes).await, 0);
 }
