@@ -310,6 +310,8 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         drop(self.guardian.stdin.take());
         if let Some(mut server) = self.server.lock().take() {
+            // A test can fail while the server is frozen.
+            self.signal_one(server.id(), rustix::process::Signal::CONT);
             let _ = server.wait();
         }
         let _ = self.guardian.wait();
