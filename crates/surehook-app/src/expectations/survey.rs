@@ -75,10 +75,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     }
     let Some(mut refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(false) };
     for update in &updates {
-        let is_own = |heads: &&mut RefHeads| heads.ref_name == update.target.ref_name;
-        if let Some(heads) = refs.iter_mut().find(is_own) {
-            heads.commits.extend(update.previous_head.clone());
-        }
+        assign_previous_head(&mut refs, update);
     }
     let source = status_reads::source(database, due.repository_id).await?;
     let mut listed = LatestPulls::default();
@@ -192,6 +189,18 @@ impl Survey<'_> {
                 let until = self.listed.incomplete_until?.min(branch.until);
                 Some(BuildCause { class, name: branch.name.clone(), from: None, until })
             }
+        }
+    }
+}
+
+/// An update shows which branch had a commit, whereas the history only suggests it.
+fn assign_previous_head(refs: &mut [RefHeads], update: &Update) {
+    let Some(previous) = &update.previous_head else { return };
+    for heads in refs {
+        if heads.ref_name == update.target.ref_name {
+            heads.commits.push(previous.clone());
+        } else if update.is_forced && update.class.is_special_branch() && heads.commits.first() != Some(previous) {
+            heads.commits.retain(|commit| commit != previous);
         }
     }
 }

@@ -186,7 +186,10 @@ pub(super) fn has_tag_word(context: &str) -> bool {
 /// report one when it queues a build, another when it starts it, and more while it runs.
 fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
     let is_running_again = statuses.last().is_some_and(|last| last.report.is_pending());
-    let reported = results(statuses).len() + usize::from(is_running_again);
+    // A build asks for its approval only once.
+    let waiting = statuses.iter().map(|dated| &dated.report.status).filter(|status| status.awaits_approval());
+    let approvals: HashSet<_> = waiting.map(|status| &status.target_url).collect();
+    let reported = approvals.len().max(results(statuses).len() + usize::from(is_running_again));
 
     // If a result has the link of a pending status, links identify builds. Those of one form are then different builds.
     let links = |is_pending: bool| -> HashSet<&str> {
