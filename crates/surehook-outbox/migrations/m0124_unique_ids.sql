@@ -70,13 +70,15 @@ COMMENT ON FUNCTION outbox_check_sequence IS 'Internal. Advances a lagging seque
 CREATE FUNCTION outbox_check_staged_id() RETURNS trigger
 LANGUAGE plpgsql SET enable_seqscan = off SET plan_cache_mode = force_generic_plan AS $$
 DECLARE
-    -- As in outbox_check_sequence.
-    may_read_events boolean := current_setting('transaction_isolation') <> 'serializable' OR NEW.staged_id = 1;
     drawn_id bigint := NEW.staged_id;
 BEGIN
+    -- As in outbox_check_sequence.
+    IF current_setting('transaction_isolation') = 'serializable' AND drawn_id > 1 THEN
+        RETURN NEW;
+    END IF;
     PERFORM FROM outbox_identity WHERE staged_floor >= drawn_id
     UNION ALL
-    (SELECT FROM outbox_staged_events WHERE may_read_events AND staged_id >= drawn_id ORDER BY staged_id LIMIT 1);
+    (SELECT FROM outbox_staged_events WHERE staged_id >= drawn_id ORDER BY staged_id LIMIT 1);
     IF NOT FOUND THEN
         RETURN NEW;
     END IF;

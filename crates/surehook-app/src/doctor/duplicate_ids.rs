@@ -18,8 +18,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
         let advice = format!(
             "Stop all servers, workers and callers of outbox_enqueue, and make a backup.\n\
              Delete those lanes with their log and dead letters, in surehook's schema: {DELETE_SHARED_LANES}\n\
-             Choose a TIME before the oldest event that was undelivered when the database was moved or reset.\n\
-             For each of {}, run: surehook endpoint backfill NAME --since TIME\n\
+             Choose a time before the oldest event that was undelivered when the database was moved or reset.\n\
+             Backfill each of {} from then, as in: surehook endpoint backfill NAME --since 3d\n\
              Then start surehook. A webhook that is sent again keeps its id.",
             endpoints.join(", ")
         );
