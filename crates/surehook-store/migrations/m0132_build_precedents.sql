@@ -27,7 +27,7 @@ ALTER TABLE expected_builds
 COMMENT ON COLUMN expected_builds.survey_due_at IS 'When to search for a precedent of its class, if the endpoint expects only usual builds. NULL: done.';
 COMMENT ON COLUMN expected_builds.evidence_read_at IS 'When the statuses of all commits that can speak against its rescue were last read from the forge.';
 COMMENT ON COLUMN expected_builds.is_evidence_requested IS 'Whether a rescue waits for another such read.';
-COMMENT ON COLUMN expected_builds.rescue_obstacle IS 'Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, unreadable or unfetched.';
+COMMENT ON COLUMN expected_builds.rescue_obstacle IS 'Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip, unreadable or unfetched.';
 
 CREATE INDEX expected_builds_unsurveyed ON expected_builds (endpoint_id, survey_due_at) WHERE survey_due_at IS NOT NULL;
 CREATE INDEX expected_builds_dismissed_by_commit ON expected_builds (commit_sha) WHERE state = 'dismissed';

@@ -24,13 +24,16 @@ async fn push(checkout: &Checkout<'_>, branch: &str) {
     checkout.ok(["push", "--quiet", "origin", &format!("HEAD:refs/heads/{branch}")]).await;
 }
 
-async fn open_pull(site: &ForgeSite, number: u32, head: &str, base: &str) {
+async fn report_pull(site: &ForgeSite, action: &str, number: u32, head: &str, base: &str) {
     let repository = site.mock.repository_json(APP);
     let fields = json!({
         "number": number, "state": "open", "title": "Change", "base": { "ref": base, "repo": { "id": repository["id"] } },
         "head": { "sha": head, "ref": format!("topic-{number}") },
     });
-    let body = json!({ "action": "opened", "number": number, "repository": repository, "pull_request": fields });
+    let mut body = json!({ "action": action, "number": number, "repository": repository, "pull_request": fields });
+    if action == "edited" {
+        body["changes"] = json!({ "ref": { "from": "old" } });
+    }
     assert_eq!(site.mock.send_hook("pull_request", body.to_string()).await.status, 202);
     site.test.drained().await;
 }
@@ -70,7 +73,7 @@ async fn filters_excuse_pull_requests_that_are_still_sent() {
     let pulls =
         [(&only_docs, "main"), (&code_then_docs, "main"), (&marked, "main"), (&absent, "main"), (&absent, "old")];
     for (number, (head, base)) in (1..).zip(pulls) {
-        open_pull(&site, number, head, base).await;
+        report_pull(&site, "opened", number, head, base).await;
     }
     assert_eq!(check.states_after(0).await, "expected expected expected expected dismissed");
     site.fetch(APP).await;
@@ -78,6 +81,9 @@ async fn filters_excuse_pull_requests_that_are_still_sent() {
     assert_eq!(test.builds(json!({})).await[2]["reason"], "the change asks to skip CI");
     assert_status(test, &only_docs, Success, "ci delivered").await;
     assert_eq!(receiver.requests().len(), pulls.len());
+
+    report_pull(&site, "edited", 5, &absent, "main").await;
+    assert!(check.states_after(2).await.ends_with("missing dismissed missing"), "its new target is selected");
 }
 
 #[tokio::test]

@@ -90,10 +90,10 @@ impl Reports {
     pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
+            reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
             let is_skipped = |report: &mut Report| report.origin.trigger == Some(Trigger::Skipped);
             self.skipped_pipelines.extend(reports.extract_if(.., is_skipped));
             reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
-            reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
             !reports.is_empty()
         });
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));

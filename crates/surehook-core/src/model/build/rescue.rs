@@ -26,6 +26,7 @@ pub enum RescueObstacle {
     OtherCommitBuilt,
     Outdated,
     NewerTag,
+    MayOverrideSkip,
     Unreadable,
     Unfetched,
 }
@@ -64,6 +65,7 @@ impl RescueObstacle {
             Self::OtherCommitBuilt => "the CI server has since built another version, as in a rollback",
             Self::Outdated => "a newer update has replaced it",
             Self::NewerTag => "a newer tag exists",
+            Self::MayOverrideSkip => "it may include an earlier push that asks to skip CI",
             Self::Unreadable => "not all of the CI server's results can be read",
             Self::Unfetched => "the repository cannot be fetched, so a newer push may exist",
         }

@@ -9,7 +9,8 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::attribution::{Attribution, Check, Dated};
-use super::{BuildTarget, SkipRequest, Update, UpdateKind};
+use super::{BuildTarget, Update, UpdateKind};
+use crate::model::status::Trigger;
 
 /// Pushes that are further apart are distinguished only by the times of their builds.
 pub const PUSHED_TOGETHER_WITHIN: SignedDuration = SignedDuration::from_mins(10);
@@ -61,7 +62,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
         let Attribution { update, shared: pushes, sightings, endpoint_id, precedents, .. } = *attribution;
         // An update with a precedent loses no build to one that the CI server is not known to build.
         let is_as_likely = |other: &Update| {
-            precedents.is_none_or(|precedents| precedents.has(&other.class) && other.skip == SkipRequest::None)
+            precedents.is_none_or(|precedents| precedents.has(&other.class) && !other.skip.is_in_head())
         };
         let needs_own_build = |update: &Update| match update.kind {
             UpdateKind::Advance | UpdateKind::Tag => true,
@@ -170,7 +171,10 @@ impl<'u, 'a> Rivals<'u, 'a> {
 impl SharedPush {
     /// Whether the builds of this branch have the context.
     fn is_usual(&self, context: &str) -> bool {
-        if self.usual_contexts.is_empty() {
+        // The commit of an earlier build can have had a tag that predates surehook.
+        if Trigger::named_in(context) == Some(Trigger::Tag) {
+            false
+        } else if self.usual_contexts.is_empty() {
             !has_tag_word(context)
         } else {
             self.usual_contexts.iter().any(|usual| usual == context)

@@ -123,14 +123,22 @@ pub enum SkipRequest {
     Whole,
     /// The head has a marker, but the event may combine its push with an earlier one that has none.
     LastPush,
+    /// The head has no marker, but the event may combine its push with an earlier one that has.
+    EarlierPush,
 }
 
 impl SkipRequest {
+    pub(super) fn is_in_head(self) -> bool {
+        matches!(self, Self::Whole | Self::LastPush)
+    }
+
     pub fn of(push: &PushEvent) -> Self {
         let is_marked = |commit: &Commit| has_skip_marker(&commit.message);
         let has_option = push.push_options.iter().any(|option| option == SKIP_OPTION);
         if !has_option && !push.head_commit.as_ref().is_some_and(is_marked) {
-            return Self::None;
+            let heads = inner_heads(push);
+            let has_marked_head = push.commits.iter().any(|commit| heads.contains(&commit.id) && is_marked(commit));
+            return if push.reconstructed && has_marked_head { Self::EarlierPush } else { Self::None };
         }
         let mut earlier = push.commits.iter().filter(|commit| commit.id != push.after);
         let are_all_marked = !push.commits_truncated && earlier.all(is_marked);

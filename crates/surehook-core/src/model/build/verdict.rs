@@ -96,7 +96,7 @@ impl OverdueBuild {
             match self.skip {
                 SkipRequest::Whole => return Verdict::Dismiss(Ending::SkipRequested),
                 SkipRequest::LastPush => return Verdict::Dismiss(Ending::MayHidePush),
-                SkipRequest::None => {}
+                SkipRequest::None | SkipRequest::EarlierPush => {}
             }
         }
         match self.precedent {
@@ -114,6 +114,10 @@ impl OverdueBuild {
             (WebhookState::Withheld, Proof::Pending(obstacle) | Proof::Refuted(obstacle)) => {
                 Verdict::Miss(Some(obstacle))
             }
+            // The files of the skipped push could pass a path filter that the last push did not.
+            (WebhookState::Withheld, Proof::Complete) if self.skip == SkipRequest::EarlierPush => {
+                Verdict::Miss(Some(RescueObstacle::MayOverrideSkip))
+            }
             (WebhookState::Withheld, Proof::Complete) => Verdict::Rescue,
         }
     }
@@ -126,7 +130,7 @@ impl OverdueBuild {
 
 #[cfg(test)]
 mod tests {
-    use super::RescueObstacle::{MayBeBuilt, Outdated};
+    use super::RescueObstacle::{MayBeBuilt, MayOverrideSkip, Outdated};
     use super::Verdict::{Dismiss, Miss, Rescue, Wait};
     use super::WebhookState::{Other, Unsettled, Withheld};
     use super::*;
@@ -162,6 +166,7 @@ mod tests {
             (marked(lost), Dismiss(Ending::SkipRequested)),
             (OverdueBuild { skip: SkipRequest::LastPush, ..lost }, Dismiss(Ending::MayHidePush)),
             (OverdueBuild { precedent: Precedent::Absent, ..lost }, Dismiss(Ending::NoPrecedent)),
+            (OverdueBuild { skip: SkipRequest::EarlierPush, ..lost }, Miss(Some(MayOverrideSkip))),
             (old(with(Unsettled, Proof::Complete)), Wait),
             (with(Other, Proof::Complete), Miss(None)),
             (with(Withheld, Proof::Pending(Outdated)), Wait),

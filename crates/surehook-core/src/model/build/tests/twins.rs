@@ -107,6 +107,10 @@ fn a_second_build_counts_for_the_tag() {
         followed("or, before its first build, one that names tags")
             .status(10, "a", "ci/tag/x", Success)
             .expect(10, Finished),
+        followed("a context that names the tag as its trigger")
+            .usually("main", &["ci/tag/x"])
+            .status(10, "a", "ci/tag/x", Success)
+            .expect(10, Finished),
         row("the branch had its result before the tag")
             .tag()
             .rival(-100, MAIN, Advance)
