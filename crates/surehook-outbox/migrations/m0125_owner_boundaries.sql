@@ -14,7 +14,7 @@ END $$;
 COMMENT ON FUNCTION outbox_scope_omits_pushes IS 'Internal. Whether an endpoint has its owner''s default scope, and no setting that asks for pushes.';
 
 CREATE OR REPLACE FUNCTION outbox_selecting_endpoints(event_type text, aggregate_id text, aggregate_name text)
- RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean)
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean)
  LANGUAGE sql
  STABLE
 AS $$
@@ -34,7 +34,7 @@ AS $$
 $$;
 
 CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
- RETURNS TABLE(endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
+ RETURNS TABLE (endpoint_id uuid, format text, ordered boolean, routed boolean, event_types text[])
  LANGUAGE plpgsql
  STABLE ROWS 1
  SET plan_cache_mode TO 'force_generic_plan'

@@ -25,6 +25,7 @@ pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::retry_endpoint;
 pub use crate::store::operate::outdated::marking::mark_outdated_letters;
+pub use crate::store::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};
 pub use crate::store::unmatched::unmatched_events;
 pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
 pub use crate::supervision::log_throttle::LogThrottle;

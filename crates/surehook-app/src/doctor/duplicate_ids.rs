@@ -2,7 +2,8 @@
 
 use surehook_core::model::problem::{Kind, Problem};
 use surehook_outbox::Database;
-use surehook_store::duplicate_ids::{self, DELETE_SHARED_LANES, DuplicateIds};
+use surehook_outbox::internal::DELETE_SHARED_LANES;
+use surehook_store::duplicate_ids::{self, DuplicateIds};
 
 use super::Finding;
 use crate::AppError;

@@ -27,7 +27,7 @@ use crate::{App, AppError};
 const UNREADABLE_FILTER: &str = "unreadable_filter";
 
 /// Marks `repositories = ["OWNER/*"]` as the owner's default scope, which selects no pushes.
-const DEFAULT_SCOPE: &str = "default_scope";
+pub(super) const DEFAULT_SCOPE: &str = "default_scope";
 
 /// A change to one of these replaces the others of its group.
 const GROUPS: [[&str; 2]; 3] =

@@ -298,6 +298,8 @@ mod tests {
         let mut keys = BTreeSet::from_iter(Kind::ALL.into_iter().flat_map(|kind| kind.defaults().into_keys()));
         // This key is not stored, and the name is in the table's header.
         keys.remove(scopes::ALLOW_MISSING);
+        // A command or a form chooses the default scope by omitting the repositories.
+        keys.remove(endpoints::DEFAULT_SCOPE);
         keys.insert(Setting::Name.key().into());
         assert_eq!(keys, Setting::ALL.iter().map(|setting| setting.key().to_owned()).collect());
     }

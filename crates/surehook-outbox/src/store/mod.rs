@@ -60,6 +60,7 @@ mod schema;
 mod scoped_events;
 pub(crate) mod sequences;
 pub mod session;
+pub(crate) mod shared_lanes;
 mod shortage;
 pub(crate) mod staged;
 pub mod undelivered;

@@ -112,7 +112,7 @@ impl<'a> Route<'a> {
                 }
                 Some(end) if !is_used || !blocked.is_empty() => ends.push(end),
                 None if is_early || self.may_be_in_circle(update) => {
-                    ends.extend(self.audit.end_of_wait(self.audit.listed_at))
+                    ends.extend(self.audit.end_of_wait(self.audit.listed_at));
                 }
                 None if !is_used && awaited.is_none() => plan.discarded.extend(&update.report_ids),
                 _ => {}

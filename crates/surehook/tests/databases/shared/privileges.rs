@@ -90,6 +90,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "outbox_fingerprint",
         "outbox_ignores_case",
         "outbox_is_gone",
+        "outbox_is_withheld",
         "outbox_matching_endpoints",
         "outbox_scope_key",
         "outbox_scope_matches",
