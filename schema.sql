@@ -3463,8 +3463,8 @@ CREATE TABLE expected_builds (
     evidence_read_at timestamp with time zone,
     -- Whether a rescue waits for another such read.
     is_evidence_requested boolean NOT NULL DEFAULT false,
-    -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, unreadable or
-    -- unfetched.
+    -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip,
+    -- unreadable or unfetched.
     rescue_obstacle text,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),

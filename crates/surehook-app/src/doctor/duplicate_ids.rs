@@ -29,7 +29,8 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if !repositories.is_empty() {
         let effect = "these repositories have duplicate ids, so a CI server can take them for older ones";
         let names = repositories.join(", ");
-        let advice = format!("Give each of {names} a large unused id: surehook repo set NAME --forge-id ID");
+        let advice =
+            format!("Give each of {names} a large unused id, as in: surehook repo set NAME --forge-id 1000000");
         findings.push(finding("repository-ids", effect, &repositories).with_advice(advice));
     }
     Ok(findings)
