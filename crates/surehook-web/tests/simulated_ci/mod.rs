@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use self::record::Record;
 
 /// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
-const DEFAULT_SEEDS: &[u64] = &[4, 16, 19, 21, 34, 50, 64, 86, 97, 98];
+const DEFAULT_SEEDS: &[u64] = &[4, 16, 19, 21, 34, 50, 64, 86, 97, 98, 191, 362];
 /// A run of this many seeds must have losses, rescues and pages, and so must the default seeds.
 const REPRESENTATIVE_SEEDS_MIN: usize = 50;
 const THREADS: usize = 2;

@@ -124,7 +124,15 @@ impl Record {
             later.at.scene == lost.at.scene
                 && (!later.change.has_skip_marker || later.at.poll_period == lost.at.poll_period)
         });
-        if is_built || is_replaced {
+        // A merge replaces a new branch if one poll finds both, because the branch then has no commit of its own.
+        let is_merged = lost.kind().is_branch()
+            && lost.change.before.is_none()
+            && self.scene_of(lost).any(|merge| {
+                merge.at.step > lost.at.step
+                    && merge.at.poll_period == lost.at.poll_period
+                    && merge.change.commits.contains(&lost.change.after)
+            });
+        if is_built || is_replaced || is_merged {
             None
         } else if !self.paged.iter().any(|build| self.is_about(build, lost)) {
             Some(SILENT)

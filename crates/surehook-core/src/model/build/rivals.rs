@@ -120,10 +120,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
                 // A rival's build started before this push, so the times have already separated the two.
                 division.further.extend(statuses);
             } else {
-                let own_result = results(&statuses).get(ahead.len()).copied().unwrap_or(statuses.len());
-                let own =
-                    statuses.iter().enumerate().filter(|(at, dated)| *at >= own_result || dated.report.is_pending());
-                division.further.extend(own.map(|(_, dated)| *dated));
+                division.further.extend(without_first_builds(&statuses, ahead.len()));
             }
         }
         division.first.sort_by_key(|dated| dated.report.status.status_id);
@@ -184,6 +181,23 @@ impl SharedPush {
 
 pub(super) fn has_tag_word(context: &str) -> bool {
     context.split(|character: char| !character.is_alphanumeric()).any(|word| TAG_WORDS.contains(&word))
+}
+
+/// Removes the first `count` results of one check, and the pending statuses that their links show to be theirs.
+fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'a>> {
+    let own_result = results(statuses).get(count).copied().unwrap_or(statuses.len());
+    let (earlier, own) = statuses.split_at(own_result);
+    let mut kept: Vec<Dated<'a>> = Vec::new();
+    for dated in earlier {
+        let link = &dated.report.status.target_url;
+        if dated.report.is_pending() {
+            kept.push(*dated);
+        } else if link.is_some() {
+            kept.retain(|pending| pending.report.status.target_url != *link);
+        }
+    }
+    kept.extend(own);
+    kept
 }
 
 /// The number of builds that the statuses of one check prove. Pending statuses alone prove none, because a CI server can
