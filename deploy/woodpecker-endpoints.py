@@ -25,12 +25,12 @@ branches = ["**"]
 expect_status = "ci/woodpecker/{{push,manual}}/*"
 {shared}
 [endpoints."{name}-tag"]
-event_types = ["push", "create", "release"]
+event_types = ["push", "create"]
 tags = ["**"]
 expect_status = "ci/woodpecker/tag/*"
 {shared}
 [endpoints."{name}-pr"]
-event_types = ["pull_request"]
+event_types = ["pull_request", "release"]
 expect_status = "ci/woodpecker/pr/*"
 {shared}
 """
