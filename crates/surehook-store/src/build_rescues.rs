@@ -46,6 +46,35 @@ pub struct RescueState {
     pub can_request_poll: bool,
 }
 
+/// A commit that a CI server has built in time.
+pub struct BuiltCommit {
+    pub repository: String,
+    pub was_rescued: bool,
+}
+
+/// The commits among an endpoint's latest `count` builds whose webhooks were withheld, newest first. Omits those that only
+/// the build of a later commit covers.
+pub async fn latest_built_commits(
+    client: &impl Sql,
+    endpoint_id: Uuid,
+    count: usize,
+) -> Result<Vec<BuiltCommit>, DatabaseError> {
+    let sql = format!(
+        "SELECT r.name AS repository, bool_or(b.is_sent) AS was_rescued
+           FROM (SELECT repository_id, commit_sha, decided_by, pushed_at, rescued_at, is_sent, was_missed
+                   FROM expected_builds
+                  WHERE endpoint_id = $1 AND started_at IS NOT NULL
+                  ORDER BY pushed_at DESC LIMIT {count}) AS b
+           JOIN repositories AS r USING (repository_id)
+          WHERE NOT b.was_missed AND r.state <> 'deleted'
+            AND CASE WHEN b.is_sent THEN b.rescued_at IS NOT NULL ELSE b.decided_by = b.commit_sha END
+          GROUP BY r.name, b.commit_sha
+          ORDER BY min(b.pushed_at) DESC"
+    );
+    let rows = client.query(&sql, &[&endpoint_id]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => BuiltCommit { repository, was_rescued }))).collect()
+}
+
 pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts, DatabaseError> {
     let sql = "
         SELECT count(started_at) AS seen,

@@ -138,6 +138,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0130_outdated_reports",
     "m0131_forge_bodies",
     "m0132_build_precedents",
+    "m0144_recent_builds",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -85,6 +85,38 @@ async fn the_newest_unbuilt_push_is_sent_once_and_only_the_second_miss_alerts() 
 }
 
 #[tokio::test]
+async fn ten_rescues_degrade_the_endpoint_until_a_build_starts_without_one() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
+    let ci = StatusClient::new(&test, json!({ "status": ["*"] })).await;
+    let health = async || view(endpoints::show(&test.app, "ci").await.unwrap())["health"].clone();
+
+    let mut lost = Vec::new();
+    for number in 0..9 {
+        lost.push(deliver_commit(&test, &checkout, &format!("topic-{number}"), &number.to_string()).await);
+    }
+    // This push needs no rescue, but it is no sign of a working webhook either.
+    deliver_commit(&test, &checkout, "main", "covered").await;
+    lost.push(deliver_commit(&test, &checkout, "main", "newest").await);
+    check.states_after(2).await;
+    test.drained().await;
+    assert_eq!(health().await, "healthy");
+    for sha in &lost {
+        ci.report(APP, sha, "success", "ci/test").await;
+    }
+    check.states_after(0).await;
+    assert_eq!(health().await, "degraded");
+
+    let built = deliver_commit(&test, &checkout, "main", "repaired").await;
+    ci.report(APP, &built, "success", "ci/test").await;
+    check.states_after(0).await;
+    assert_eq!(health().await, "healthy");
+}
+
+#[tokio::test]
 async fn a_retrying_rescue_does_not_alert_and_is_withdrawn_when_it_is_overtaken() {
     let receiver = Receiver::with_responses([], MockResponse::with_header(503, "Retry-After", "300")).await;
     let test = observed_app().await;

@@ -119,6 +119,7 @@ impl Waits {
             Kind::NoAlertEndpoint
             | Kind::EndpointPaused
             | Kind::EndpointUnused
+            | Kind::RescuesRepeated
             | Kind::HookMissing
             | Kind::ReflogsOff
             | Kind::ProcessOutdated

@@ -3,12 +3,13 @@
 use jiff::SignedDuration;
 use surehook_core::model::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
 use surehook_store::missing_builds::{self, Misses};
 
 use super::Finding;
 use super::missing_builds_text::describe;
 use crate::AppError;
+use crate::health::rescues;
 use crate::wording::count;
 
 /// A description takes several queries, so only about this many members get one, and at least the newest of each endpoint.
@@ -31,6 +32,11 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if findings.is_empty() {
         let endpoints = count(deadlines.len(), "endpoint", "endpoints");
         findings.push(Finding::ok("builds", format!("none missing at {endpoints} with a deadline")));
+    }
+    for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
+        if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
+            findings.push(Finding::problem(problem));
+        }
     }
     Ok(findings)
 }

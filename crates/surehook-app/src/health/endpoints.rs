@@ -13,7 +13,7 @@ use surehook_store::health as stored;
 use surehook_store::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
 
-use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds};
+use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds, rescues};
 use crate::{App, AppError, time};
 
 /// What is read once for the health of any number of endpoints.
@@ -21,6 +21,7 @@ pub(crate) struct EndpointProblems {
     pub(crate) now: Timestamp,
     alerts: HashMap<Uuid, Vec<Alert>>,
     missing_builds: HashMap<Uuid, i64>,
+    repeated_rescues: HashMap<Uuid, Problem>,
     unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>>,
 }
 
@@ -28,7 +29,13 @@ impl EndpointProblems {
     pub(crate) async fn read(app: &App, endpoints: &[StoredEndpoint]) -> Result<Self, AppError> {
         let ids = Vec::from_iter(endpoints.iter().map(|endpoint| endpoint.endpoint_id));
         let now = time::now(app).await?;
-        let mut found = Self { now, alerts: HashMap::new(), missing_builds: HashMap::new(), unmatched: HashMap::new() };
+        let mut found = Self {
+            now,
+            alerts: HashMap::new(),
+            missing_builds: HashMap::new(),
+            repeated_rescues: HashMap::new(),
+            unmatched: HashMap::new(),
+        };
         for (missing, _) in missing_builds(&app.database, &ids).await? {
             *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
         }
@@ -39,6 +46,11 @@ impl EndpointProblems {
         }
         for scope in scopes::unmatched(&session, endpoints).await? {
             found.unmatched.entry(scope.endpoint_id).or_default().push(scope);
+        }
+        for endpoint in endpoints.iter().filter(|endpoint| endpoint.settings.send_mode() == SendMode::IfMissing) {
+            if let Some(problem) = rescues::check(&session, endpoint.endpoint_id, &endpoint.name).await? {
+                found.repeated_rescues.insert(endpoint.endpoint_id, problem);
+            }
         }
         Ok(found)
     }
@@ -61,6 +73,7 @@ impl EndpointProblems {
         };
         let mut problems = undelivered.problems(self.now);
         problems.extend(self.missing_builds.get(&id).map(|builds| builds_problem(name, *builds)));
+        problems.extend(self.repeated_rescues.get(&id).cloned());
         if is_invalid {
             let details = format!("the stored filter or templates of endpoint {name} cannot be read");
             problems.push(Problem::new(Kind::EndpointInvalid, id, name, details));

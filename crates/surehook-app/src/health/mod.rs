@@ -5,6 +5,7 @@
 
 mod endpoints;
 mod repositories;
+pub(crate) mod rescues;
 #[cfg(test)]
 mod tests;
 
@@ -67,7 +68,7 @@ impl HealthProblem {
 
     /// Whether it delays or loses no webhook.
     pub fn is_notice(&self) -> bool {
-        Kind::parse(&self.kind).is_some_and(|kind| kind.severity().is_none())
+        Kind::parse(&self.kind).is_some_and(|kind| effect(kind) == HealthState::Healthy)
     }
 }
 
@@ -120,6 +121,8 @@ impl Assessment {
 /// The best health that a subject with this problem can have. No kind that opens an alert leaves it healthy.
 fn effect(kind: Kind) -> HealthState {
     match kind {
+        // Every build starts late, but none is lost, so this notice is no alert.
+        Kind::RescuesRepeated => HealthState::Degraded,
         _ if kind.severity().is_none() => HealthState::Healthy,
         _ if kind.covers_other_subjects() => HealthState::Failing,
         Kind::RepositoryHeld | Kind::CaptureSuspended => HealthState::Blocked,

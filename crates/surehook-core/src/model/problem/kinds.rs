@@ -79,6 +79,7 @@ impl Kind {
             | Self::ClientCertificateExpiring
             | Self::AlertEndpointFailing
             | Self::EndpointPaused
+            | Self::RescuesRepeated
             | Self::EndpointUnused => Some(format!("endpoints/{name}")),
             Self::RepositoryUnavailable
             | Self::RepositoryHeld
@@ -420,6 +421,11 @@ kinds! {
     /// An endpoint matches no repository, branch or aggregate, and is not known to miss pushes.
     EndpointUnused = "endpoint_unused", None, explained_by: [], remedy: [
         "Check its scope and filter: surehook endpoint show {name}",
+    ];
+    /// Ten builds in a row have needed a rescue, so the forge's own webhook does not reach the CI server.
+    RescuesRepeated = "rescues_repeated", None, explained_by: [], remedy: [
+        "Repair the CI server's webhook in the forge. The next build without a rescue ends this notice.",
+        "If that webhook was removed on purpose: surehook endpoint set {name} --send always",
     ];
     /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
     HookMissing = "hook_missing", None, explained_by: [], remedy: [
