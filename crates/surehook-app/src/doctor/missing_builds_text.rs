@@ -34,7 +34,7 @@ pub(super) async fn describe(
     deadline: &BuildDeadline,
     misses: &[&Misses],
 ) -> Result<String, AppError> {
-    let mut report = "reported no status in time".to_owned();
+    let mut report = format!("a build is missing at endpoint {}", deadline.name);
     if let Some(newest) = misses.iter().max_by_key(|group| group.newest_delivered_at) {
         let builds = expected_builds::of_event(database, newest.newest_event_id).await?;
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
@@ -51,7 +51,7 @@ pub(super) async fn describe(
 fn with_repositories(endpoint: &str, repositories: &[&str], report: &str) -> String {
     let total = repositories.len();
     if total == 1 {
-        return format!("endpoint {endpoint} {report}");
+        return report.to_owned();
     }
     let text = |shown: usize| {
         let names = repositories[..shown].join(", ");
@@ -60,7 +60,7 @@ fn with_repositories(endpoint: &str, repositories: &[&str], report: &str) -> Str
             more => format!(" and {more} more (see surehook build list --state missing --endpoint {endpoint})"),
         };
         let text =
-            format!("endpoint {endpoint} has missing builds in {total} repositories: {names}{rest}. It {report}");
+            format!("builds are missing in {total} repositories. They are {names}{rest}. Most recently, {report}");
         (text, names.len())
     };
     let longer = (2..=total).map(text).take_while(|(_, names_bytes)| *names_bytes <= DETAILS_BYTES_MAX);
@@ -69,6 +69,7 @@ fn with_repositories(endpoint: &str, repositories: &[&str], report: &str) -> Str
     fitting.last().unwrap_or_else(|| text(total.min(1))).0
 }
 
+/// Its first sentence is short enough for a notification on a phone.
 fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> String {
     let push = &build.push;
     let (awaited, limit_s) = match deadline.result_within_s {
@@ -79,16 +80,21 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
         Some(number) => format!("pull request {number}"),
         None => format!("{:.200}", push.ref_name),
     };
+    let outcome = if build.expectation.started_at.is_some() { "has not finished" } else { "is missing" };
+    let matching = match deadline.context.as_str() {
+        "*" => String::new(),
+        glob => format!(" that matches {glob}"),
+    };
     let others = match total - 1 {
         0 => String::new(),
-        others => format!(", nor for {}", count(others, "other build", "other builds")),
+        others => format!(". {} also missing", count(others, "other build is", "other builds are")),
     };
     format!(
-        "reported no {awaited} for {} within {} for commit {:.12} of {} ({origin}){others}",
-        deadline.context,
+        "the build of {} ({origin}) {outcome}. Endpoint {} waited {} for commit {:.12} to get a {awaited}{matching}{others}",
+        build.repository,
+        deadline.name,
         span_words(limit_s.unsigned_abs().into()),
         push.commit_sha,
-        build.repository,
     )
 }
 
@@ -219,12 +225,12 @@ mod tests {
     fn a_message_names_as_many_repositories_as_fit() {
         let names = Vec::from_iter((0..200).map(|number| format!("acme/app-{number:03}")));
         let names = Vec::from_iter(names.iter().map(String::as_str));
-        assert_eq!(with_repositories("ci", &names[..1], "failed"), "endpoint ci failed");
+        assert_eq!(with_repositories("ci", &names[..1], "failed"), "failed");
         assert_eq!(
             with_repositories("ci", &names[..2], "failed"),
-            "endpoint ci has missing builds in 2 repositories: acme/app-000, acme/app-001. It failed"
+            "builds are missing in 2 repositories. They are acme/app-000, acme/app-001. Most recently, failed"
         );
-        for (report_bytes, named, is_whole) in [(300, 41, true), (900, 28, false)] {
+        for (report_bytes, named, is_whole) in [(300, 40, true), (900, 28, false)] {
             let text = with_repositories("ci", &names, &"x".repeat(report_bytes));
             assert_eq!(text.matches("acme/").count(), named, "{text}");
             let rest = format!("and {} more (see surehook build list --state missing --endpoint ci)", 200 - named);
