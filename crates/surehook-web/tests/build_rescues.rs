@@ -117,6 +117,20 @@ async fn ten_rescues_degrade_the_endpoint_until_a_build_starts_without_one() {
 }
 
 #[tokio::test]
+async fn no_rescue_is_sent_if_the_repository_cannot_rule_out_a_rollback() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let checkout = prepare(&test, APP, &receiver, json!({ "send": "if-missing" })).await;
+    checkout.commit("file", "1").await;
+    deliver(&test, &checkout, "HEAD:refs/tags/v1").await;
+    test.execute("UPDATE repositories SET path = path || '.absent'::bytea").await;
+    assert_eq!(check.states_after(2).await, "missing");
+    assert!(receiver.requests().is_empty());
+}
+
+#[tokio::test]
 async fn a_retrying_rescue_does_not_alert_and_is_withdrawn_when_it_is_overtaken() {
     let receiver = Receiver::with_responses([], MockResponse::with_header(503, "Retry-After", "300")).await;
     let test = observed_app().await;

@@ -14,7 +14,8 @@ use super::heads::read_repository;
 /// A rollback is noticed if it goes back by up to this many commits, pushes or tags.
 const ROLLBACK_DEPTH_MAX: usize = 10;
 
-/// The update with the commits around it, but without statuses. `None` if its event has expired.
+/// The update with the commits around it, but without statuses. `None` if its event has expired, or if the repository
+/// is needed and cannot be read.
 pub(super) async fn surroundings(
     database: &Database,
     push: &BuildTarget,
@@ -24,8 +25,9 @@ pub(super) async fn surroundings(
         return Ok(None);
     };
     let update = neighbors.swap_remove(own);
+    let Some(earlier_commits) = earlier_commits(database, &update).await? else { return Ok(None) };
     Ok(Some(RescueEvidence {
-        earlier_commits: earlier_commits(database, &update).await?,
+        earlier_commits,
         update,
         neighbors,
         statuses: HashMap::new(),
@@ -36,18 +38,19 @@ pub(super) async fn surroundings(
 }
 
 /// The repository also has the versions whose events have expired, or that predate surehook.
-async fn earlier_commits(database: &Database, update: &Update) -> Result<Vec<String>, DatabaseError> {
+async fn earlier_commits(database: &Database, update: &Update) -> Result<Option<Vec<String>>, DatabaseError> {
     let repository_id = update.target.repository_id;
     if update.class.is_tag() {
-        let refs = read_repository(database, repository_id, heads::list).await?.unwrap_or_default();
+        let Some(refs) = read_repository(database, repository_id, heads::list).await? else { return Ok(None) };
         let tags = refs.into_iter().filter(|heads| heads.class == update.class);
-        return Ok(tags.flat_map(|heads| heads.commits).take(ROLLBACK_DEPTH_MAX).collect());
+        return Ok(Some(tags.flat_map(|heads| heads.commits).take(ROLLBACK_DEPTH_MAX).collect()));
     }
     let mut commits = Vec::from_iter(update.previous_head.clone());
     // The history of an ordinary branch is mostly that of another branch.
     if let Some(previous) = update.previous_head.clone().filter(|_| update.class.is_special_branch()) {
         let read = move |git_dir: &Path, id| heads::ancestors(git_dir, id, &previous, ROLLBACK_DEPTH_MAX);
-        commits.extend(read_repository(database, repository_id, read).await?.unwrap_or_default());
+        let Some(ancestors) = read_repository(database, repository_id, read).await? else { return Ok(None) };
+        commits.extend(ancestors);
     }
-    Ok(commits)
+    Ok(Some(commits))
 }

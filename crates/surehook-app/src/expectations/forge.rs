@@ -178,12 +178,16 @@ async fn read_build(
     }
     let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, deadline);
     if is_rescue_near || read.is_evidence_requested {
-        if let Some(evidence) = Box::pin(evidence::surroundings(database, push)).await? {
+        let evidence = Box::pin(evidence::surroundings(database, push)).await?;
+        if let Some(evidence) = &evidence {
             for sha in evidence.commits() {
                 reader.read_commit(&read.source, sha).await?;
             }
         }
-        build_rescues::record_evidence(database, &read.build).await?;
+        // A rescue requests the evidence after its poll, which restores a lost mirror.
+        if evidence.is_some() || read.is_evidence_requested {
+            build_rescues::record_evidence(database, &read.build).await?;
+        }
     }
     // The deadline check examines an unconfirmed build only after a requested read.
     if read.build.expectation.state == ExpectationState::Dismissed && !is_running {

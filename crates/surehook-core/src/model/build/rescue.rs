@@ -66,7 +66,7 @@ impl RescueObstacle {
             Self::Outdated => "a newer update has replaced it",
             Self::NewerTag => "a newer tag exists",
             Self::MayOverrideSkip => "it may include an earlier push that asks to skip CI",
-            Self::Unreadable => "not all of the CI server's results can be read",
+            Self::Unreadable => "the repository or some of the CI server's results cannot be read",
             Self::Unfetched => "the repository cannot be fetched, so a newer push may exist",
         }
     }
