@@ -158,7 +158,8 @@ class Site:
 
     def assert_no_alert(self) -> None:
         assert self.follower.surehook("alert", "list", "--all") == []
-        assert self.follower.surehook("forge", "show", "acme")["status"] == "healthy"
+        connection = self.follower.surehook("forge", "show", "acme")
+        assert (connection["status"], connection["replaced_bodies"]) == ("healthy", [])
 
 
 @contextmanager

@@ -175,3 +175,8 @@ pub mod purges {
 pub mod partition_roles {
     pub use crate::store::partition_roles::{MissingRole, of_workers};
 }
+
+/// The name of a rendering that only this endpoint gets.
+pub fn private_name(name: &str, endpoint_id: Uuid) -> String {
+    crate::model::routing::private_name(name, endpoint_id)
+}

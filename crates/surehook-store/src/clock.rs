@@ -21,6 +21,7 @@ pub static SCHEDULED_TIMES: LazyLock<[TimeColumns; 4]> = LazyLock::new(|| {
         ("last_success_at", Past),
         ("last_hook_at", Past),
         ("failing_since", Past),
+        ("waiting_since", Past),
         ("stopped_at", Past),
         ("removal_hook_at", Past),
     ];

@@ -138,6 +138,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0130_outdated_reports",
     "m0131_forge_bodies",
     "m0132_build_precedents",
+    "m0137_waiting_pushes",
     "m0144_recent_builds",
 ];
 

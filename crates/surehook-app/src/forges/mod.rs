@@ -42,7 +42,7 @@ pub(crate) use self::coverage::Coverage;
 use self::listing::Listing;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub(crate) use self::views::SkippedRepository;
-pub use self::views::{ForgeHealth, ForgeView, RemovedForge, SavedForge};
+pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};
 use super::remotes::hook::generate_secret;
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};

@@ -9,6 +9,7 @@ use surehook_core::model::schedule::Work;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};
+use surehook_store::forges::reports::bodies::{self, BodyReplacement};
 use surehook_store::forges::{Forge, Unfollowed, credentials, silence};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -102,6 +103,9 @@ pub struct ForgeView {
     /// The repositories whose recent changes the forge's webhook should have reported, and did not.
     #[serde(default)]
     pub silent: Vec<String>,
+    /// The repositories for which an endpoint recently got a rendered body in place of the forge's.
+    #[serde(default)]
+    pub replaced_bodies: Vec<ReplacedBody>,
     pub(crate) last_listing_at: Timestamp,
     /// When the last successful listing started.
     pub last_success_at: Timestamp,
@@ -127,6 +131,15 @@ pub struct SkippedRepository {
     pub is_persistent: bool,
     #[serde(skip)]
     pub(crate) cause: Cause,
+}
+
+/// The latest webhook of a repository whose body surehook has replaced with its own.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ReplacedBody {
+    pub repository: String,
+    /// When the webhook arrived.
+    pub received_at: Timestamp,
+    pub reason: String,
 }
 
 /// A new or changed connection.
@@ -159,6 +172,11 @@ impl ForgeView {
         let mut view = Self::new(forge, app_id, &members, silent, invisible);
         view.budget = ForgeBudget::read(client, view.connection_id, view.pending).await?;
         view.token_expires_at = access::token_expiry(client, view.connection_id).await?;
+        for BodyReplacement { repository, received_at, reason } in
+            bodies::replacements(client, view.connection_id).await?
+        {
+            view.replaced_bodies.push(ReplacedBody { repository, received_at, reason });
+        }
         view.app_problems = app_setup::problems(client, &view).await?;
         if view.status == ForgeHealth::Healthy && !view.app_problems.is_empty() {
             view.status = ForgeHealth::Misconfigured.into();
@@ -223,6 +241,7 @@ impl ForgeView {
             hooks_rejected: forge.hooks_rejected,
             hook_error: forge.hook_error,
             silent,
+            replaced_bodies: Vec::new(),
             last_listing_at: forge.last_listing_at,
             last_success_at: forge.last_success_at,
             next_listing_at: (!settings.paused).then_some(next_listing_at),

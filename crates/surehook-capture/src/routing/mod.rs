@@ -76,6 +76,7 @@ impl Router for EventRouter {
                     size.add(&decision);
                     decisions.push(decision);
                 }
+                source.record_replacements(transaction).await?;
                 routed.push(decisions);
                 bytes += event.payload.len() + size.bytes;
                 if bytes >= bytes_max || (bytes_max < usize::MAX && started.elapsed() > BATCH_TIME_MAX) {

@@ -10,9 +10,10 @@ use surehook_core::model::event::PushEvent;
 use surehook_core::model::filter::disable_misleading_skip_markers;
 use surehook_core::model::forge::ForgeKind;
 use surehook_outbox::internal::endpoints::expecting_usual_builds;
+use surehook_outbox::internal::private_name;
 use surehook_outbox::model::routing::{Event, Subscription, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::forges::reports::bodies::{self, BodySource, ReportedWebhook};
+use surehook_store::forges::reports::bodies::{self, BodySource, EventReports, RefusedBody, ReportedWebhook};
 use surehook_store::identity::{self, RepositoryIdentity};
 use uuid::Uuid;
 
@@ -36,6 +37,10 @@ pub(super) struct Source<'a> {
     reported: Vec<ReportedWebhook>,
     /// The endpoints that get a skip marker as it is, although it may hide an earlier push. They list it as unconfirmed.
     keeping_markers: Vec<Uuid>,
+    /// The forge's bodies that cannot be passed on.
+    refused: Vec<RefusedBody>,
+    /// Those in whose place an endpoint has got a rendered body.
+    replaced: Vec<RefusedBody>,
     rendered: HashMap<(ForgeKind, ForgeEvent), Webhook>,
 }
 
@@ -49,7 +54,7 @@ impl<'a> Source<'a> {
     ) -> Result<Self, DatabaseError> {
         let has_format = |kind| subscriptions.iter().any(|to| Format::parse(&to.format) == Some(Format::Forge(kind)));
         let mut origin = None;
-        let mut reported = Vec::new();
+        let mut reports = EventReports::default();
         let push = match (event.event_type == EVENT_TYPE).then(|| serde_json::from_slice::<PushEvent>(event.payload)) {
             None => Err(format!("an event of type {} is not a push", event.event_type)),
             Some(Err(error)) => Err(format!("the payload is not a valid push: {error}")),
@@ -64,7 +69,7 @@ impl<'a> Source<'a> {
                     Some((repository, source)) => {
                         origin = source.as_ref().map(|source| source.kind);
                         if let Some(source) = source.as_ref().filter(|source| has_format(source.kind)) {
-                            reported = bodies::of_event(client, push.event_id, &repository, source).await?;
+                            reports = bodies::of_event(client, push.event_id, &repository, source).await?;
                         }
                         let facts = source.map(|source| source.facts).unwrap_or_default();
                         Ok(Push { event: push, repository, facts, recorded_at: event.created_at })
@@ -74,7 +79,7 @@ impl<'a> Source<'a> {
             }
         };
         let mut keeping_markers = Vec::new();
-        let is_rendered = origin.is_some() && reported.iter().all(|reported| reported.body.is_none());
+        let is_rendered = origin.is_some() && reports.verified.iter().all(|reported| reported.body.is_none());
         if is_rendered && push.as_ref().is_ok_and(|push| SkipRequest::of(&push.event) == SkipRequest::LastPush) {
             let endpoint_ids = Vec::from_iter(subscriptions.iter().map(|to| to.endpoint_id));
             keeping_markers = expecting_usual_builds(client, &endpoint_ids).await?;
@@ -84,10 +89,20 @@ impl<'a> Source<'a> {
             payload: Bytes::copy_from_slice(event.payload),
             push,
             origin,
-            reported,
             keeping_markers,
+            reported: reports.verified,
+            refused: reports.refused,
+            replaced: Vec::new(),
             rendered: HashMap::new(),
         })
+    }
+
+    /// Records each of the forge's bodies in whose place one has been rendered.
+    pub(super) async fn record_replacements(&self, client: &impl Sql) -> Result<(), DatabaseError> {
+        for body in &self.replaced {
+            bodies::record_replacement(client, body).await?;
+        }
+        Ok(())
     }
 
     pub(super) fn json(&self) -> Result<Value, String> {
@@ -131,10 +146,15 @@ impl<'a> Source<'a> {
             Ok(push) => push,
             Err(error) => return Webhook::failed(kind.as_str(), error),
         };
+        if self.origin == Some(forge)
+            && let Some(position) = self.refused.iter().position(|body| body.kind == kind.report_kind())
+        {
+            self.replaced.push(self.refused.remove(position));
+        }
         if self.keeping_markers.contains(&endpoint_id) {
             let mut webhook = forge.render(kind, push);
             // Webhooks with the same name share one stored body.
-            webhook.name = format!("{}:{endpoint_id}", webhook.name);
+            webhook.name = private_name(&webhook.name, endpoint_id);
             return webhook;
         }
         let render = || {

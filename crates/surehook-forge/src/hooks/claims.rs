@@ -91,10 +91,13 @@ impl BodyClaims {
         self.listed_commits.iter().flatten().chain(&self.other_commits)
     }
 
-    /// Whether the body has only this repository's id, name and addresses.
-    pub fn describes(&self, repository: RepositoryAddresses<'_>) -> bool {
-        self.repository_ids.iter().all(|id| *id == repository.forge_id)
-            && self.addresses.iter().all(|(kind, address)| repository.has(*kind, address))
+    /// The first id, name or address in the body that is not this repository's, as text for people.
+    pub fn foreign_value(&self, repository: RepositoryAddresses<'_>) -> Option<String> {
+        if let Some(id) = self.repository_ids.iter().find(|id| **id != repository.forge_id) {
+            return Some(format!("the id {id}"));
+        }
+        let (_, address) = self.addresses.iter().find(|(kind, address)| !repository.has(*kind, address))?;
+        Some(address.clone())
     }
 
     fn parse(json: &[u8]) -> serde_json::Result<Self> {
@@ -223,7 +226,7 @@ mod tests {
         ] {
             for object in ["repository", "project"] {
                 let claims = BodyClaims::read(format!(r#"{{"{object}":{{{fields}}}}}"#).as_bytes());
-                assert_eq!(claims.is_some_and(|claims| claims.describes(APP)), is_accepted, "{fields}");
+                assert_eq!(claims.is_some_and(|claims| claims.foreign_value(APP).is_none()), is_accepted, "{fields}");
             }
         }
     }

@@ -74,6 +74,11 @@ impl ReportSite {
         }
     }
 
+    async fn replacement_reasons(&self) -> String {
+        let forge = forges::show(&self.site.test.app, "acme").await.unwrap();
+        String::from_iter(forge.replaced_bodies.into_iter().map(|body| body.reason))
+    }
+
     async fn received(&self) -> Vec<Request> {
         let _worker = self.site.test.start_worker();
         self.site.test.drained().await;
@@ -86,6 +91,7 @@ impl ReportSite {
         let describe = |request: &Request| format!("{} {}", request.header("x-gitea-event").unwrap(), request.text());
         let sent = Vec::from_iter(hooks.iter().map(|(event, body)| format!("{event} {body}")));
         assert_eq!(Vec::from_iter(received.iter().map(describe)), sent);
+        assert_eq!(self.replacement_reasons().await, "");
     }
 }
 
@@ -215,12 +221,13 @@ async fn a_body_with_another_address_or_commit_is_rendered_instead() {
     let reports = ReportSite::new(json!({}), &[]).await;
     let test = &reports.site.test;
     let wrong = "f".repeat(40);
-    for pointer in ["/repository/clone_url", "/head_commit/id"] {
+    for (pointer, reason) in [("/repository/clone_url", wrong.as_str()), ("/head_commit/id", "a commit")] {
         let mut hooks = reports.push(pointer);
         *hooks[0].1.pointer_mut(pointer).unwrap() = json!(wrong);
         reports.send(&hooks).await;
+        test.run_triggered_polls().await;
+        assert!(reports.replacement_reasons().await.contains(reason), "{pointer}");
     }
-    test.run_triggered_polls().await;
     repositories::update(&test.app, APP, request(json!({ "forge_id": 4711 }))).await.unwrap();
     reports.send(&reports.push("overridden")).await;
     test.run_triggered_polls().await;
@@ -229,6 +236,7 @@ async fn a_body_with_another_address_or_commit_is_rendered_instead() {
     assert_eq!(Vec::from_iter(received.iter().map(|request| body(request)["pusher"]["login"].take())), ["ada"; 3]);
     assert!(received.iter().all(|request| !request.text().contains(&wrong)));
     assert_eq!(body(&received[2])["repository"]["id"], 4711);
+    assert!(reports.replacement_reasons().await.contains("the id"));
 }
 
 #[tokio::test]

@@ -5,13 +5,17 @@
 
 use std::collections::HashMap;
 
+use jiff::Timestamp;
 use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
 use surehook_core::model::reports::ReportKind;
+use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{parse_claims, parse_kind};
 use crate::identity::{self, RepositoryIdentity};
+
+const REPLACEMENTS_READ_MAX: usize = 200;
 
 /// The forge of a repository whose connection passes its bodies on.
 #[derive(Clone, Debug)]
@@ -20,6 +24,27 @@ pub struct BodySource {
     pub facts: RepositoryFacts,
     /// `None` if the repository overrides its URLs.
     fetch_url: Option<String>,
+}
+
+/// The webhooks that the forge sent for an event, in the order of their arrival.
+#[derive(Default)]
+pub struct EventReports {
+    pub verified: Vec<ReportedWebhook>,
+    pub refused: Vec<RefusedBody>,
+}
+
+/// A forge's body that cannot be passed on.
+pub struct RefusedBody {
+    report_id: i64,
+    pub kind: ReportKind,
+    reason: String,
+}
+
+/// A forge's webhook whose body an endpoint did not get.
+pub struct BodyReplacement {
+    pub repository: String,
+    pub received_at: Timestamp,
+    pub reason: String,
 }
 
 /// A webhook that the forge sent for an event.
@@ -44,27 +69,61 @@ pub async fn source(client: &impl Sql, repository_id: Uuid) -> Result<Option<Bod
     Ok(row.try_get::<_, &str>("kind")?.parse().ok().map(|kind| BodySource { kind, facts, fetch_url }))
 }
 
-/// The verified reports of an event in the order of their arrival, at most one of each kind.
+/// The reports of an event, at most one of each kind.
 pub async fn of_event(
     client: &impl Sql,
     event_id: Uuid,
     repository: &RepositoryIdentity,
     source: &BodySource,
-) -> Result<Vec<ReportedWebhook>, DatabaseError> {
+) -> Result<EventReports, DatabaseError> {
     let sql = "
-        SELECT kind, body, claims::text AS claims FROM forge_reports
+        SELECT report_id, kind, is_verified, body, claims::text AS claims FROM forge_reports
          WHERE report_id = ANY (ARRAY(
-               SELECT min(report_id) FROM forge_reports WHERE event_id = $1 AND is_verified GROUP BY kind))
+               SELECT DISTINCT ON (kind) report_id FROM forge_reports WHERE event_id = $1
+                ORDER BY kind, is_verified DESC, report_id))
          ORDER BY report_id";
     let addresses = repository.addresses(source.fetch_url.as_deref());
-    let mut webhooks = Vec::new();
+    let mut reports = EventReports::default();
     for row in client.query(sql, &[&event_id]).await? {
-        let claims = row.try_get::<_, Option<&str>>("claims")?.map(parse_claims).transpose()?;
-        let is_passed_on = claims.is_some_and(|claims| claims.describes(addresses));
-        let body = if is_passed_on { row.try_get("body")? } else { None };
-        webhooks.push(ReportedWebhook { kind: parse_kind(row.try_get("kind")?)?, body });
+        let kind = parse_kind(row.try_get("kind")?)?;
+        let is_verified: bool = row.try_get("is_verified")?;
+        let reason = match row.try_get::<_, Option<&str>>("claims")?.map(parse_claims).transpose()? {
+            _ if !is_verified => Some("it names a commit that the fetch did not find".to_owned()),
+            None => Some("it exceeds a limit, has ambiguous fields, or comes from a system hook".to_owned()),
+            Some(claims) => claims
+                .foreign_value(addresses)
+                .map(|value| format!("it has {value}, which differs from the listed or configured value")),
+        };
+        if is_verified {
+            let body = if reason.is_none() { row.try_get("body")? } else { None };
+            reports.verified.push(ReportedWebhook { kind, body });
+        }
+        if let Some(reason) = reason {
+            reports.refused.push(RefusedBody { report_id: row.try_get("report_id")?, kind, reason });
+        }
     }
-    Ok(webhooks)
+    Ok(reports)
+}
+
+/// Records that an endpoint gets a rendered body in place of this one.
+pub async fn record_replacement(client: &impl Sql, body: &RefusedBody) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forge_reports SET replaced_because = $2 WHERE report_id = $1 AND replaced_because IS NULL";
+    client.execute(sql, &[&body.report_id, &body.reason]).await.map(drop)
+}
+
+/// The last replacement in each repository, among the latest of a connection.
+pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<BodyReplacement>, DatabaseError> {
+    let sql = format!(
+        "SELECT DISTINCT ON (r.name) r.name AS repository, p.received_at, p.replaced_because AS reason
+           FROM (SELECT report_id, upstream_id, received_at, replaced_because FROM forge_reports
+                  WHERE connection_id = $1 AND replaced_because IS NOT NULL
+                  ORDER BY report_id DESC LIMIT {REPLACEMENTS_READ_MAX}) AS p
+           JOIN remotes AS m ON m.connection_id = $1 AND m.upstream_id = p.upstream_id
+           JOIN repositories AS r USING (repository_id)
+          ORDER BY r.name, p.report_id DESC"
+    );
+    let rows = client.query(&sql, &[&connection_id]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => BodyReplacement { repository, received_at, reason }))).collect()
 }
 
 /// The commits that the forge's push lists, by event and by each endpoint that gets that body.
@@ -87,7 +146,7 @@ pub(crate) async fn listed_commits(
     let addresses = repository.addresses(fetch_url.as_deref());
     for row in client.query(sql, &[&event_ids, &repository_id, &repository.name, &kind.as_str()]).await? {
         let claims = parse_claims(row.try_get("claims")?)?;
-        let Some(commits) = claims.listed_commits.as_ref().filter(|_| claims.describes(addresses)) else {
+        let Some(commits) = claims.listed_commits.as_ref().filter(|_| claims.foreign_value(addresses).is_none()) else {
             continue;
         };
         for endpoint_id in row.try_get::<_, Vec<Uuid>>("endpoint_ids")? {

@@ -122,9 +122,13 @@ pub(super) fn details(forge: &ForgeView) -> String {
         rows.push(("missing", format!("{} are no longer listed; {advice}", forge.missing)));
     }
     let skipped = forge.skipped.iter().map(|skipped| format!("{}: {}", skipped.name, skipped.reason));
+    let replaced = forge.replaced_bodies.iter();
+    let replaced =
+        replaced.map(|body| format!("{}, {}: {}", body.repository, when(body.received_at, now), body.reason));
     let lists = [
         ("skipped", Vec::from_iter(skipped)),
         ("webhook silent for", forge.silent.clone()),
+        ("body replaced", Vec::from_iter(replaced)),
         ("gone", forge.gone.clone()),
     ];
     for (label, lines) in lists {
