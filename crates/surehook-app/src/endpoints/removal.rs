@@ -7,7 +7,7 @@ use surehook_outbox::internal::purges;
 use surehook_store::audit;
 use utoipa::ToSchema;
 
-use super::{EndpointRecord, find};
+use super::{EndpointRecord, find, pagers};
 use crate::jobs::{self, StartedJob};
 use crate::{App, AppError};
 
@@ -43,6 +43,9 @@ pub struct RemovedEndpoint {
     /// The job that erases its data, if one was requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub purge: Option<StartedPurge>,
+    /// Set if no other alert endpoint has received a page that is open.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
 }
 
 /// A purge, with a description for people.
@@ -58,15 +61,18 @@ pub struct StartedPurge {
 
 /// Removes an endpoint, blanks its credentials and cancels its pending deliveries. Its history and dead letters are kept.
 pub async fn remove(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
-    let target = find(app, name).await?.name;
+    let stored = find(app, name).await?;
+    let warning = pagers::replacement_warning(app, &stored).await?;
     let (endpoint, cancelled) =
-        app.audited("endpoint.remove", target, json!({}), endpoints::remove(&app.database, name)).await?;
-    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: None })
+        app.audited("endpoint.remove", stored.name, json!({}), endpoints::remove(&app.database, name)).await?;
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: None, warning })
 }
 
 /// Removes an endpoint unless it is removed already, and starts or continues its purge. May be repeated.
 pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
-    let StoredEndpoint { endpoint_id, name, created_at, .. } = find_including_removed(app, name).await?;
+    let stored = find_including_removed(app, name).await?;
+    let warning = pagers::replacement_warning(app, &stored).await?;
+    let StoredEndpoint { endpoint_id, name, created_at, .. } = stored;
     let database = &app.database;
     let change = async {
         let (_, cancelled) = endpoints::remove(database, &endpoint_id.to_string()).await?;
@@ -81,7 +87,7 @@ pub async fn purge(app: &App, name: &str) -> Result<RemovedEndpoint, AppError> {
         erases.push(ERASES_FOR_OWNER.into());
     }
     let purge = StartedPurge { started: jobs::started(app, job).await?, erases, keeps: KEEPS.map(String::from).into() };
-    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: Some(purge) })
+    Ok(RemovedEndpoint { record: endpoint.into(), cancelled, purge: Some(purge), warning })
 }
 
 /// A name selects a removed endpoint only if no other endpoint has it.

@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{find, owned, sending};
+use super::{find, owned, pagers, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -91,6 +91,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     transaction.commit().await?;
     drop(session);
 
+    warnings.extend(pagers::replacement_warning(app, &endpoint).await?.map(Warning::from));
     let secret = request.settings.secret.is_none().then(|| endpoint.settings.secret.expose_secret().to_owned());
     let backfill = match job {
         Some(job) => Some(jobs::started(app, job).await?),
@@ -117,6 +118,7 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
 
 async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let mut warnings = settings.dropped_headers(&stored);
+    let before = stored.clone();
     let had_owner = stored.settings.owner.is_some();
     let StoredEndpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;
@@ -168,6 +170,9 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
             || settings.template_safe.is_some());
     if changes_template {
         warnings.extend(render_undelivered(app, &endpoint).await?);
+    }
+    if pagers::is_redirected(&before, &endpoint) {
+        warnings.extend(pagers::replacement_warning(app, &endpoint).await?.map(Warning::from));
     }
     let mut retried = 0;
     if retries {

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
-use super::{Kind, ResourceChange, renames, warning_text};
+use super::{Action, Kind, ResourceChange, renames, warning_text};
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
 use crate::{App, AppError};
@@ -386,6 +386,17 @@ fn patch(step: &Step) -> Result<EndpointPatch, AppError> {
 }
 
 pub(super) async fn remove(app: &App, name: &str) -> Result<Vec<Warning>, AppError> {
-    let cancelled = endpoints::remove(app, name).await?.cancelled;
-    Ok(Vec::from_iter((cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}.").into())))
+    let endpoints::RemovedEndpoint { cancelled, warning, .. } = endpoints::remove(app, name).await?;
+    let cancelled = (cancelled > 0).then(|| format!("Pending deliveries cancelled: {cancelled}."));
+    Ok(cancelled.into_iter().chain(warning).map(Warning::from).collect())
+}
+
+/// Whether one of these changes removes the alert endpoint, or sends its alerts elsewhere.
+pub(super) fn replaces_pager(changes: &[ResourceChange], pager: &StoredEndpoint) -> bool {
+    let is_destination =
+        |key: &str| key == "url" || (key == "secret" && Format::parse(&pager.format) == Some(Format::PagerDuty));
+    let mut own = changes.iter().filter(|change| change.kind == Kind::Endpoint && change.name == pager.name);
+    own.any(|change| {
+        matches!(change.action, Action::Remove) || change.settings.iter().any(|setting| is_destination(&setting.key))
+    })
 }

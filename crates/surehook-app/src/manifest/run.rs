@@ -15,6 +15,7 @@ use super::{
     Action, Applied, ApplyManifest, Installation, Kind, ResourceChange, endpoints, forges, read_installation, remotes,
     renames, repositories, resource_id, size, warning_text,
 };
+use crate::endpoints::pagers::open_pages_warning;
 use crate::forges::SyncForge;
 use crate::{App, AppError};
 
@@ -110,6 +111,8 @@ impl Validated {
         for (kind, name) in &self.removals {
             applied.changes.push(ResourceChange::new(*kind, name.clone(), Action::Remove));
         }
+        let warning = open_pages_warning(app, |pager| endpoints::replaces_pager(&applied.changes, pager)).await?;
+        applied.warnings.extend(warning);
         Ok(applied)
     }
 

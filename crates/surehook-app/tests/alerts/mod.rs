@@ -6,5 +6,6 @@ mod endpoints;
 mod heartbeat;
 mod members;
 mod paging;
+mod replaced_pagers;
 mod tokens;
 mod transitions;

@@ -186,6 +186,7 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
         EndpointCommand::Remove { name, purge: true, .. } => purge::run(client, &name, out).await,
         EndpointCommand::Remove { name, purge: false, .. } => {
             let removed = client.remove_endpoint(&name).await?;
+            removed.warning.as_deref().into_iter().for_each(warn);
             let cancelled = count(removed.cancelled, "pending delivery", "pending deliveries");
             out.one(&removed, || format!("Removed endpoint {name} and cancelled {cancelled}."))
         }

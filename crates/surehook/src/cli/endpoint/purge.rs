@@ -10,6 +10,7 @@ use crate::cli::output::{Out, count, warn};
 
 pub(super) async fn run(client: Client<'_>, name: &str, out: Out) -> Result<(), CliError> {
     let mut removed = client.purge_endpoint(name).await?;
+    removed.warning.as_deref().into_iter().for_each(warn);
     let Some(purge) = &mut removed.purge else {
         return Err(CliError::new("The server has removed the endpoint, but started no purge.", "Upgrade the server."));
     };

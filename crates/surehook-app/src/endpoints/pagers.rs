@@ -1,0 +1,55 @@
+//! Warns when a change of the alert endpoints leaves an open page without a receiver that has it.
+
+use jiff::SignedDuration;
+use secrecy::ExposeSecret as _;
+use surehook_capture::routing::configure::is_for_alerts;
+use surehook_outbox::internal::endpoints::{self, StoredEndpoint, alert_endpoints};
+use surehook_outbox::model::target::PAGERDUTY;
+use surehook_store::alert_pages;
+
+use crate::wording::count;
+use crate::{App, AppError};
+
+/// `is_replaced` selects the endpoints that are new, are about to be removed, or get another destination.
+pub(crate) async fn open_pages_warning(
+    app: &App,
+    is_replaced: impl Fn(&StoredEndpoint) -> bool,
+) -> Result<Option<String>, AppError> {
+    let session = app.database.session().await?;
+    let mut pages = alert_pages::list_recent(&session, SignedDuration::ZERO).await?;
+    if pages.is_empty() {
+        return Ok(None);
+    }
+    let mut is_any_replaced = false;
+    for pager in alert_endpoints(&session).await? {
+        let pager = endpoints::find_by_id(&session, pager.target.endpoint_id).await?;
+        if is_replaced(&pager) {
+            is_any_replaced = true;
+        } else {
+            // It has received the later ones.
+            pages.retain(|page| page.opened_at() < pager.created_at);
+        }
+    }
+    if !is_any_replaced || pages.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(format!(
+        "No other alert endpoint has received {}. A page is not repeated for a new destination, and stays open at the \
+         old one. Follow the incident with: surehook alert list",
+        count(pages.len(), "open page", "open pages")
+    )))
+}
+
+/// The warning for one such endpoint. It reads nothing unless the endpoint receives alerts.
+pub(super) async fn replacement_warning(app: &App, endpoint: &StoredEndpoint) -> Result<Option<String>, AppError> {
+    if !is_for_alerts(endpoint) {
+        return Ok(None);
+    }
+    Box::pin(open_pages_warning(app, |pager| pager.endpoint_id == endpoint.endpoint_id)).await
+}
+
+/// Whether a change sends the alerts elsewhere. PagerDuty's secret selects the service.
+pub(super) fn is_redirected(before: &StoredEndpoint, after: &StoredEndpoint) -> bool {
+    let has_new_secret = before.settings.secret.expose_secret() != after.settings.secret.expose_secret();
+    before.settings.url != after.settings.url || (after.format == PAGERDUTY && has_new_secret)
+}
