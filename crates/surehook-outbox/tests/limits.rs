@@ -1,7 +1,7 @@
 //! The worker stays within its memory, and works with the database connections that it gets.
 
 use surehook_outbox::internal::endpoints::{build_filter_batches, build_filters};
-use surehook_outbox::{Database, Sessions, Worker};
+use surehook_outbox::{Database, Pooler, Sessions, Worker};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 
@@ -75,4 +75,20 @@ async fn large_build_filters_are_read_in_batches() {
     }
     sizes.sort_unstable();
     assert_eq!(sizes, [1, 2, 2]);
+}
+
+#[tokio::test]
+async fn a_prepared_statement_does_not_overtake_a_new_one() {
+    let outbox = Outbox::new().await;
+    for pooler in [Pooler::None, Pooler::Transaction] {
+        let database = Database::connect_through(pooler, outbox.test_database.url(), "ordered", 1).unwrap();
+        let mut session = database.session().await.unwrap();
+        let transaction = session.transaction().await.unwrap();
+        let read = async || transaction.query_one("SHOW lock_timeout", &[]).await.unwrap().get::<_, String>(0);
+        let write = async { transaction.execute("SELECT set_config('lock_timeout', $1, true)", &[&"7s"]).await };
+        assert_ne!(read().await, "7s");
+        let (written, value) = tokio::join!(biased; write, read());
+        written.unwrap();
+        assert_eq!(value, "7s", "{pooler:?}");
+    }
 }

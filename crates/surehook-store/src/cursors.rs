@@ -80,7 +80,7 @@ fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError>
 
 /// Limits lock waits in this transaction. A statement that exceeds the limit fails with SQLSTATE 55P03.
 pub async fn bound_lock_waits(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
-    transaction.batch_execute(&format!("SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'")).await
+    transaction.execute(&format!("SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'"), &[]).await.map(drop)
 }
 
 /// Whether the statement failed because of a concurrent transaction, so that a retry may succeed.

@@ -139,9 +139,22 @@ impl<'a> Batch<'a> {
         let updates = &self.updates;
         let aggregate_id = repository.id.to_string();
         let advances: Vec<Advance<'_>> = updates.iter().map(RefUpdate::advance).collect();
-        if advance_refs(transaction, repository.id, &advances).await? == Advanced::Raced {
+        let high_water =
+            HighWater { sequence: repository.committed.sequence + updates.len() as i64, epoch: self.epoch };
+        let commit = updates
+            .iter()
+            .rev()
+            .filter(|update| !update.push.after.is_null())
+            .find_map(|update| update.push.facts.head_id);
+        let (cursors, numbered) = tokio::join!(
+            biased;
+            advance_refs(transaction, repository.id, &advances),
+            sequence::advance(transaction, repository.id, high_water, commit),
+        );
+        if cursors? == Advanced::Raced {
             return Ok(Accepted::Raced);
         }
+        numbered?;
         point("accept_push.cursors_moved");
         if let Numbering::Restored { lost_events } = self.numbering {
             note_restored(transaction, &aggregate_id, lost_events).await?;
@@ -150,14 +163,6 @@ impl<'a> Batch<'a> {
         warnings::log_review_refs(transaction, repository.id, &refs).await?;
         let events = new_events(&self.events, &aggregate_id, &repository.identity.name);
         self.routed.record(transaction, &events, &[]).await?;
-        let high_water =
-            HighWater { sequence: repository.committed.sequence + updates.len() as i64, epoch: self.epoch };
-        let commit = updates
-            .iter()
-            .rev()
-            .filter(|update| !update.push.after.is_null())
-            .find_map(|update| update.push.facts.head_id);
-        sequence::advance(transaction, repository.id, high_water, commit).await?;
         Ok(Accepted::Written { high_water, event_ids: self.events.iter().map(|(id, _)| *id).collect() })
     }
 }

@@ -175,15 +175,23 @@ impl Capturer {
     /// Locks a repository's row for a capture. Fails in a server that is no longer the active one for it.
     pub(super) async fn lock(&self, transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, CaptureError> {
         let Some(lease) = &self.lease else {
-            store::bound_lock_waits(transaction).await?;
-            let repository = sequence::lock(transaction, id).await?;
+            let (bounded, repository) =
+                tokio::join!(biased; store::bound_lock_waits(transaction), sequence::lock(transaction, id));
+            bounded?;
+            let repository = repository?;
             let storage_id = || super::storage::read_id(&self.storage_root).ok().flatten();
             let has_moved = repository.is_mirror && !storages::holds(transaction, storage_id(), id).await?;
             return if has_moved { Err(not_active()) } else { Ok(repository) };
         };
-        lease.enter_fence(transaction).await?;
-        let repository = sequence::lock(transaction, id).await?;
-        if lease.covers(transaction, id).await? { Ok(repository) } else { Err(not_active()) }
+        let (entered, repository, is_covered) = tokio::join!(
+            biased;
+            lease.enter_fence(transaction),
+            sequence::lock(transaction, id),
+            lease.covers(transaction, id),
+        );
+        entered?;
+        let repository = repository?;
+        if is_covered? { Ok(repository) } else { Err(not_active()) }
     }
 
     /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.

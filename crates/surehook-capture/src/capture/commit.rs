@@ -36,13 +36,12 @@ impl Run<'_> {
         transaction: Transaction<'_>,
         repository: &LockedRepository,
         backlog: &Backlog,
+        push_records: &PushRecords,
         locked_first: bool,
     ) -> Result<Option<(usize, HighWater)>, CaptureError> {
         let id = repository.id;
         let prepared = &backlog.batch;
-        // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
-        let push_records = self.read_push_records(&transaction).await?;
-        let provenances = provenances(&transaction, repository, &prepared.steps, &push_records).await?;
+        let provenances = provenances(&transaction, repository, &prepared.steps, push_records).await?;
         let pushed: Vec<Pushed<'_>> = prepared
             .steps
             .iter()

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use surehook_git::owner::Owner;
 use surehook_outbox::internal::bodies::find_event;
-use surehook_outbox::store::Transaction;
 use surehook_store::repositories::Origin;
 use surehook_store::sequence::LockedRepository;
 
 use super::backlog::Backlog;
 use super::capturer::CaptureError;
 use super::directory;
+use super::read::PushRecords;
 use super::reservation::Reservation;
 use super::run::{Confirmed, Run, interrupted};
 use super::transitions::{Evidence, RefTransition};
@@ -22,9 +22,9 @@ impl Run<'_> {
     /// Holds the repository if its directory missed captured updates, and the backlog may undo them.
     pub(super) async fn rule_out_stale_copy(
         &self,
-        transaction: &Transaction<'_>,
         repository: &LockedRepository,
         backlog: &Backlog,
+        records: &PushRecords,
     ) -> Result<(), CaptureError> {
         let committed = repository.committed.sequence;
         // A mirror is captured only after a fetch.
@@ -36,7 +36,6 @@ impl Run<'_> {
             return Ok(());
         }
         // A mark also lags after a write error, so progress that the disk accounts for is not held.
-        let records = self.read_push_records(transaction).await?;
         let is_progress = |RefTransition { name, transition }: &RefTransition| {
             if !transition.before.is_null() && !transition.after.is_null() {
                 return transition.evidence == Evidence::Exact;

@@ -228,17 +228,25 @@ impl<'a> Run<'a> {
         };
         let mut session = self.capturer.database.session().await?;
         let transaction = session.transaction().await?;
-        let repository = self.capturer.lock(&transaction, self.repository.repository_id).await?;
-        let mut backlog = match backlog {
-            Some(backlog) => backlog,
-            None => self.read(scope, Some(&transaction), findings).await?,
+        // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
+        let lock = self.capturer.lock(&transaction, self.repository.repository_id);
+        let (repository, mut backlog, push_records) = match backlog {
+            Some(backlog) => {
+                let (repository, push_records) = tokio::join!(biased; lock, self.read_push_records(&transaction));
+                (repository?, backlog, push_records?)
+            }
+            None => {
+                let repository = lock.await?;
+                let backlog = self.read(scope, Some(&transaction), findings).await?;
+                (repository, backlog, self.read_push_records(&transaction).await?)
+            }
         };
         if backlog.is_empty() {
             return Ok(Round::Nothing);
         }
-        self.rule_out_stale_copy(&transaction, &repository, &backlog).await?;
+        self.rule_out_stale_copy(&repository, &backlog, &push_records).await?;
         findings.names = backlog.batch.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
-        let (events, last) = match self.accept(transaction, &repository, &backlog, lock_first).await {
+        let (events, last) = match self.accept(transaction, &repository, &backlog, &push_records, lock_first).await {
             Ok(Some(committed)) => committed,
             Ok(None) => return Ok(Round::Raced),
             Err(error) => return self.split(error, backlog.batch.steps.len()),

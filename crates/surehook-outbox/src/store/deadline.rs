@@ -41,6 +41,8 @@ pub(super) struct Traffic {
     pub(super) was_large: AtomicBool,
     /// The server has refused a write because it is read-only.
     pub(super) was_read_only: AtomicBool,
+    /// Held while a statement is prepared, so that a later one cannot overtake it.
+    pub(super) preparing: tokio::sync::Mutex<()>,
 }
 
 /// A call in flight.
@@ -53,6 +55,7 @@ impl Traffic {
             last_at: Mutex::new(Instant::now()),
             was_large: AtomicBool::new(false),
             was_read_only: AtomicBool::new(false),
+            preparing: tokio::sync::Mutex::default(),
         })
     }
 

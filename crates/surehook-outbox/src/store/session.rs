@@ -1,5 +1,8 @@
 //! Connections and transactions that run SQL text, caching prepared statements where possible.
 //!
+//! Concurrent queries of one task on a [`Session`] or [`Transaction`] share a round trip, and run in the order in which
+//! they are first polled. Use `join!(biased; ...)` and check the results in order: an error fails the later ones too.
+//!
 //! Every call into the driver is boxed. Its futures are large, and the compiler would otherwise check and generate them
 //! again as part of each future that runs a statement, in every crate.
 
@@ -301,14 +304,20 @@ impl<'a> Preparation<'a> {
 macro_rules! dispatch {
     ($executor:ident, $sql:ident, $params:ident, $named:ident, $unnamed:ident) => {{
         let _call = $executor.traffic.map(Traffic::call);
+        let turn = match $executor.traffic {
+            Some(traffic) => Some(traffic.preparing.lock().await),
+            None => None,
+        };
         let result = match $executor.preparation {
             Preparation::PreparedOnce(cache) => {
                 let statement = prepared($executor.client, cache, $sql).await?;
+                drop(turn);
                 checked(cache, $sql, $executor.client.$named(&statement, $params).await)
             }
             Preparation::PreparedEachTime => Ok($executor.client.$named($sql, $params).await?),
             Preparation::Unnamed(types) => {
                 let typed = types.add_to($executor.client, $sql, $params).await?;
+                drop(turn);
                 $executor.run($sql, $executor.client.$unnamed($sql, &typed).boxed()).await
             }
         };
