@@ -17,7 +17,7 @@ const FENCE_LOCK: i32 = 1_936_223_010;
 pub struct Lease {
     pub(crate) storage_id: Uuid,
     /// Unlike an epoch, it is never reused after the database has been restored.
-    server_id: Uuid,
+    pub(crate) server_id: Uuid,
     /// `None` on a standby.
     epoch: Arc<Mutex<Option<i64>>>,
 }

@@ -6,48 +6,63 @@ use gix::ObjectId;
 use surehook_core::model::push::NotedPush;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
+use super::leases::Lease;
 use super::repositories::RepositoryState;
 
 /// The state of a repository at the start of a push.
 pub struct PushTarget {
     pub name: String,
     pub is_followed: bool,
+    /// Another server has taken the lease, so the push was not recorded.
+    pub has_lost_lease: bool,
     /// The refs that earlier, unfinished pushes asked to delete.
     pub pending_deletions: HashSet<Vec<u8>>,
 }
 
 /// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
 pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
-    begin(database, repository_id, push).await.map(drop)
+    begin(&database.session().await?, repository_id, push, None).await.map(drop)
 }
 
-/// Like [`note`], and reads the state of the repository in the same round trip.
-pub async fn begin(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<PushTarget, DatabaseError> {
-    begin_in(&database.session().await?, repository_id, push).await
-}
-
-/// Like [`begin`], on the caller's connection.
-pub async fn begin_in(session: &impl Sql, repository_id: Uuid, push: &NotedPush) -> Result<PushTarget, DatabaseError> {
+/// Like [`note`], and checks the lease and reads the state of the repository in the same statement.
+pub async fn begin(
+    session: &impl Sql,
+    repository_id: Uuid,
+    push: &NotedPush,
+    lease: Option<&Lease>,
+) -> Result<PushTarget, DatabaseError> {
     let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
     let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
-    let row = session
-        .query_one(
-            "WITH expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
-             inserted AS (
-                 INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids) VALUES ($1, $2, $3, $4, $5, $6)
-                 ON CONFLICT (push_id) DO NOTHING
-             )
-             SELECT name, state,
-                    ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
-                           WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
-                             AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
-               FROM repositories WHERE repository_id = $2",
-            &[&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids],
-        )
-        .await?;
+    let epoch = lease.and_then(Lease::epoch);
+    let mut params: Vec<&(dyn ToSql + Sync)> =
+        vec![&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids];
+    let has_lost_lease = match lease {
+        Some(lease) => {
+            params.extend_from_slice(&[&lease.storage_id, &lease.server_id, &epoch]);
+            "NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $7 AND server_id = $8 AND epoch = $9)"
+        }
+        None => "false",
+    };
+    let sql = format!(
+        "WITH lease AS (SELECT {has_lost_lease} AS has_lost_lease),
+         expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
+         inserted AS (
+             INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids)
+             SELECT $1, $2, $3, $4, $5, $6 FROM lease WHERE NOT has_lost_lease
+             ON CONFLICT (push_id) DO NOTHING
+         )
+         SELECT name, state, has_lost_lease,
+                ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
+                       WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
+                         AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
+           FROM repositories, lease WHERE repository_id = $2"
+    );
+    let row = session.query_one(&sql, &params).await?;
     Ok(PushTarget {
+        has_lost_lease: row.try_get("has_lost_lease")?,
         name: row.try_get("name")?,
         is_followed: RepositoryState::parse(row.try_get("state")?).is_some_and(RepositoryState::is_followed),
         pending_deletions: row.try_get::<_, Vec<Vec<u8>>>("deletions")?.into_iter().collect(),
@@ -56,10 +71,8 @@ pub async fn begin_in(session: &impl Sql, repository_id: Uuid, push: &NotedPush)
 
 /// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.
 pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseError> {
-    let session = database.session().await?;
-    session
-        .batch_execute(&format!("SET LOCAL synchronous_commit = off; DELETE FROM pushes WHERE push_id = '{push_id}'"))
-        .await
+    let sql = "DELETE FROM pushes WHERE push_id = $1 RETURNING set_config('synchronous_commit', 'off', true)";
+    database.session().await?.execute(sql, &[&push_id]).await.map(drop)
 }
 
 /// The repository's push records that are not in `known`, newest first. Records older than a day are abandoned and

@@ -1,9 +1,10 @@
-//! The access settings of a repository: public read and protected branches.
+//! Access to a repository: by a token, by public read, and to protected branches.
 
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::repositories::{self, Repository};
+use super::tokens::{self, Access, Verdict};
 
 pub struct AccessSettings {
     pub public_read: bool,
@@ -16,16 +17,46 @@ pub async fn read(database: &Database, repository_id: Uuid) -> Result<AccessSett
     Ok(AccessSettings { public_read: row.try_get(0)?, protected_branches: row.try_get(1)? })
 }
 
-/// Like [`repositories::find_by_name`], and also returns whether the repository is a mirror.
-pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<(Repository, bool)>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
-               EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
-          FROM repositories AS r
-         WHERE name = $1 AND state NOT IN ('deleted', 'detached')";
-    let Some(row) = database.session().await?.query_opt(sql, &[&name]).await? else { return Ok(None) };
-    Ok(Some((repositories::from_row(&row)?, row.try_get("is_mirror")?)))
+/// The repository that a Git request names.
+pub struct RequestedRepository {
+    pub repository: Repository,
+    pub is_mirror: bool,
+    pub has_protected_branches: bool,
+}
+
+/// Like [`tokens::authorize`], and finds the repository in the same statement. The caller must check the verdict.
+pub async fn authorize(
+    database: &Database,
+    token: &str,
+    name: &str,
+    access: Access,
+) -> Result<(Verdict, Option<RequestedRepository>), DatabaseError> {
+    if !tokens::is_well_formed(token) {
+        return Ok((Verdict::Unknown, None));
+    }
+    let sql = format!(
+        "SELECT token_id, note, is_admin, note_use, note_push, is_valid, granted,
+                repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+                last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
+                EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror,
+                cardinality(protected_branches) > 0 AS has_protected_branches
+           FROM ({}) AS token
+           LEFT JOIN repositories AS r ON name = $2 AND state NOT IN ('deleted', 'detached')",
+        tokens::access_query()
+    );
+    let session = database.session().await?;
+    let row = session.query_opt(&sql, &[&tokens::hash(token), &name, &access.as_str()]).await?;
+    let Some(row) = row else { return Ok((Verdict::Unknown, None)) };
+    let verdict = tokens::judge_and_record_use(&session, &row).await?;
+    if row.try_get::<_, Option<Uuid>>("repository_id")?.is_none() {
+        return Ok((verdict, None));
+    }
+    let requested = RequestedRepository {
+        repository: repositories::from_row(&row)?,
+        is_mirror: row.try_get("is_mirror")?,
+        has_protected_branches: row.try_get("has_protected_branches")?,
+    };
+    Ok((verdict, Some(requested)))
 }
 
 /// `None` keeps the stored value.

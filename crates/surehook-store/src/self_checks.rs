@@ -65,10 +65,9 @@ pub async fn list(database: &Database) -> Result<Vec<SelfCheck>, DatabaseError> 
     rows.iter().map(|row| Ok(read_row!(row => SelfCheck { node, steps, failure, age_s }))).collect()
 }
 
-/// Runs the queries that authorize a push, for a token and a repository that do not exist.
+/// Runs the query that authorizes a push, for a token and a repository that do not exist.
 pub async fn authorize(database: &Database, name: &str) -> Result<(), DatabaseError> {
-    tokens::authorize(database, &tokens::unissued(), name, tokens::Access::Push).await?;
-    repository_access::find_by_name(database, name).await.map(drop)
+    repository_access::authorize(database, &tokens::unissued(), name, tokens::Access::Push).await.map(drop)
 }
 
 /// Begins the transaction that is rolled back. It holds no lock for long, even if this process is suspended.

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 /// A kind of access to a repository.
@@ -246,7 +247,15 @@ pub async fn authorize(
         return Ok(Verdict::Unknown);
     }
     let session = database.session().await?;
-    let sql = format!(
+    match session.query_opt(&access_query(), &[&hash(text), &repository, &access.as_str()]).await? {
+        Some(row) => judge_and_record_use(&session, &row).await,
+        None => Ok(Verdict::Unknown),
+    }
+}
+
+/// Reads whether the token with the hash `$1` has the access `$3` to the repository named `$2`.
+pub(super) fn access_query() -> String {
+    format!(
         "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use, {IS_VALID} AS is_valid,
                 $3 = 'push' AND {IS_PUSH_OUTDATED} AS note_push,
                 t.is_admin OR EXISTS (
@@ -254,9 +263,11 @@ pub async fn authorize(
                      WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
                        AND {GRANT_COVERS_REPOSITORY}) AS granted
            FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL"
-    );
-    let row = session.query_opt(&sql, &[&hash(text), &repository, &access.as_str()]).await?;
-    let Some(row) = row else { return Ok(Verdict::Unknown) };
+    )
+}
+
+/// Judges a row of [`access_query`].
+pub(super) async fn judge_and_record_use(session: &impl Sql, row: &Row) -> Result<Verdict, DatabaseError> {
     let token_id: Uuid = row.try_get("token_id")?;
     let is_granted: bool = row.try_get("granted")?;
     if is_granted && row.try_get("note_push")? {

@@ -103,7 +103,8 @@ impl CheckRepository {
         let transition = &update.step.transition;
         self_checks::insert_repository(transaction, id, &format!("{GROUP}/{id}"), self.storage_id).await?;
         let updates = [(update.step.name.clone(), transition.after)].into();
-        pushes::begin_in(transaction, id, &NotedPush { push_id: id, updates, ..NotedPush::default() }).await?;
+        let noted = NotedPush { push_id: id, updates, ..NotedPush::default() };
+        pushes::begin(transaction, id, &noted, lease.is_active().then_some(lease)).await?;
         cursors::read_refs(transaction, id).await?;
         let was_active = lease.is_active();
         if !lease.covers(transaction, id).await? && was_active {

@@ -22,7 +22,7 @@ use surehook_git::{ref_lock, stale};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::leases::Lease;
 use surehook_store::repositories::{self, Repository, RepositoryState};
-use surehook_store::repository_access;
+use surehook_store::repository_access::{self, RequestedRepository};
 use surehook_store::tokens::{self, Verdict};
 use surehook_store::{installation, pushes};
 use surehook_web::dashboard;
@@ -54,6 +54,9 @@ pub(super) struct Backend {
     caught_up: Mutex<HashMap<Uuid, Option<i64>>>,
     /// The repositories that were mirrors at their latest authorization.
     mirrors: Mutex<HashSet<Uuid>>,
+    /// The repositories that had protected branches at any authorization. None is removed, because a request with an
+    /// older snapshot could then hide the protection from a newer one.
+    protected: Mutex<HashSet<Uuid>>,
 }
 
 impl Backend {
@@ -84,6 +87,7 @@ impl Backend {
             public_url,
             caught_up,
             mirrors: Mutex::default(),
+            protected: Mutex::default(),
         }
     }
 
@@ -127,14 +131,18 @@ impl Backend {
         let token = credentials.password.expose_secret();
         let refuse =
             |error| if access == Access::Push { self.refuse_push(name, error) } else { database_unavailable(error) };
-        let verdict = tokens::authorize(&self.token_lookups, token, name.as_str(), wanted).await.map_err(refuse)?;
+        let (verdict, requested) =
+            repository_access::authorize(&self.token_lookups, token, name.as_str(), wanted).await.map_err(refuse)?;
         let pusher = match verdict {
             Verdict::Granted { token_id, note, .. } => note.unwrap_or_else(|| format!("token {token_id}")),
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
             Verdict::Forbidden => return self.authorize_public(name, access, Refusal::Forbidden).await,
         };
-        let found = repository_access::find_by_name(&self.database, name.as_str()).await.map_err(refuse)?;
-        let (found, is_mirror) = found.ok_or(Refusal::NotFound)?;
+        let RequestedRepository { repository: found, is_mirror, has_protected_branches } =
+            requested.ok_or(Refusal::NotFound)?;
+        if has_protected_branches {
+            self.protected.lock().insert(found.repository_id);
+        }
         // The original installation still uses that directory.
         if access == Access::Push
             && found.origin == repositories::Origin::Imported
@@ -268,6 +276,10 @@ impl GitBackend for Backend {
 
     fn protected_branches<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
         Box::pin(async move {
+            // This request's own authorization has found none.
+            if !self.protected.lock().contains(&granted.repository.id) {
+                return Ok(Vec::new());
+            }
             let settings = repository_access::read(&self.database, granted.repository.id).await;
             Ok(settings.map_err(database_unavailable)?.protected_branches)
         })
@@ -305,14 +317,15 @@ impl GitBackend for Backend {
                 self.report_database(&granted.repository.name, &error);
                 Refusal::Unavailable(format!("cannot record the push: {error}"))
             };
+            // Record the push first, so that no capture sees its deletions without the request for them.
+            let target = {
+                let session = self.database.session().await.map_err(refused)?;
+                pushes::begin(&session, granted.repository.id, &push, self.capturer.lease()).await.map_err(refused)?
+            };
             // A server that was paused has not noticed yet that it lost the lease.
-            if let Some(lease) = self.capturer.lease()
-                && !lease.is_held(&self.database).await.map_err(refused)?
-            {
+            if target.has_lost_lease {
                 return Err(Refusal::Unavailable(STANDBY.into()));
             }
-            // Record the push first, so that no capture sees its deletions without the request for them.
-            let target = pushes::begin(&self.database, granted.repository.id, &push).await.map_err(refused)?;
             // The repository may have been removed or renamed while the push waited for a slot.
             if !target.is_followed || target.name != granted.repository.name.as_str() {
                 pushes::forget(&self.database, push.push_id).await.map_err(refused)?;
