@@ -41,6 +41,17 @@ struct State {
     due: HashSet<Uuid>,
     /// Whether the claim statement has been planned ahead of the first claim.
     is_planned: bool,
+    trigger: Trigger,
+}
+
+/// The reason for a round of claims.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Trigger {
+    WakeUp,
+    /// A poll has just listed the endpoints with due lanes.
+    Poll,
+    #[default]
+    Other,
 }
 
 impl State {
@@ -76,7 +87,6 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
     let mut workloads = shared.poller.follow();
     let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("claims");
-    let mut woken = false;
     while !shared.stops.graceful.is_cancelled() {
         shared.progress.claims.mark_busy();
         shared.liveness.claims.beat();
@@ -97,6 +107,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
             }
         }
         // The wake-up may concern an endpoint that is not in the workload yet.
+        let woken = state.trigger == Trigger::WakeUp;
         if woken && round == (Round::Satisfied { lanes: 0 }) {
             shared.poller.request_poll();
         } else if woken {
@@ -104,16 +115,19 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
         }
         shared.progress.claims.mark_idle();
         shared.liveness.claims.mark_idle();
-        woken = tokio::select! {
-            () = std::future::ready(()), if round == Round::Again => false,
-            () = notified, if log.failures() == 0 => true,
-            Ok(()) = workloads.changed(), if log.failures() == 0 => false,
-            () = room, if round == Round::MoreIsDue => false,
-            () = join_one_lane(&mut state), if !state.lanes.is_empty() && round == Round::MoreIsDue => false,
-            () = tokio::time::sleep(shared.settings.poll) => false,
-            () = shared.stops.graceful.cancelled() => false,
+        state.trigger = tokio::select! {
+            () = std::future::ready(()), if round == Round::Again => Trigger::Other,
+            () = notified, if log.failures() == 0 => Trigger::WakeUp,
+            Ok(()) = workloads.changed(), if log.failures() == 0 => {
+                // An unfinished round may know of lanes that became due after the poll's snapshot.
+                if matches!(round, Round::Satisfied { .. }) { Trigger::Poll } else { Trigger::Other }
+            }
+            () = room, if round == Round::MoreIsDue => Trigger::Other,
+            () = join_one_lane(&mut state), if !state.lanes.is_empty() && round == Round::MoreIsDue => Trigger::Other,
+            () = tokio::time::sleep(shared.settings.poll) => Trigger::Other,
+            () = shared.stops.graceful.cancelled() => Trigger::Other,
         };
-        if woken {
+        if state.trigger == Trigger::WakeUp {
             shared.unrecorded.urge();
         }
         while let Some(ended) = state.lanes.try_join_next() {
@@ -177,6 +191,9 @@ async fn claim_round(
     if kind == LaneKind::Suspect {
         let Some(known) = suspect_at.filter(|_| shared.limiter.active() == 0) else { return Ok(Round::MoreIsDue) };
         return claimer.take_suspect(state, &session, known).await;
+    }
+    if state.trigger == Trigger::Poll && state.due.is_empty() {
+        return Ok(Round::Satisfied { lanes: 0 });
     }
     claimer.take(state, &session).await
 }
