@@ -86,13 +86,14 @@ fn digits(format: ObjectFormat) -> usize {
 
 /// Everything that determines the capabilities. It is the same for repositories that differ only in their id.
 fn configuration(git: &Git, repository: &Path) -> Option<Vec<u8>> {
-    let mut executable = File::open(git.executable()).ok()?;
+    let program = git.executable();
+    let mut executable = File::open(&program).ok()?;
     let mut magic = [0; 4];
     // A wrapper script can run any Git with any settings.
     executable.read_exact(&mut magic).ok().filter(|()| magic == *b"\x7fELF")?;
     let file = executable.metadata().ok()?;
     let mut all = format!("{} {} {} {}", file.dev(), file.ino(), file.ctime(), file.ctime_nsec()).into_bytes();
-    for path in git.shared_config_files().into_iter().chain([repository.join("config")]) {
+    for path in git.shared_config_files(&program).into_iter().chain([repository.join("config")]) {
         all.push(0);
         let text = read_optional(&path)?;
         let lines = text.lines_with_terminator().filter(|line| !line.starts_with(b"\trepositoryId = "));

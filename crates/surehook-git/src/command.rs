@@ -313,9 +313,9 @@ impl Git {
         Self::finish_within("receive-pack", command, OUTPUT_TIME_MAX, ADVERTISEMENT_BYTES_MAX).await
     }
 
-    /// The files in which Git looks for system and personal settings.
-    pub(super) fn shared_config_files(&self) -> Vec<PathBuf> {
-        let executable = self.executable().canonicalize().unwrap_or_default();
+    /// The files in which this executable of Git looks for system and personal settings.
+    pub(super) fn shared_config_files(&self, executable: &Path) -> Vec<PathBuf> {
+        let executable = executable.canonicalize().unwrap_or_default();
         let home = &self.settings.home;
         let prefix = executable.ancestors().nth(2).unwrap_or(Path::new("/"));
         vec![

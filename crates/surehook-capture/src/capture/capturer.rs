@@ -302,8 +302,12 @@ impl Capturer {
         self.budgets.expire(repository_id);
         let marker = Marker::of(&self.storage_root, repository_id);
         let checked = marker.clone();
-        let suspicion = blocking::run(move || if is_resumed { Suspicion::None } else { checked.suspicion() });
-        let suspicion = suspicion.await.map_err(interrupted)?;
+        let begun = blocking::run(move || {
+            let suspicion = if is_resumed { Suspicion::None } else { checked.suspicion() };
+            (suspicion, if suspicion == Suspicion::None { checked.begin() } else { None })
+        });
+        let (suspicion, attempt) = begun.await.map_err(interrupted)?;
+        *run.attempt.lock() = attempt;
         let code = matches!(suspicion, Suspicion::Suspended { .. }).then_some(ReasonCode::CaptureSuspended);
         let outcome = self.run_unless_suspended(&run, marker, suspicion).await;
         if let Ok(result) = &outcome {
@@ -353,12 +357,13 @@ impl Capturer {
             Suspicion::Suspect => {
                 tracing::warn!(repository = %run.repository.name, "the process crashed during the last captures of this repository; retrying");
                 tokio::time::sleep(SUSPECT_DELAY).await;
-                Some(self.suspects.lock().await)
+                let turn = self.suspects.lock().await;
+                let attempt = blocking::run(move || marker.begin()).await.map_err(interrupted)?;
+                *run.attempt.lock() = attempt;
+                Some(turn)
             }
             Suspicion::None => None,
         };
-        let attempt = blocking::run(move || marker.begin()).await.map_err(interrupted)?;
-        *run.attempt.lock() = attempt;
         let outcome = self.run_from_checkpoint(run).await;
         if matches!(outcome, Ok(_) | Err(CaptureError::Held(_))) {
             run.note_progress();
