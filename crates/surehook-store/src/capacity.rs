@@ -32,23 +32,23 @@ pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
 pub async fn probe(database: &Database) -> Result<Option<Message>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let sql = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean,
-                      has_database_privilege(current_database(), 'TEMPORARY')";
+    let sql = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean";
     let row = transaction.query_one(sql, &[]).await?;
-    let found = match (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?) {
-        (true, _, _) => Some(("the database is a read-only replica", Cause::ReadOnly)),
-        (_, true, _) => Some((READ_ONLY, Cause::ReadOnly)),
-        // Updates of existing pages still succeed on a full disk, so this writes a new file.
-        (_, _, true) => {
-            let written = transaction.batch_execute("CREATE TEMPORARY TABLE space_probe AS SELECT 1").await;
+    let found = match (row.try_get(0)?, row.try_get(1)?) {
+        (true, _) => Some(("the database is a read-only replica", Cause::ReadOnly)),
+        (_, true) => Some((READ_ONLY, Cause::ReadOnly)),
+        (false, false) => {
+            let written = transaction.batch_execute(WRITE_TEMPORARY_FILE).await;
             written.err().and_then(|error| Some((rejection(&error)?, Cause::of_error(&error))))
         }
-        (false, false, false) => None,
     };
     transaction.rollback().await?;
     Ok(found.map(|(text, cause)| Message::from(text).because(cause)))
 }
 
+/// Updates of existing pages still succeed on a full disk, so this writes a new file: the rows exceed `work_mem`. A
+/// temporary table would also write the catalog and the WAL, and discard the connection's plans.
+const WRITE_TEMPORARY_FILE: &str = "SET LOCAL work_mem = '64kB'; SELECT count(*) FROM generate_series(1, 3000)";
 const READ_ONLY: &str = "the database is read-only";
 
 /// The cause of an error, if it is that the database accepts no writes.
@@ -57,5 +57,19 @@ pub fn rejection(error: &DatabaseError) -> Option<&'static str> {
         "53100" => Some("the database's disk is full"),
         "25006" => Some(READ_ONLY),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_probe_writes_a_file_but_no_row() {
+        let database = surehook_testkit::postgres::database("capacity", async |_| {}).await;
+        let client = database.client().await;
+        client.batch_execute(&format!("BEGIN READ ONLY; {WRITE_TEMPORARY_FILE}")).await.unwrap();
+        let limited = client.batch_execute(&format!("SET LOCAL temp_file_limit = 0; {WRITE_TEMPORARY_FILE}")).await;
+        assert_eq!(limited.unwrap_err().code().unwrap().code(), "53400");
     }
 }
