@@ -22,7 +22,7 @@ pub(super) const FOR_SESSION: &str = "SET default_transaction_isolation = 'read 
     SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), false)";
 
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off;
-    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true)";
+    SELECT FROM set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true)";
 
 /// Commands that have forms which cannot run in a transaction block.
 const STANDALONE: [&str; 9] = ["ALTER", "CALL", "CLUSTER", "CREATE", "DISCARD", "DO", "DROP", "REINDEX", "VACUUM"];

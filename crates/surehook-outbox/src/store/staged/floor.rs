@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use super::{Batch, Via};
-use crate::store::DatabaseError;
+use crate::store::{DatabaseError, Session};
 
 /// The floor moves only in steps of at least this many ids.
 const STEP_MIN: i64 = 500;
@@ -120,6 +120,14 @@ impl Floor {
     /// An SQL condition that is true while an event is staged.
     pub(crate) fn has_events_sql(&self) -> String {
         format!("EXISTS (SELECT FROM outbox_staged_events WHERE staged_id >= {})", self.id)
+    }
+
+    /// Whether an event is staged. The result has no columns, whose description a pooler would relay for every call.
+    pub(crate) async fn has_events(&self, session: &Session) -> Result<bool, DatabaseError> {
+        let sql = "SELECT FROM outbox_staged_events
+                    WHERE staged_id >= CASE WHEN pg_postmaster_start_time() = $2 THEN $1::bigint ELSE 0 END
+                    ORDER BY staged_id LIMIT 1";
+        Ok(session.query_opt(sql, &[&self.id, &self.server]).await?.is_some())
     }
 
     pub(super) fn server(&self) -> Option<Timestamp> {

@@ -26,6 +26,8 @@ const POLL_MAX: Duration = Duration::from_millis(100);
 const CAUGHT_UP_PAUSE_MAX: Duration = Duration::from_millis(8);
 /// The longest pause of a standby, after a failure, and between attempts to connect.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// After this long without an event, a loop that cannot listen runs an empty batch only once in the same time.
+const IDLE_AFTER: Duration = Duration::from_secs(10);
 /// A wait shorter than this means that the notification arrived during the previous batch.
 const NO_WAIT: Duration = Duration::from_micros(50);
 /// Polling starts after this many consecutive batches that had several events or followed no wait.
@@ -95,15 +97,20 @@ impl FanOut<'_> {
             if !pause.is_zero() {
                 shared.stops.graceful.run_until_cancelled(self.wait(pause)).await;
             }
+            if log.failures() == 0 && !self.may_listen() && self.last_event_at.elapsed() >= IDLE_AFTER {
+                shared.stops.graceful.run_until_cancelled(self.poll_for_events()).await;
+            }
             self.waited = began.elapsed();
         }
     }
 
+    fn may_listen(&self) -> bool {
+        self.shared.database.pooler() == Pooler::None && !self.shared.wake.is_polling_only()
+    }
+
     async fn connect(&mut self) {
-        let Shared { database, wake, .. } = self.shared;
-        let may_listen = database.pooler() == Pooler::None && !wake.is_polling_only();
-        if self.connection.is_none() && may_listen && Instant::now() >= self.connect_at {
-            match Connection::open(database).await {
+        if self.connection.is_none() && self.may_listen() && Instant::now() >= self.connect_at {
+            match Connection::open(&self.shared.database).await {
                 Ok(connection) => self.connection = Some(connection),
                 Err(error) => {
                     tracing::debug!(error = %error_chain(&error), "cannot listen for published events; polling");
@@ -127,6 +134,19 @@ impl FanOut<'_> {
             () = connection.wait() => {}
             () = self.deferred.released() => {}
         }
+    }
+
+    /// Waits for a staged event with a statement that costs much less than an empty batch. After an error, the batch
+    /// runs and reports it.
+    async fn poll_for_events(&self) {
+        let began = Instant::now();
+        while began.elapsed() < IDLE_AFTER && matches!(self.has_events().await, Ok(false)) {
+            tokio::time::sleep(self.poll_interval(Duration::ZERO)).await;
+        }
+    }
+
+    async fn has_events(&self) -> Result<bool, DatabaseError> {
+        self.floor.has_events(&self.shared.database.worker_session().await?).await
     }
 
     fn role(&self) -> Role {
