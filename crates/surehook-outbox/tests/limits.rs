@@ -2,6 +2,7 @@
 
 use surehook_outbox::internal::endpoints::{build_filter_batches, build_filters};
 use surehook_outbox::{Database, Pooler, Sessions, Worker};
+use surehook_testkit::postgres::{self, Pgbouncer};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 
@@ -43,22 +44,37 @@ async fn a_worker_delivers_after_another_pool_has_taken_every_connection() {
         let create = format!("CREATE ROLE {role} LOGIN CONNECTION LIMIT {limit} IN ROLE postgres");
         outbox.sql.batch_execute(&create).await.unwrap();
         let url = outbox.test_database.url().replace("user=postgres", &format!("user={role}"));
-        let database = Database::connect(&url, "limited", Sessions::with_worker(16)).unwrap();
-        let mut sessions = Vec::new();
-        for _ in 0..limit {
-            sessions.push(database.session().await.unwrap());
-        }
-        drop(sessions);
-
-        let worker = Worker::start(database.clone(), settings(), outbox.wake.clone());
-        outbox.count("SELECT count(outbox_publish('Happened', n::text, '{}')) FROM generate_series(1, 20) AS n").await;
-        receiver.wait_for(20).await;
-        outbox.drained().await;
-        database.major_version().await.unwrap();
-        worker.stop().await;
-        assert_eq!(receiver.requests().len(), 20);
-        database.close().await;
+        deliver_with_connections(&outbox, &receiver, &url, limit).await;
     }
+}
+
+#[tokio::test]
+async fn a_worker_delivers_behind_a_full_pooler_in_session_mode() {
+    let Some(pooler) = Pgbouncer::start_in_mode(postgres::shared().await, 5, "session").await else { return };
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("ci", &receiver.url("/"), "").await;
+    let name: String = outbox.sql.query_one("SELECT current_database()::text", &[]).await.unwrap().get(0);
+    deliver_with_connections(&outbox, &receiver, &pooler.url(&name), 5).await;
+}
+
+/// Lets the general pool open all `limit` connections, and then starts a worker.
+async fn deliver_with_connections(outbox: &Outbox, receiver: &Receiver, url: &str, limit: usize) {
+    let database = Database::connect(url, "limited", Sessions::with_worker(16)).unwrap();
+    let mut sessions = Vec::new();
+    for _ in 0..limit {
+        sessions.push(database.session().await.unwrap());
+    }
+    drop(sessions);
+
+    let worker = Worker::start(database.clone(), settings(), outbox.wake.clone());
+    outbox.count("SELECT count(outbox_publish('Happened', n::text, '{}')) FROM generate_series(1, 20) AS n").await;
+    receiver.wait_for(20).await;
+    outbox.drained().await;
+    database.major_version().await.unwrap();
+    worker.stop().await;
+    assert_eq!(receiver.requests().len(), 20);
+    database.close().await;
 }
 
 #[tokio::test]

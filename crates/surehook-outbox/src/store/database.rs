@@ -134,7 +134,7 @@ impl Database {
     ) -> Result<Self, DatabaseError> {
         let Sessions { shared_max, worker_max, reserves_claims, response_timeout } = sessions_max.into();
         let types = (pooler == Pooler::Transaction).then(|| ParameterTypes::new(settings.schema()));
-        let connections = Connections::new(Connector::new(settings, application_name));
+        let connections = Connections::new(Connector::new(settings, application_name), pooler);
         let builder = |size, idle_max| {
             Pool::builder(Manager { connections: connections.clone(), idle_max })
                 .max_size(size)
@@ -211,7 +211,7 @@ impl Database {
     /// Without a transaction pooler, each connection keeps one server process to itself.
     async fn check_dedicated_backends(&self) -> Result<(), DatabaseError> {
         // Without session settings, which an undeclared pooler would pass on to its other clients.
-        let one = Session::new(self.pool.get().await.map_err(pool::error)?, None);
+        let one = Session::new(self.shared_pools().take(Purpose::General, WAIT_TIMEOUT).await?, None);
         let soon = Timeouts { wait: Some(Duration::from_secs(1)), ..self.pool.timeouts() };
         let mut two = match self.pool.timeout_get(&soon).await {
             Ok(object) => Session::new(object, None),
@@ -274,9 +274,12 @@ impl Database {
     }
 
     fn take(&self, purpose: Purpose) -> DriverCall<'_, Session> {
+        Box::pin(async move { self.open_session(self.shared_pools().take(purpose, WAIT_TIMEOUT).await?).await })
+    }
+
+    fn shared_pools(&self) -> SharedPools<'_> {
         let Self { pool, workers, claims, connections, queues, .. } = self;
-        let pools = SharedPools { general: pool, workers, claims: claims.as_ref(), connections, queues };
-        Box::pin(async move { self.open_session(pools.take(purpose, WAIT_TIMEOUT).await?).await })
+        SharedPools { general: pool, workers, claims: claims.as_ref(), connections, queues }
     }
 
     async fn open_session(&self, mut object: Object) -> Result<Session, DatabaseError> {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::DatabaseError;
 use crate::error::{sources, system_code};
 
+pub(super) const TOO_MANY_CONNECTIONS: &str = "too_many_connections";
 const REMEMBERED_MAX: usize = 64;
 
 /// The latest failures to connect, with their codes. The released [`DatabaseError`] has room only for their messages.
@@ -56,7 +57,7 @@ fn driver_code(error: &tokio_postgres::Error) -> Option<&'static str> {
         "28000" => "database_login",
         "3D000" => "database_missing",
         "57P01" | "57P02" | "57P03" => "database_restarting",
-        "53300" => "too_many_connections",
+        "53300" => TOO_MANY_CONNECTIONS,
         "53100" => "no_space",
         "53200" => "no_memory",
         "25006" => "read_only",

@@ -21,8 +21,9 @@ use tokio_util::task::TaskTracker;
 use super::connection::refusals::LastRefusal;
 use super::connection::{ConnectError, Connector};
 use super::deadline::{Deadlines, Traffic};
+use super::error_code::TOO_MANY_CONNECTIONS;
 use super::schema::{Schema, set_search_path};
-use super::{DatabaseError, guarantees};
+use super::{DatabaseError, Pooler, guarantees};
 
 /// How long [`Connections::close`] waits for sessions to end by themselves.
 const CLOSE_WITHIN: Duration = Duration::from_secs(2);
@@ -32,6 +33,11 @@ const TIMER_LAG_MAX: Duration = Duration::from_secs(1);
 
 /// How long session settings are kept before they are derived from the server's configuration again.
 const CONFIGURE_EVERY: Duration = Duration::from_secs(30);
+
+/// A pooler in session mode accepts a login even if it has no free server connection, and queues the first statement.
+/// A connection that waits this long counts as refused.
+const QUEUED_MAX: Duration = Duration::from_secs(2);
+const QUEUED: &str = "in time: the login succeeded, but no statement runs; behind a pooler in session mode, raise its pool size (default_pool_size in PgBouncer)";
 
 pub(super) type Pool = managed::Pool<Manager>;
 pub(super) type Object = managed::Object<Manager>;
@@ -158,6 +164,7 @@ pub(super) fn error(error: PoolError<ConnectError>) -> DatabaseError {
 #[derive(Clone, Debug)]
 pub(super) struct Connections {
     pub(super) connector: Arc<Connector>,
+    pooler: Pooler,
     tasks: TaskTracker,
     abort: CancellationToken,
     deadlines: Arc<Deadlines>,
@@ -169,9 +176,10 @@ pub(super) struct Connections {
 }
 
 impl Connections {
-    pub(super) fn new(connector: Connector) -> Self {
+    pub(super) fn new(connector: Connector, pooler: Pooler) -> Self {
         Self {
             connector: Arc::new(connector),
+            pooler,
             tasks: TaskTracker::new(),
             abort: CancellationToken::new(),
             deadlines: Arc::default(),
@@ -237,6 +245,8 @@ impl Connections {
         let mut idle_timer = idle_max.map(|max| (Box::pin(tokio::time::sleep(max)), max));
         let abort = self.abort.child_token();
         self.watch(traffic.clone(), abort.clone());
+        // Dropping the client does not close a connection whose statement is queued.
+        let abort_unless_served = abort.clone().drop_guard();
         let driver = async move {
             loop {
                 let next = std::future::poll_fn(|context| {
@@ -266,7 +276,25 @@ impl Connections {
                 () = abort.cancelled() => {}
             }
         });
+        self.wait_until_served(&client).await?;
+        abort_unless_served.disarm();
         Ok(client)
+    }
+
+    /// Fails if a new connection gets no server process. Any other failure is left to its first real statement.
+    async fn wait_until_served(&self, client: &Client) -> Result<(), ConnectError> {
+        if self.pooler == Pooler::Transaction
+            || tokio::time::timeout(QUEUED_MAX, client.batch_execute("")).await.is_ok()
+        {
+            return Ok(());
+        }
+        if !self.is_short() {
+            tracing::warn!(
+                "a new PostgreSQL connection gets no response; sharing the open ones. Behind a pooler in session mode, raise its pool size (default_pool_size in PgBouncer), or lower database.connections_max"
+            );
+        }
+        self.connector.settings().last_refusal.record();
+        Err(ConnectError::Failed(QUEUED.into(), Some(TOO_MANY_CONNECTIONS)))
     }
 
     /// Cancels `closed` when the connection is lost. This is a task of its own, because every wakeup of the connection's

@@ -1,4 +1,5 @@
-//! Lets the pools of a process share their connections after the server has refused one as too many.
+//! Lets the pools of a process share their connections after the server has refused one as too many, or a pooler
+//! in session mode has queued one.
 //!
 //! During such a shortage a caller waits for an open connection before it asks for another, the worker borrows those of
 //! the general pool, and unused ones are closed. If that is not enough, the connections for notifications close too.
@@ -7,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use deadpool::managed::{PoolError, TimeoutType};
 use tokio::sync::Mutex;
-use tokio_postgres::error::SqlState;
 
 use super::DatabaseError;
+use super::error_code::{TOO_MANY_CONNECTIONS, database_code};
 use super::pool::{self, Connections, Object, Pool};
 
 /// How long the first caller in a queue waits before it asks for another connection.
@@ -44,7 +45,7 @@ pub(super) struct SharedPools<'a> {
 }
 
 pub(super) fn is_refusal(error: &DatabaseError) -> bool {
-    error.code() == Some(&SqlState::TOO_MANY_CONNECTIONS)
+    database_code(error) == Some(TOO_MANY_CONNECTIONS)
 }
 
 impl SharedPools<'_> {
@@ -96,7 +97,8 @@ impl SharedPools<'_> {
                 if has_none || began.elapsed() >= STARVED_AFTER {
                     self.connections.close_dedicated();
                 }
-                if has_none {
+                // Only the server's refusal has an SQLSTATE. A pooler may still be connecting to the server.
+                if has_none && refusal.as_ref().is_some_and(|error| error.code().is_some()) {
                     return Ok(None);
                 }
                 if purpose == Purpose::General {

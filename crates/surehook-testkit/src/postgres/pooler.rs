@@ -1,4 +1,4 @@
-//! A temporary PgBouncer in transaction mode, on a Unix socket.
+//! A temporary PgBouncer on a Unix socket.
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -34,14 +34,19 @@ pub struct Pgbouncer {
 }
 
 impl Pgbouncer {
-    /// Starts a pooler that rotates through `servers` connections, so that session state cannot survive by chance.
+    /// Starts a transaction pooler that rotates through `servers` connections, so that session state cannot survive by chance.
     /// Returns `None` and skips the test if PgBouncer is not installed.
     pub async fn start(cluster: &Cluster, servers: u32) -> Option<Self> {
+        Self::start_in_mode(cluster, servers, "transaction").await
+    }
+
+    /// Like [`Self::start`], with this `pool_mode`.
+    pub async fn start_in_mode(cluster: &Cluster, servers: u32, mode: &str) -> Option<Self> {
         let Some(program) = PROGRAMS.iter().map(Path::new).find(|program| program.exists()) else {
             crate::prerequisite::skip("pgbouncer");
             return None;
         };
-        let pooler = Self::create(program, cluster, servers);
+        let pooler = Self::create(program, cluster, servers, mode);
         if try_eventually(DEADLINE, async || try_connect(&pooler.url("postgres")).await.ok()).await.is_none() {
             let stdout = std::fs::read_to_string(pooler.directory.join("output")).unwrap_or_default();
             panic!("pgbouncer did not start; it said:\n{stdout}");
@@ -49,7 +54,7 @@ impl Pgbouncer {
         Some(pooler)
     }
 
-    fn create(program: &Path, cluster: &Cluster, servers: u32) -> Self {
+    fn create(program: &Path, cluster: &Cluster, servers: u32, mode: &str) -> Self {
         let account = unprivileged();
         let directory = tempfile::Builder::new()
             .prefix("shpb-")
@@ -59,7 +64,7 @@ impl Pgbouncer {
             .keep();
         let settings = format!(
             "[databases]\n* = host={} user=postgres\n\
-             [pgbouncer]\nlisten_addr =\nlisten_port = 5432\nunix_socket_dir = {}\nauth_type = any\npool_mode = transaction\n\
+             [pgbouncer]\nlisten_addr =\nlisten_port = 5432\nunix_socket_dir = {}\nauth_type = any\npool_mode = {mode}\n\
              default_pool_size = {servers}\nmax_client_conn = 1000\nserver_round_robin = 1\nserver_login_retry = 1\n",
             cluster.directory().display(),
             directory.display()
