@@ -75,6 +75,7 @@ pub(super) async fn clear(shared: &Shared, session: &Session) -> Result<(), Data
     let lanes = released.inspect_err(|_| shared.orphans.scan_all())?;
     if lanes > 0 {
         tracing::info!(lanes, "released orphaned claims");
+        shared.wake.wake_here();
     }
     Ok(())
 }
