@@ -1,5 +1,5 @@
 // Preloaded into surehook: appends a line to the file LOG for each process, fork, sync and message to PostgreSQL.
-// The file LOG.id can hold the 16 bytes of an id to look for in the messages.
+// The file LOG.keys can hold values of 16 bytes. Each statement that contains one gets a line, and so does its round trip.
 // LIBRARY is the path of this library, which it passes on to the processes that surehook starts.
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -26,12 +26,27 @@ __attribute__((constructor)) static void start(int count, char **arguments) {
 int fsync(int file) { return note("sync", program_invocation_short_name), REAL(fsync)(file); }
 int fdatasync(int file) { return note("sync", program_invocation_short_name), REAL(fdatasync)(file); }
 
+static int has_key(const void *bytes, size_t length) {
+    char key[16];
+    int file = open(LOG ".keys", O_RDONLY | O_CLOEXEC), found = 0;
+    if (file < 0) return 0;
+    while (!found && read(file, key, sizeof key) == sizeof key) found = memmem(bytes, length, key, sizeof key) != NULL;
+    close(file);
+    return found;
+}
+
 ssize_t send(int socket, const void *bytes, size_t length, int flags) {
-    char id[16];
-    int file = open(LOG ".id", O_RDONLY | O_CLOEXEC);
-    int has_id = file >= 0 && read(file, id, sizeof id) == sizeof id && memmem(bytes, length, id, sizeof id);
-    if (file >= 0) close(file);
-    return note("message", has_id ? "with the id" : ""), REAL(send)(socket, bytes, length, flags);
+    int statements = 0;
+    // Each part has a type and a length. A statement is a Bind or a Query.
+    for (size_t at = 0, size; at + 5 <= length; at += size) {
+        const unsigned char *part = (const unsigned char *)bytes + at;
+        size = 1 + ((size_t)part[1] << 24 | part[2] << 16 | part[3] << 8 | part[4]);
+        if (at + size <= length && (*part == 'B' || *part == 'Q') && has_key(part, size)) {
+            note("statement", "");
+            statements++;
+        }
+    }
+    return note("message", statements ? "round trip" : ""), REAL(send)(socket, bytes, length, flags);
 }
 
 pid_t fork(void) { return note("fork", program_invocation_short_name), REAL(fork)(); }

@@ -41,24 +41,26 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
     let calls = Calls::new(&world);
     let preload = [("LD_PRELOAD", calls.library.to_str().unwrap())];
     let server = world.start_in(&world.database_url, &["serve", "--listen=127.0.0.1:0"], &preload);
-    let work = world.checkout(&world.repository(&server, "app")).await;
-    let id = world.sql.query_one("SELECT uuid_send(repository_id) FROM repositories", &[]).await.unwrap();
-    std::fs::write(world.data().join("calls.log.id"), id.get::<_, &[u8]>(0)).unwrap();
+    let work = world.checkout(&world.repository(&server, "sixteen-byte-app")).await;
+    let keys = "SELECT uuid_send(repository_id) || name::bytea || (SELECT string_agg(token_hash, '') FROM tokens) FROM repositories";
+    let keys = world.sql.query_one(keys, &[]).await.unwrap();
+    std::fs::write(world.data().join("calls.log.keys"), keys.get::<_, &[u8]>(0)).unwrap();
     let mut pushes = 0;
-    let mut least = [usize::MAX; 6];
+    let mut least = [usize::MAX; 7];
     // Git runs receive-pack, unpack-objects and rev-list, and `true` in place of for-each-ref. It syncs three objects and
     // the ref, and git 2.56 also a temporary file. The capture syncs the ref, its directory, its reflog and the two marks.
-    // Other loops send statements all the time, so only those about the repository are counted.
+    // Other loops send statements all the time, so only those about the repository or the token are counted.
     let git_syncs = if world.git.ok(["version"]).await.starts_with("git version 2.39.") { 4 } else { 5 };
-    let most = [4, 0, 0, git_syncs, 5, 9];
+    let most = [4, 0, 0, git_syncs, 5, 12, 9];
     let is_cheap = try_eventually(DEADLINE, async || {
         pushes += 1;
         work.commit("file", &pushes.to_string()).await;
         calls.take();
         work.ok(["push", "--quiet", "origin", "main"]).await;
         let log = calls.take();
-        let counts = ["process", "process --git-dir", "fork surehook", "sync git", "sync surehook", "with the id"]
-            .map(|kind| log.matches(kind).count());
+        let counts =
+            ["process", "process --git-dir", "fork surehook", "sync git", "sync surehook", "statement", "round trip"]
+                .map(|kind| log.matches(kind).count());
         assert!(log.contains("process unpack-objects") && counts[3] >= 4 && counts[4] >= 5 && counts[5] > 0, "{log}");
         least = std::array::from_fn(|at| least[at].min(counts[at]));
         least.iter().zip(most).all(|(count, most)| *count <= most).then_some(())
