@@ -34,6 +34,7 @@ type deliver struct {
 	ID       int    `json:"id"`
 	Lane     int    `json:"ln"`
 	Seq      int    `json:"sq"`
+	Ref      string `json:"ref"`
 	Text     string `json:"text"`
 }
 
@@ -42,8 +43,8 @@ func (deliver) Kind() string { return "deliver" }
 const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_"
 
 func (i item) payload(size int) deliver {
-	job := deliver{At: time.Now().UnixNano(), Endpoint: i.endpoint, ID: i.id, Lane: i.lane, Seq: i.seq}
-	head := fmt.Sprintf(`{"at":%d,"ep":%d,"id":%d,"ln":%d,"sq":%d,"text":""}`, job.At, job.Endpoint, job.ID, job.Lane, job.Seq)
+	job := deliver{At: time.Now().UnixNano(), Endpoint: i.endpoint, ID: i.id, Lane: i.lane, Seq: i.seq, Ref: "refs/heads/main"}
+	head := fmt.Sprintf(`{"at":%d,"ep":%d,"id":%d,"ln":%d,"sq":%d,"ref":%q,"text":""}`, job.At, job.Endpoint, job.ID, job.Lane, job.Seq, job.Ref)
 	var text strings.Builder
 	state := uint64(i.id)*0x9E3779B97F4A7C15 | 1
 	for range max(0, size-len(head)) {

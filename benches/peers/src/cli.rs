@@ -34,7 +34,7 @@ pub(crate) struct Options {
     /// The surehook binary.
     #[arg(long, value_name = "FILE", default_value = "surehook")]
     pub(crate) binary: PathBuf,
-    /// Another surehook binary, for the contender surehook-baseline.
+    /// Another surehook binary, for the contenders whose names end in -baseline.
     #[arg(long, value_name = "FILE")]
     pub(crate) baseline: Option<PathBuf>,
     /// The contenders to run. The first is compared with the others [default: depends on the scenario]
@@ -137,6 +137,6 @@ fn known(name: &str) -> Result<String, String> {
 }
 
 fn contenders() -> String {
-    let lines: Vec<String> = contender::ALL.iter().map(|(name, about)| format!("  {name:<18} {about}")).collect();
+    let lines: Vec<String> = contender::ALL.iter().map(|(name, about)| format!("  {name:<26} {about}")).collect();
     format!("Contenders:\n{}", lines.join("\n"))
 }

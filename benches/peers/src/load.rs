@@ -52,11 +52,11 @@ impl Load {
 }
 
 impl Item {
-    /// JSON that starts with the creation time, endpoint, id, lane and position. The keys keep this order in `jsonb`. The
-    /// rest is text that compresses poorly.
+    /// JSON that starts with the creation time, endpoint, id, lane and position. The keys keep this order in `jsonb`. A
+    /// ref follows, which makes surehook search the payload for commits. The rest is text that compresses poorly.
     pub(crate) fn payload(&self, made_ns: u64, bytes: usize) -> String {
         let mut text = format!(
-            r#"{{"at":{made_ns},"ep":{},"id":{},"ln":{},"sq":{},"text":""#,
+            r#"{{"at":{made_ns},"ep":{},"id":{},"ln":{},"sq":{},"ref":"refs/heads/main","text":""#,
             self.endpoint, self.id, self.lane, self.seq
         );
         let mut state = u64::from(self.id).wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;

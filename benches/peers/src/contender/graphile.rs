@@ -43,6 +43,7 @@ struct Deliver {
     id: u32,
     ln: u32,
     sq: u32,
+    r#ref: String,
     text: String,
 }
 

@@ -26,6 +26,7 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("surehook", "outbox_publish, and `surehook worker` with default settings"),
     ("surehook-enqueue", "the same with outbox_enqueue, so that a backlog is already fanned out"),
     ("surehook-baseline", "surehook with the binary in --baseline"),
+    ("surehook-enqueue-baseline", "surehook-enqueue with that binary"),
     ("river", "River: 1,000 workers, 1 ms fetch cooldown, a notification per insert"),
     ("river-batched", "River with a 20 ms cooldown for fetches and notifications"),
     ("graphile-256", "graphile_worker: concurrency and local queue of 256, completions batched for 5 ms"),
@@ -125,7 +126,7 @@ pub(crate) fn main(name: &str, setup: Setup) -> Result<()> {
     runtime.block_on(async {
         match name {
             "surehook" | "surehook-baseline" => run::<Surehook>(setup, Api::Publish).await,
-            "surehook-enqueue" => run::<Surehook>(setup, Api::Enqueue).await,
+            "surehook-enqueue" | "surehook-enqueue-baseline" => run::<Surehook>(setup, Api::Enqueue).await,
             "insert" => run::<insert::Insert>(setup, ()).await,
             "graphile-256" => run::<graphile::Graphile>(setup, graphile::Mode::Listen(256)).await,
             "graphile-batched" => run::<graphile::Graphile>(setup, graphile::Mode::Poll(256)).await,

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::{Bench, ENDPOINTS, Outcome, TIMEOUT_MS};
 use crate::cli::{Options, Scenario};
 use crate::contender::Command;
+use crate::cpu;
 use crate::load::Load;
 use crate::report::{Metric, info, more};
 use crate::sink::Mode;
@@ -15,6 +16,7 @@ pub(crate) const METRICS: &[Metric] = &[
     more("deliveries_per_s"),
     info("worker_cpu_us"),
     info("postgresql_cpu_us"),
+    info("worker_peak_mb"),
     info("recorded_after_ms"),
     info("connections"),
     info("duplicates"),
@@ -39,6 +41,7 @@ pub(crate) async fn run(bench: &mut Bench, options: &Options, name: &str) -> Res
     bench.wait_for_all(&mut worker, deliveries, Duration::from_secs(options.timeout_s)).await?;
     let settled_ns = worker.send(&Command::Settle).await?.done_ns;
     let after = bench.cpu_time(&worker);
+    let peak_mb = cpu::peak_resident_mb(worker.id())?;
     let activity = watch.finish().await?;
     worker.kill().await?;
 
@@ -46,6 +49,7 @@ pub(crate) async fn run(bench: &mut Bench, options: &Options, name: &str) -> Res
     let mut outcome = Outcome::of_deliveries(&summary, deliveries, before, after);
     outcome.figures.extend([
         ("deliveries_per_s", f64::from(deliveries) * 1e9 / summary.last_ns.saturating_sub(begun_ns) as f64),
+        ("worker_peak_mb", peak_mb),
         ("recorded_after_ms", settled_ns.saturating_sub(summary.last_ns) as f64 / 1e6),
         ("connections", activity.connections_max as f64),
     ]);

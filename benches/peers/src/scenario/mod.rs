@@ -90,9 +90,10 @@ impl Bench {
             endpoints: ENDPOINTS,
             timeout_ms,
         };
-        let binary = match name {
-            "surehook-baseline" => self.baseline.as_ref().context("surehook-baseline needs --baseline")?,
-            _ => &self.binary,
+        let binary = if name.ends_with("-baseline") {
+            self.baseline.as_ref().with_context(|| format!("{name} needs --baseline"))?
+        } else {
+            &self.binary
         };
         Contender::new(name, &setup, binary)
     }
