@@ -150,6 +150,7 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "20261231_forge_name_case",
     "20270103_event_type_index",
     "m0126_unique_numbers",
+    "m0142_commit_search",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

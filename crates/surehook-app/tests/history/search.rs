@@ -18,7 +18,19 @@ async fn a_search_matches_fields_and_no_payload_breaks_its_indexes() {
     {
         app.sql.execute(enqueue, &[&"RepositoryPushed", &payload]).await.unwrap();
     }
-    app.sql.execute(enqueue, &[&"Mirrored", &&br#"{"ref":"refs/heads/x","after":"fffffff6"}"#[..]]).await.unwrap();
+    for member in [
+        r#""after":"fffffff6""#,
+        r#""head_commit":{"id":"fffffff6"}"#,
+        r#""commits":[{"id":"fffffff6"}]"#,
+        r#""\u0061fter":"fffffff6""#,
+        r#""commit":"eeeeeee5""#,
+    ] {
+        let payload = format!(r#"{{"ref":"refs/heads/x",{member}}}"#);
+        app.sql.execute(enqueue, &[&"Mirrored", &payload.as_bytes()]).await.unwrap();
+    }
+    // The parser would reject this payload, and the result would be NULL.
+    let is_not_parsed = r#"SELECT count(*) WHERE surehook_push_commits('{"ref":"refs/heads/x"', 7) = '{}'"#;
+    assert_eq!(app.count(is_not_parsed).await, 1);
     let found = async |field: &str, terms: &[&str]| {
         let mut counts = Vec::new();
         for term in terms {
@@ -28,6 +40,6 @@ async fn a_search_matches_fields_and_no_payload_breaks_its_indexes() {
         counts
     };
     let commits = ["aaaaaaa", "BBBBBBB", "ccccccc3", "ccccccc9", "ddddddd", "eeeeeee", "fffffff"];
-    assert_eq!(found("commit", &commits).await, [0, 1, 1, 0, 1, 0, 1]);
+    assert_eq!(found("commit", &commits).await, [0, 1, 1, 0, 1, 0, 4]);
     assert_eq!(found("ref", &["\"main", "fix/\"main", "refs/heads/fix/\"main"]).await, [0, 1, 1]);
 }
