@@ -24,14 +24,13 @@ const GAUGES: &str = "
     SELECT e.name, e.state = 'paused' AS is_paused,
            (SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint FROM outbox_lanes AS l
              WHERE l.endpoint_id = e.endpoint_id AND l.ready_at IS NOT NULL) AS pending,
-           (SELECT greatest(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::bigint
+           (SELECT greatest(extract(epoch FROM clock_timestamp() - outbox_oldest_head(array_agg(lane_id), array_agg(done_seq))), 0)::bigint
               FROM ((SELECT lane_id, done_seq FROM outbox_lanes
                       WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at LIMIT 100)
                     UNION
                     (SELECT lane_id, done_seq FROM outbox_lanes
                       WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100)) AS l
-             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
-                                  WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h) AS oldest_pending_age_s,
+           ) AS oldest_pending_age_s,
            (SELECT count(*) FROM outbox_dlq AS q WHERE q.endpoint_id = e.endpoint_id AND q.state = 'dead') AS dead_letters,
            coalesce(extract(epoch FROM s.last_success_at), 0)::bigint AS last_success_s
       FROM (SELECT endpoint_id, name, state FROM endpoints

@@ -160,13 +160,12 @@ const PROBLEMS: &str = concat!(
     ), staged AS (
         SELECT event_type, aggregate_id, aggregate_name, staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 100
     ), waiting AS (
-        SELECT w.endpoint_id, min(h.created_at) AS since FROM busy AS w
+        SELECT w.endpoint_id, outbox_oldest_head(array_agg(l.lane_id), array_agg(l.done_seq)) AS since FROM busy AS w
          CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
                                WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at LIMIT 100)
                               UNION
                              (SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
                                WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at DESC LIMIT 100)) AS l
-         CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS h
          GROUP BY w.endpoint_id
         UNION ALL
         SELECT m.endpoint_id, s.staged_at FROM staged AS s, outbox_matching_endpoints(s.event_type, s.aggregate_id, s.aggregate_name) AS m
@@ -246,15 +245,15 @@ const PROGRESS: &str = "
           WHERE l.ready_at IS NOT NULL AND e.state = 'active' AND e.owner IS NOT NULL LIMIT 10000)
     ), staged AS (
         SELECT count(*) AS events, min(staged_at) AS since FROM (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 10000) AS s
+    ), heads AS (
+        SELECT outbox_oldest_head(array_agg(lane_id), array_agg(done_seq)) AS since FROM waiting WHERE owner IS NULL
     )
     SELECT clock_timestamp() AS now,
            (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM waiting) + staged.events AS pending,
-           (SELECT coalesce(extract(epoch FROM clock_timestamp() - least(min(h.created_at), staged.since)), 0)::float8 FROM waiting AS w
-             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = w.lane_id AND d.seq = w.done_seq + 1 LIMIT 1) AS h
-             WHERE w.owner IS NULL) AS oldest_pending_age_s,
+           coalesce(extract(epoch FROM clock_timestamp() - least(heads.since, staged.since)), 0)::float8 AS oldest_pending_age_s,
            least((SELECT min(ready_at) FROM waiting), staged.since, 'infinity') < clock_timestamp() - interval '30 seconds'
              AND NOT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > clock_timestamp() - interval '30 seconds') AS is_work_without_workers
-      FROM staged";
+      FROM staged, heads";
 
 const BACKLOGS: &str = "
     WITH staged AS MATERIALIZED (
@@ -278,7 +277,7 @@ const BACKLOGS: &str = "
                       min(ready_at) FILTER (WHERE attempts > 0 AND owner IS NULL AND ready_at < 'infinity') AS next_try_at
                  FROM outbox_lanes WHERE endpoint_id = p.id AND ready_at IS NOT NULL) AS lanes
      CROSS JOIN LATERAL (
-               SELECT min((SELECT d.created_at FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1)) AS since
+               SELECT outbox_oldest_head(array_agg(lane_id), array_agg(done_seq)) AS since
                  FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE endpoint_id = p.id AND ready_at IS NOT NULL
                         ORDER BY ready_at LIMIT 10000) AS l) AS heads
       LEFT JOIN LATERAL (
