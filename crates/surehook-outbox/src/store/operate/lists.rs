@@ -59,26 +59,50 @@ async fn recent_starts(database: &Database, since: Option<Timestamp>) -> Result<
 }
 
 /// Lists the events in an endpoint's scope and event types, newest first, including those that predate the endpoint.
-/// Routing filters are not applied. `only` selects a single event.
+/// Routing filters are not applied. `only` selects a single event; otherwise erased events may be left out.
 pub async fn list_subscribed_events(
     database: &Database,
     endpoint: &Endpoint,
     only: Option<Uuid>,
     limit: i64,
 ) -> Result<Vec<Uuid>, DatabaseError> {
-    // OFFSET 0 sorts first, so that subscriptions are evaluated only until the limit is reached.
-    let sql = concat!(
-        "SELECT e.event_id
-           FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call FROM outbox_events
-                  WHERE ($2::text IS NULL OR aggregate_id = $2) AND ($3::uuid IS NULL OR event_id = $3)
-                  ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
-          WHERE ",
-        scoped_events::is_selected!(),
-        " ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $4"
-    );
-    let session = database.session().await?;
-    let rows = session.query(sql, &[&endpoint.endpoint_id, &endpoint.aggregate_id, &only, &limit]).await?;
+    let Endpoint { endpoint_id, aggregate_id, .. } = endpoint;
+    let mut rows = Vec::new();
+    if let Some(event_id) = only {
+        let sql = newest_subscribed("outbox_events", "event_id = $4");
+        rows = Plan::Indexed.query(database, &sql, &[endpoint_id, aggregate_id, &limit, &event_id]).await?;
+    } else {
+        let sql = newest_subscribed(IN_SCOPES_AND_PERIOD, "true");
+        let mut before: Option<Timestamp> = None;
+        for since in recent_starts(database, None).await?.into_iter().map(Some).chain([None]) {
+            let remaining = limit - rows.len() as i64;
+            if remaining == 0 {
+                break;
+            }
+            rows.extend(
+                Plan::Indexed.query(database, &sql, &[endpoint_id, aggregate_id, &remaining, &since, &before]).await?,
+            );
+            before = since;
+        }
+    }
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+const IN_SCOPES_AND_PERIOD: &str = scoped_events::in_scopes!(
+    "e.created_at >= coalesce($4::timestamptz, '-infinity') AND e.created_at < coalesce($5::timestamptz, 'infinity')"
+);
+
+/// A query for the newest `$3` of `events` that satisfy `condition`, and to which endpoint `$1` subscribes.
+fn newest_subscribed(events: &str, condition: &str) -> String {
+    let is_selected = scoped_events::is_selected!();
+    // OFFSET 0 sorts first, so that subscriptions are evaluated only until the limit is reached.
+    format!(
+        "SELECT e.event_id
+           FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call FROM {events} AS e
+                  WHERE ($2::text IS NULL OR aggregate_id = $2) AND {condition}
+                  ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
+          WHERE {is_selected} ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $3"
+    )
 }
 
 /// Lists dead letters, most recently failed first.
