@@ -1,5 +1,6 @@
 //! Backfills deliver each earlier event once and in order, also under concurrent changes.
 
+mod costs;
 mod fixture;
 mod interruption;
 mod order;

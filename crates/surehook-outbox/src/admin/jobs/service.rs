@@ -20,7 +20,7 @@ const POLL: Duration = Duration::from_secs(1);
 const WAIT_MIN: Duration = Duration::from_millis(10);
 /// How long a step may continue during shutdown. Counting a job's items can take minutes.
 const STEP_ENDS_WITHIN: Duration = Duration::from_secs(2);
-/// While a job is always due, a search that finds no held lane is repeated after this time. It reads the lanes of all backfills.
+/// While a job is always due, a search that finds no held lane is repeated after this time.
 const SEARCH_EVERY: Duration = Duration::from_millis(100);
 
 /// Runs one step of a due job, and one of a due purge, in each iteration.

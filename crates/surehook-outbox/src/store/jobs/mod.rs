@@ -4,7 +4,9 @@
 
 pub(crate) mod backfill;
 mod backfill_step;
+mod fill;
 mod fragments;
+mod held_lanes;
 mod hold;
 pub(crate) mod late;
 mod older_transactions;

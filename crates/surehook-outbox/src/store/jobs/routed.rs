@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 use tokio_postgres::Row;
 
-use super::backfill_step::{Lane, MOVE_END, events_per_step};
+use super::backfill_step::events_per_step;
+use super::held_lanes::{Lane, LaneEnd, move_ends};
 use super::scan::{Cursor, MissingWebhook, Scanned, Scanner};
 use super::step::Progress;
 use super::{BackfillCount, Job};
@@ -81,7 +82,8 @@ pub(super) async fn fill_lane(
         cursor = event.cursor;
     }
     let added = progress.done + progress.taken_up;
-    transaction.execute(MOVE_END, &[&lane.lane_id, &added, &is_complete, &None::<Timestamp>]).await?;
+    let held_since = (!is_complete).then_some(lane.held_since);
+    move_ends(transaction, &[LaneEnd { lane_id: lane.lane_id, added, held_since }]).await?;
     let (lane_id, created_at) = (!is_complete).then_some((lane.lane_id, cursor.created_at)).unzip();
     transaction
         .execute(
@@ -122,7 +124,8 @@ pub(super) async fn release_lane(
             cursor = event.cursor;
         }
     }
-    transaction.execute(MOVE_END, &[&lane.lane_id, &added, &is_complete, &cursor.created_at]).await?;
+    let held_since = (!is_complete).then_some(cursor.created_at);
+    move_ends(transaction, &[LaneEnd { lane_id: lane.lane_id, added, held_since }]).await?;
     Ok(added)
 }
 
