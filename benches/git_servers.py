@@ -257,15 +257,25 @@ def measure(root: Path, contenders: list[Contender], rounds: int, alone: int, to
             print(contender.name, metric, *(f"{value:.1f}" for value in values), file=sys.stderr)
 
 
-def report_cpu(servers: Servers, contender: Contender, pushes: int) -> None:
-    """Prints the CPU time of the server's processes for each of the concurrent pushes to surehook."""
+def measure_cpu(servers: Servers, contender: Contender, pushes: int) -> str:
+    """The CPU milliseconds of the server's processes for each of the concurrent pushes to surehook."""
     before = servers.cpu_seconds()
     push_together(contender, pushes)
     spent = [
         1000 * (end - start) / (pushes * CLIENTS) for start, end in zip(before, servers.cpu_seconds(), strict=True)
     ]
+    return " / ".join(f"{milliseconds:.1f}" for milliseconds in spent)
+
+
+def report_costs(measured: list[tuple[Servers, Contender]], pushes: int) -> None:
+    """Prints the CPU time and the memory of surehook, and of the baseline if that follows it."""
+    cpu = [measure_cpu(servers, contender, pushes) for servers, contender in measured]
+    memory = [servers.peak_memory_mb() for servers, _ in measured]
+    has_baseline = len(measured) > 1
     title = "CPU time for each of those pushes in surehook / PostgreSQL / git"
-    row(title, " / ".join(f"{milliseconds:.1f}" for milliseconds in spent) + " ms", "", "", "")
+    row(title, f"{cpu[0]} ms", f"baseline {cpu[1]}" if has_baseline else "", "", "")
+    comparison = (f"baseline {memory[1]}", memory[0] / memory[1]) if has_baseline else ("", "")
+    row("Peak memory of that server", f"{memory[0]} MB", *comparison, "")
 
 
 def report(contenders: list[Contender]) -> None:
@@ -301,6 +311,7 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
 def main() -> None:
     parser = argument_parser(__doc__)
     parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--no-gitea", action="store_true", help="leave Gitea out, which takes most of the time")
     arguments = parser.parse_args()
     if arguments.rounds < 1:
         parser.error("--rounds must be at least 1")
@@ -316,13 +327,15 @@ def main() -> None:
         receiver = stack.enter_context(start_receiver())
         servers = stack.enter_context(start_servers(arguments.binary.absolute(), root))
         contenders = [surehook(servers, receiver), *(http_backend(servers, receiver, hook) for hook in (None, "curl"))]
+        measured = [(servers, contenders[0])]
         if arguments.baseline:
             (root / "baseline").mkdir()
             baseline = stack.enter_context(start_servers(arguments.baseline.absolute(), root / "baseline"))
             contenders.append(surehook(baseline, receiver, "baseline"))
-        if shutil.which(arguments.gitea.absolute()):
+            measured.append((baseline, contenders[-1]))
+        if not arguments.no_gitea and shutil.which(arguments.gitea.absolute()):
             contenders.append(stack.enter_context(gitea(arguments.gitea.absolute(), root / "gitea", receiver)))
-        else:
+        elif not arguments.no_gitea:
             print("Gitea is left out; `tests/interop/run gitea` installs it", file=sys.stderr)
         together = 1 if arguments.smoke else PUSHES_PER_CLIENT
         if arguments.smoke:
@@ -330,7 +343,7 @@ def main() -> None:
         else:
             measure(root, contenders, arguments.rounds, PUSHES_ALONE, together)
         report(contenders)
-        report_cpu(servers, contenders[0], CPU_ROUNDS * together)
+        report_costs(measured, CPU_ROUNDS * together)
 
 
 if __name__ == "__main__":

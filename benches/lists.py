@@ -5,6 +5,8 @@ lists.sql describes the data. Time is the median of several requests over loopba
 pages of 50. Buffers are the shared blocks that PostgreSQL hit or read to plan and run a request's statements, from
 pg_stat_statements. The lowest count is used, because the server's background loops add to it.
 
+With --baseline, it compares two binaries at the larger size instead. Each has its own database, and the requests alternate.
+
 Needs psql and pg_stat_statements. Prints a Markdown table, and fails if a request misses a target.
 """
 
@@ -22,15 +24,16 @@ import time
 import uuid
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from hashlib import md5
 from pathlib import Path
 
-from push import ENVIRONMENT, free_port, header, row, run, server, wait_for
+from push import ENVIRONMENT, Servers, free_port, header, row, run, server, wait_for
 
 TIME_MAX_MS = 100
 GROWTH_MAX = 2
+SLOWDOWN_MAX = 2
 # Each pooled connection plans a statement on first use.
 WARM_UPS = 4
 REPEATS = 5
@@ -95,6 +98,9 @@ class Result:
 class Installation:
     port: int
     psql: "subprocess.Popen[str]"
+    servers: Servers
+    # By the mark of the request.
+    tokens: dict[str, str] = field(default_factory=dict)
 
     def value(self, script: str) -> int:
         """Runs a psql script that prints one number."""
@@ -137,13 +143,13 @@ def placeholders() -> dict[str, str]:
 @contextmanager
 def serve(binary: Path, root: Path) -> Iterator[Installation]:
     port = free_port()
-    address = f"127.0.0.1:{port}"
-    with server([binary, "--data", root / "data", "serve", f"--listen={address}"], root / "log", f"http://{address}"):
+    url = f"http://127.0.0.1:{port}"
+    with server([binary, "--data", root / "data", "serve", f"--listen={url}"], root / "log", url) as pid:
         socket = next(root.glob("data/*/postmaster.pid")).read_text().splitlines()[4]
         command = ["psql", "-qXAt", "--set=ON_ERROR_STOP=on", f"--host={socket}", "--username=surehook", "surehook"]
         pipe = subprocess.PIPE
         with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True, env=ENVIRONMENT) as psql:
-            yield Installation(port, psql)
+            yield Installation(port, psql, Servers(binary, root, pid, url, peer_url=""))
 
 
 def seed(installation: Installation, deliveries: int) -> None:
@@ -160,20 +166,8 @@ def seed(installation: Installation, deliveries: int) -> None:
     wait_for("the statistics", lambda: installation.value(ROLLED_UP) == 1)
 
 
-def measure_requests(installation: Installation, admin: str, team: str) -> dict[str, Result]:
-    results = {}
-    for path, queries in REQUESTS.items():
-        for query in queries:
-            name = f"{path}?{query.removesuffix(TEAM)}".rstrip("?")
-            token, note = (team, TEAM) if query.endswith(TEAM) else (admin, "")
-            samples = [installation.get(name.format_map(placeholders()), token) for _ in range(WARM_UPS + REPEATS)]
-            del samples[:WARM_UPS]
-            median_ms = statistics.median(sample.milliseconds for sample in samples)
-            results[f"`{name}`{note}"] = Result(samples[0].items, median_ms, min(sample.buffers for sample in samples))
-    return results
-
-
-def measure(binary: Path, deliveries: int) -> dict[str, Result]:
+@contextmanager
+def seeded(binary: Path, deliveries: int) -> Iterator[Installation]:
     with tempfile.TemporaryDirectory(prefix="surehook-lists.", dir="/var/tmp") as directory:
         root = Path(directory)
         # Under root, the embedded PostgreSQL runs as another user.
@@ -187,7 +181,45 @@ def measure(binary: Path, deliveries: int) -> dict[str, Result]:
             configuration.write(SETTINGS)
         with serve(binary, root) as installation:
             seed(installation, deliveries)
-            return measure_requests(installation, admin, team)
+            installation.tokens = {"": admin, TEAM: team}
+            yield installation
+
+
+def measure(*installations: Installation) -> list[dict[str, Result]]:
+    """Sends each request to the installations in turn, and returns the results of each."""
+    results: list[dict[str, Result]] = [{} for _ in installations]
+    for path, queries in REQUESTS.items():
+        for query in queries:
+            name = f"{path}?{query.removesuffix(TEAM)}".rstrip("?")
+            note = TEAM if query.endswith(TEAM) else ""
+            target = name.format_map(placeholders())
+            rounds = [
+                [each.get(target, each.tokens[note]) for each in installations] for _ in range(WARM_UPS + REPEATS)
+            ]
+            for index, result in enumerate(results):
+                samples = [responses[index] for responses in rounds[WARM_UPS:]]
+                median_ms = statistics.median(sample.milliseconds for sample in samples)
+                buffers = min(sample.buffers for sample in samples)
+                result[f"`{name}`{note}"] = Result(samples[0].items, median_ms, buffers)
+    return results
+
+
+def compare(binary: Path, baseline: Path, deliveries: int) -> list[str]:
+    """Prints the table of two binaries, and returns the requests that have become too slow."""
+    with seeded(baseline, deliveries) as old, seeded(binary, deliveries) as new:
+        old_results, new_results = measure(old, new)
+        old_mb, new_mb = old.servers.peak_memory_mb(), new.servers.peak_memory_mb()
+    header("Request", "Items", "Baseline items", "Buffers", "Baseline buffers", "ms", "Baseline ms", "Ratio")
+    missed = []
+    for name, after in new_results.items():
+        before = old_results[name]
+        ratio = after.milliseconds / before.milliseconds
+        items = ["" if result.items is None else result.items for result in (after, before)]
+        row(name, *items, after.buffers, before.buffers, after.milliseconds, before.milliseconds, ratio)
+        if ratio >= SLOWDOWN_MAX:
+            missed.append(name)
+    print(f"\nWith {deliveries:,} deliveries. Peak memory of the server: {new_mb} MB; baseline {old_mb} MB.")
+    return missed
 
 
 def report(deliveries: int, small: dict[str, Result], large: dict[str, Result]) -> list[str]:
@@ -209,17 +241,28 @@ def main() -> None:
     default_binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=default_binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--deliveries", type=int, default=1_000_000, help="the larger size")
+    parser.add_argument("--baseline", type=Path, help="another surehook binary to compare with")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()
     binary, deliveries = arguments.binary.absolute(), 10_000 if arguments.smoke else arguments.deliveries
     if deliveries < 10_000:
         parser.error("--deliveries must be at least 10000")
-    for program in ("psql", binary):
+    baseline = arguments.baseline and arguments.baseline.absolute()
+    for program in filter(None, ("psql", binary, baseline)):
         if not shutil.which(program):
             parser.error(f"cannot find {program}")
-    missed = report(deliveries, measure(binary, deliveries // 10), measure(binary, deliveries))
+    if baseline:
+        missed = compare(binary, baseline, deliveries)
+        limits = f"At least {SLOWDOWN_MAX} times the baseline's time"
+    else:
+        results = []
+        for size in (deliveries // 10, deliveries):
+            with seeded(binary, size) as installation:
+                results += measure(installation)
+        missed = report(deliveries, *results)
+        limits = f"Over {TIME_MAX_MS} ms, or over {GROWTH_MAX} times the buffers"
     if missed and not arguments.smoke:
-        sys.exit(f"Over {TIME_MAX_MS} ms, or over {GROWTH_MAX} times the buffers: {', '.join(missed)}")
+        sys.exit(f"{limits}: {', '.join(missed)}")
 
 
 if __name__ == "__main__":

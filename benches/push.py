@@ -84,6 +84,11 @@ class Servers:
     def surehook(self, *arguments: str) -> Any:
         return json.loads(run(self.binary, "--data", self.root / "data", *arguments, "--json"))
 
+    def peak_memory_mb(self) -> float:
+        """The highest resident memory of the server so far, without its child processes."""
+        kilobytes = Path(f"/proc/{self.pid}/status").read_text().partition("VmHWM:")[2].split()[0]
+        return round(int(kilobytes) * 1024 / 1e6, 1)
+
     def cpu_seconds(self) -> tuple[float, float, float]:
         """The CPU time so far of surehook, of PostgreSQL, and of the git processes that surehook ran."""
         postmaster = int(next(self.root.glob("data/*/postmaster.pid")).read_text().split()[0])

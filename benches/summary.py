@@ -30,10 +30,19 @@ class Programs:
     surehook: str
     peers: str
     smoke: bool
+    baseline: str | None
+    rounds: int | None
+    has_gitea: bool
+
+    def options(self, *names: str) -> list[str]:
+        """Passes on those of these options that were given."""
+        values = {"baseline": self.baseline, "rounds": self.rounds}
+        return [f"--{name}={values[name]}" for name in names if values[name] is not None]
 
     def scenario(self, *arguments: str) -> Medians:
         """Runs a scenario of `peers`, and logs the figures of every round."""
         command = [self.peers, f"--binary={self.surehook}", "--json", "--timeout-s=60", *arguments]
+        command += self.options("baseline", "rounds")
         output = subprocess.run(command + (SMOKE if self.smoke else []), stdout=subprocess.PIPE, check=False).stdout
         if not output:
             raise BenchmarkError(f"peers {arguments[0]} printed no report")
@@ -47,9 +56,9 @@ class Programs:
                 print(name, metric, *(f"{figures[metric]:.2f}" for figures in rounds), file=sys.stderr)
         return medians
 
-    def script(self, name: str) -> list[str]:
+    def script(self, name: str, *options: str) -> list[str]:
         """Runs a benchmark that prints its own rows, and keeps the table's columns of each."""
-        command = [sys.executable, "-B", str(Path(__file__).with_name(name)), self.surehook]
+        command = [sys.executable, "-B", str(Path(__file__).with_name(name)), self.surehook, *options]
         result = subprocess.run(command + ["--smoke"] * self.smoke, stdout=subprocess.PIPE, text=True, check=False)
         if result.returncode != 0:
             raise BenchmarkError(f"{name} failed")
@@ -65,8 +74,17 @@ def row(*cells: str) -> str:
     return f"| {' | '.join(cells)} |"
 
 
+def pushes(programs: Programs) -> list[str]:
+    gitea = [] if programs.has_gitea else ["--no-gitea"]
+    return programs.script("git_servers.py", *programs.options("baseline", "rounds"), *gitea)
+
+
 def backlogs(programs: Programs) -> list[str]:
-    rates = {name: figures["deliveries_per_s"] for name, figures in programs.scenario("drain").items()}
+    names = ["surehook", "surehook-enqueue"]
+    if programs.baseline:
+        names += [f"{name}-baseline" for name in names]
+    medians = programs.scenario("drain", "--only", ",".join([*names, *PEER_NAMES]))
+    rates = {name: figures["deliveries_per_s"] for name, figures in medians.items()}
     # Each peer counts with its best configuration.
     peers = {PEER_NAMES[name]: rates[name] for name in sorted(PEER_NAMES, key=rates.__getitem__)}
     compared = "; ".join(f"{name} {rate:,.0f}" for name, rate in sorted(peers.items(), key=lambda peer: -peer[1]))
@@ -76,7 +94,15 @@ def backlogs(programs: Programs) -> list[str]:
         ("The same, already fanned out", "surehook-enqueue"),
     ]:
         ratio = rates[name] / max(peers.values())
-        rows.append(row(title, f"{rates[name]:,.0f}/s", compared, f"{ratio:.2f}"))
+        baseline = f"; baseline {rates[f'{name}-baseline']:,.0f}" if programs.baseline else ""
+        rows.append(row(title, f"{rates[name]:,.0f}/s", compared + baseline, f"{ratio:.2f}"))
+    if programs.baseline:
+        for title, metric, unit in [
+            ("PostgreSQL CPU for each event of the first backlog", "postgresql_cpu_us", "µs"),
+            ("Peak memory of its worker", "worker_peak_mb", "MB"),
+        ]:
+            new, old = (round(medians[name][metric]) for name in ("surehook", "surehook-baseline"))
+            rows.append(row(title, f"{new} {unit}", f"baseline {old}", f"{new / old:.2f}"))
     return rows
 
 
@@ -113,10 +139,11 @@ def waiting(programs: Programs) -> list[str]:
 
 
 PARTS: dict[str, Callable[[Programs], list[str]]] = {
-    "forge": lambda programs: programs.script("forge_hook.py"),
-    "pushes": lambda programs: programs.script("git_servers.py"),
+    "forge": lambda programs: programs.script("forge_hook.py", *programs.options("baseline")),
+    "pushes": pushes,
     "latency": latency,
     "backlogs": backlogs,
+    "catch-up": lambda programs: programs.script("catch_up.py", *programs.options("baseline")),
     "idle": lambda programs: programs.script("idle.py"),
     "idle-rows": lambda programs: programs.script("idle_rows.py"),
     "scoped": scoped,
@@ -129,9 +156,14 @@ def main() -> int:
     parser.add_argument("binary", help="surehook")
     parser.add_argument("peers", help="a build of benches/peers")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="default: all")
+    parser.add_argument("--baseline", help="another surehook binary, for forge, pushes, backlogs and catch-up")
+    parser.add_argument("--rounds", type=int, help="default: 5 for pushes, and 3 for queues")
+    parser.add_argument("--no-gitea", action="store_true", help="leave Gitea out of the pushes")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmarks")
     arguments = parser.parse_args()
-    programs = Programs(arguments.binary, arguments.peers, arguments.smoke)
+    programs = Programs(
+        arguments.binary, arguments.peers, arguments.smoke, arguments.baseline, arguments.rounds, not arguments.no_gitea
+    )
     rows = [row(*COLUMNS), row(*["---"] * len(COLUMNS))]
     status = 0
     for name in arguments.only:
