@@ -84,6 +84,7 @@ def config(installation, destinations):
         file.write_text(f"""
             outbound.proxy = "http://user:{SECRETS["proxy"]}@127.0.0.1:{proxy.port}"
             outbound.no_proxy = ["127.0.0.1"]
+            follow.alert_after_s = 1
             [watchdog]
             url = "{destinations["500"]}"
             format = "pagerduty"

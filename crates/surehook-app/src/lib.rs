@@ -58,12 +58,15 @@ pub mod watches;
 pub mod wording;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 pub use access::Caller;
 pub use error::{AppError, ErrorCode, ErrorKind, FilterNoun};
 pub use open_enum::OpenEnum;
 pub use paging::{Page, PageRequest};
+use surehook_core::config::file::FollowConfig;
 use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::schedule::PUSH_WAIT_MAX;
 use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
 use surehook_store::leases::Lease;
@@ -81,6 +84,8 @@ pub struct App {
     readable: Option<Arc<surehook_store::access::Readable>>,
     /// Empty outside a server or worker.
     problems: LocalProblems,
+    /// How long a reported push may wait for its fetch without an alert.
+    push_wait_max: Duration,
 }
 
 impl App {
@@ -92,12 +97,21 @@ impl App {
             actor: access::Actor::local(),
             readable: None,
             problems: LocalProblems::default(),
+            push_wait_max: PUSH_WAIT_MAX,
         }
     }
 
     /// Shares the problems that the serving process detects.
     pub fn with_problems(self, problems: LocalProblems) -> Self {
         Self { problems, ..self }
+    }
+
+    /// An operator who has raised `follow.alert_after_s` tolerates such outages, even while a push waits.
+    pub fn with_follow_config(self, config: &FollowConfig) -> Self {
+        if config.alert_after_s <= FollowConfig::default().alert_after_s {
+            return self;
+        }
+        Self { push_wait_max: Duration::from_secs(config.alert_after_s), ..self }
     }
 
     /// Restricts access to the storage to the time in which the server is active.

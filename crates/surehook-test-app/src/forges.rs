@@ -11,6 +11,7 @@ use surehook_app::{AppError, remotes};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{PollMode, Poller};
+use surehook_core::config::file::FollowConfig;
 use surehook_store::forges::budgets;
 use surehook_store::remotes::polls;
 use surehook_testkit::forge::{MockForge, TOKEN};
@@ -72,15 +73,22 @@ impl TestApp {
     pub async fn run_triggered_polls(&self) {
         // A trigger takes effect only a second after the last run.
         self.execute("UPDATE forges SET last_listing_at = last_listing_at - interval '1 minute'").await;
-        self.run_due_listings().await;
+        self.run_due_listings(ALERT_AFTER).await;
         self.execute("UPDATE remotes SET last_poll_at = last_poll_at - interval '1 minute'").await;
-        self.poll_due_remotes(Pace::Unlimited).await;
+        self.poll_due_remotes(Pace::Unlimited, ALERT_AFTER).await;
     }
 
     /// Runs the listings, and then the polls, that a server would start now.
     pub async fn run_due_polls(&self) {
-        self.run_due_listings().await;
-        self.poll_due_remotes(Pace::Budgeted).await;
+        self.run_due_listings(ALERT_AFTER).await;
+        self.poll_due_remotes(Pace::Budgeted, ALERT_AFTER).await;
+    }
+
+    /// Like [`Self::run_due_polls`], with the default threshold for alerts.
+    pub async fn run_default_polls(&self) {
+        let alert_after = Duration::from_secs(FollowConfig::default().alert_after_s);
+        self.run_due_listings(alert_after).await;
+        self.poll_due_remotes(Pace::Budgeted, alert_after).await;
     }
 
     /// Runs the listings, and then the polls, as if their intervals and then any wait for a webhook had passed.
@@ -93,7 +101,7 @@ impl TestApp {
     /// Polls the repositories that wait for a webhook of their forge, as if that wait had passed.
     pub async fn end_report_waits(&self) {
         if self.sql.execute(END_REPORT_WAITS, &[]).await.expect("the statement succeeds") > 0 {
-            self.poll_due_remotes(Pace::Unlimited).await;
+            self.poll_due_remotes(Pace::Unlimited, ALERT_AFTER).await;
         }
     }
 
@@ -111,19 +119,19 @@ impl TestApp {
         }
     }
 
-    async fn run_due_listings(&self) {
+    async fn run_due_listings(&self, alert_after: Duration) {
         while let Some(claim) = listing::claim_due(&self.app).await.expect("the claim succeeds") {
             // A failure is recorded in the connection.
-            let _ = Box::pin(listing::run(&self.app, &claim, false, ALERT_AFTER)).await;
+            let _ = Box::pin(listing::run(&self.app, &claim, false, alert_after)).await;
         }
     }
 
-    async fn poll_due_remotes(&self, pace: Pace) {
+    async fn poll_due_remotes(&self, pace: Pace, alert_after: Duration) {
         let poller = Poller {
             storage: self.storage.clone(),
             capturer: Arc::new(Capturer::of_command(&self.database, &self.storage.root)),
             preemption: Preemption::default(),
-            alert_after: ALERT_AFTER,
+            alert_after,
         };
         let storage_id = self.storage.storage_id;
         let session = self.database.session().await.expect("a connection");

@@ -1,5 +1,6 @@
 -- Moves the schedule of all forge connections back, as if that many seconds had passed. The tests in Python use it too.
 UPDATE forges SET next_listing_at = next_listing_at - interval '1 second' * :seconds,
+                  failing_since = failing_since - interval '1 second' * :seconds,
                   last_listing_at = last_listing_at - interval '1 second' * :seconds,
                   last_success_at = last_success_at - interval '1 second' * :seconds,
                   last_hook_at = last_hook_at - interval '1 second' * :seconds,
@@ -12,6 +13,8 @@ UPDATE remote_hints SET changed_at = changed_at - interval '1 second' * :seconds
                         unchanged_at = unchanged_at - interval '1 second' * :seconds
  WHERE changed_at IS NOT NULL;
 UPDATE remotes SET next_poll_at = next_poll_at - interval '1 second' * :seconds,
+                   waiting_since = waiting_since - interval '1 second' * :seconds,
+                   failing_since = failing_since - interval '1 second' * :seconds,
                    last_poll_at = last_poll_at - interval '1 second' * :seconds,
                    last_success_at = last_success_at - interval '1 second' * :seconds,
                    last_hook_at = last_hook_at - interval '1 second' * :seconds;

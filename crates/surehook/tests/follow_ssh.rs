@@ -49,6 +49,8 @@ async fn a_remote_is_followed_with_a_stored_key_and_a_verified_host() {
 
     ssh_key_is_not_on_disk(&world, &key);
     fs::remove_file(ssh.home().join(".ssh/authorized_keys")).unwrap();
+    world.until("a failure", "SELECT count(failing_since) FROM remotes").await;
+    world.sql.batch_execute("UPDATE remotes SET failing_since = failing_since - interval '1 minute'").await.unwrap();
     world.until("an alert", "SELECT count(*) FROM alerts WHERE kind = 'remote_rejected' AND resolved_at IS NULL").await;
     drop(server);
     world.run(&["repo", "delete", "app"]);

@@ -1,29 +1,31 @@
 //! Checks that forge connections are listed on time, follow all their repositories, and receive their inbound hooks.
 
 use surehook_core::model::problem::{Cause, Kind, Member, Problem};
-use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forge_statuses::{self, Undecided};
 use surehook_store::forges;
+use surehook_store::remotes::waits::{PUSH_WAITS, WaitingPush};
 
-use super::Finding;
 use super::overdue::allow_catching_up;
 use super::parts::{about, combine};
-use crate::AppError;
+use super::{Finding, late_pushes};
 use crate::forges::{ForgeHealth, ForgeView, SkippedRepository, expiry_notice};
 use crate::wording::{count, when};
+use crate::{App, AppError};
 
 const NAMED_MAX: usize = 3;
 const SILENT_NAMED_MAX: usize = 10;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+    let database = &app.database;
     let deadlines = endpoints::build_deadlines(database).await?;
     let undecided = forge_statuses::undecided(database, &deadlines).await?;
     let session = database.session().await?;
+    let all_late = late_pushes::list(&session, app.push_wait_max).await?;
     let mut findings = Vec::new();
     for forge in forges::list(&session).await? {
         let failure_persists = forge.failure_persists;
-        let forge = ForgeView::read(&session, forge).await?;
+        let mut forge = ForgeView::read(&session, forge).await?;
         let followed = count(forge.repositories, "repository", "repositories");
         let summary = format!("{}: {followed} followed, {} gone", forge.name, forge.gone.len());
         let overdue = undecided.iter().find(|builds| builds.connection_id == forge.connection_id);
@@ -34,8 +36,17 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
             findings.push(Finding::warn("forges", format!("{} is paused", forge.name), advice));
             continue;
         }
+        let late = Vec::from_iter(all_late.iter().filter(|push| push.connection_id == Some(forge.connection_id)));
+        let mut failure = listing(&forge, failure_persists);
+        if forge.failures == 0 || forge.last_error_cause == Cause::RateLimited {
+            add_to_skipped(&mut forge, &late);
+        } else if !late.is_empty()
+            || late_pushes::awaits_listing(&session, forge.connection_id, app.push_wait_max).await?
+        {
+            failure = failure.map(|failure| with_late_pushes(failure, &late));
+        }
         let is_only_late = forge.last_error.is_none() && overdue.is_none_or(|builds| builds.error.is_none());
-        let reading = match with_overdue_builds(listing(&forge, failure_persists), &forge, overdue) {
+        let reading = match with_overdue_builds(failure, &forge, overdue) {
             Some(problem) if is_only_late => Some(allow_catching_up(&session, problem).await?),
             reading => reading,
         };
@@ -77,6 +88,28 @@ fn listing(forge: &ForgeView, failure_persists: bool) -> Option<Problem> {
     }
     let failure = problem(kind, forge, &details).with_cause(forge.last_error_cause);
     Some(Problem { is_tentative: !failure_persists, ..failure })
+}
+
+/// Late pushes share the alert of a failing listing, and open it at once.
+fn with_late_pushes(listing: Problem, late: &[&WaitingPush]) -> Problem {
+    let place = match late {
+        [] => String::new(),
+        [only] => format!(" from {}", only.name),
+        [first, others @ ..] => format!(" from {} and {} more", first.name, others.len()),
+    };
+    Problem { is_tentative: false, details: format!("{}; {PUSH_WAITS}{place}", listing.details), ..listing }
+}
+
+/// Lists their repositories first, in place of their failed polls.
+fn add_to_skipped(forge: &mut ForgeView, late: &[&WaitingPush]) {
+    let mut skipped = Vec::from_iter(late.iter().map(|push| SkippedRepository {
+        name: push.name.clone(),
+        reason: format!("{PUSH_WAITS}: {}", push.error),
+        is_persistent: true,
+        cause: push.error.cause(),
+    }));
+    skipped.extend(forge.skipped.drain(..).filter(|other| late.iter().all(|push| push.name != other.name)));
+    forge.skipped = skipped;
 }
 
 /// Once the token has expired, the rejected listing names the cause.

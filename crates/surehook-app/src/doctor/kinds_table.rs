@@ -9,8 +9,7 @@ use surehook_alerting::members::FAILING_MAX_S;
 use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
 use surehook_core::model::problem::Kind;
-use surehook_core::model::remote::PollError;
-use surehook_core::model::schedule::{Schedule, Work};
+use surehook_core::model::schedule::Work;
 use surehook_core::model::self_check;
 
 use super::locks;
@@ -33,7 +32,6 @@ const NO_HEARTBEAT_S: u64 = 30;
 const WATCH_TEST_EVERY_S: u64 = 20;
 /// A capture is examined after this long.
 const CAPTURE_EXAMINED_S: u64 = 5;
-const REJECTED_LISTING_EVERY_S: u64 = 15;
 const SELF_CHECK_EVERY_S: u64 = 20;
 
 /// The longest waits with default settings, in seconds.
@@ -78,15 +76,12 @@ impl Waits {
                 (RECEIVER, health, "")
             }
             Kind::BuildMissing => (RECEIVER, health, "the build is marked as missing"),
-            // Its retries have jitter, so the one that passes the threshold can come a whole backoff later.
-            Kind::RemoteUnreachable => {
-                (FORGE, poll + unreachable + Work::Poll.rules().backoff_max.as_secs() + alert, "")
-            }
-            Kind::RemoteRejected => (FORGE, poll + retries_until(1) + alert, ""),
+            Kind::RemoteUnreachable => (FORGE, poll + unreachable + alert, ""),
+            Kind::RemoteRejected => (FORGE, poll + MINUTE_S + alert, ""),
             Kind::PollsOverdue => (FORGE, Work::Poll.rules().overdue_after.as_secs() + health, "a poll is due"),
             Kind::HooksRejected | Kind::ForgeHooksRejected => (FORGE, health, "the third rejection"),
-            Kind::ForgeRejected => (FORGE, poll + MINUTE_S + REJECTED_LISTING_EVERY_S + health, ""),
-            Kind::ForgeUnreachable => (FORGE, poll + retries_until(unreachable) + health, ""),
+            Kind::ForgeRejected => (FORGE, poll + MINUTE_S + health, ""),
+            Kind::ForgeUnreachable => (FORGE, poll + unreachable + health, ""),
             Kind::ForgeIncomplete => (FORGE, poll + MINUTE_S + health, "the token loses a repository"),
             Kind::RecoveryFailing => (FORGE, health, "the retries have failed"),
             Kind::HooksLost => (FORGE, health, "the loss is found"),
@@ -129,18 +124,6 @@ impl Waits {
             | Kind::LongTransaction => (NOTICES, 0, ""),
         }
     }
-}
-
-/// The seconds from a first failure to the first retry that is at least `threshold_s` later.
-fn retries_until(threshold_s: u64) -> u64 {
-    let error = PollError::unreachable("");
-    let mut elapsed_s = 0;
-    let mut failures = 0;
-    while elapsed_s < threshold_s {
-        elapsed_s += Schedule::new(Work::Listing, DEFAULT_INTERVAL_S, failures).after_refusal(&error, None).as_secs();
-        failures += 1;
-    }
-    elapsed_s
 }
 
 fn time(seconds: u64, start: &str) -> String {

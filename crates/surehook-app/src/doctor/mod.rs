@@ -15,6 +15,7 @@ mod imported;
 mod jobs;
 #[cfg(test)]
 mod kinds_table;
+mod late_pushes;
 mod locks;
 mod missing_builds;
 pub(crate) mod missing_builds_text;
@@ -117,9 +118,9 @@ impl Check {
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,
             Self::Storage => storage::check(app).await,
-            Self::Forges => forges::check(&app.database).await,
+            Self::Forges => forges::check(app).await,
             Self::Relay => relay::check(&app.database).await,
-            Self::Remotes => remotes::check(&app.database).await,
+            Self::Remotes => remotes::check(app).await,
         }
     }
 

@@ -3,19 +3,19 @@
 use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_core::model::schedule::Work;
 use surehook_core::telemetry::remotes::RemoteGauges;
-use surehook_outbox::Database;
+use surehook_store::remotes::waits::{PUSH_WAITS, WaitingPush};
 use surehook_store::remotes::{self, Remote, polls};
 
-use super::Finding;
 use super::overdue::allow_catching_up;
-use crate::AppError;
+use super::{Finding, late_pushes};
 use crate::wording::{count, span_words};
+use crate::{App, AppError};
 
 const FAILURES_LISTED_MAX: usize = 10;
 const FAILURES_READ_MAX: i64 = 1000;
 
-pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
-    let session = database.session().await?;
+pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+    let session = app.database.session().await?;
     let RemoteGauges { followed, paused, failing, lag_s } = polls::gauges(&session).await?;
     if followed == 0 {
         return Ok(Vec::new());
@@ -32,6 +32,16 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
             .with_cause(Cause::Overdue)
             .with_members(polls::overdue(&session).await?);
         findings.push(Finding::problem(allow_catching_up(&session, problem).await?));
+    }
+    for WaitingPush { repository_id, name, connection_id, error, .. } in
+        late_pushes::list(&session, app.push_wait_max).await?
+    {
+        // A connection has one alert for all its repositories.
+        if connection_id.is_none() {
+            let problem =
+                Problem::new(error.problem.kind(), repository_id, &name, format!("{name}: {PUSH_WAITS}: {error}"));
+            findings.push(Finding::problem(problem.with_cause(error.cause())));
+        }
     }
     let failing = remotes::page(&session, true, "", FAILURES_READ_MAX).await?;
     findings.extend(failing.iter().flat_map(problems).map(Finding::problem));

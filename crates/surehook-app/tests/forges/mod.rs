@@ -8,6 +8,7 @@ mod lifecycle;
 mod listings;
 mod statuses;
 mod transfers;
+mod waiting_pushes;
 
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;

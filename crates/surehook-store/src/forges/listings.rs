@@ -7,11 +7,12 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::budget::EXTRA_LISTING_BACKLOG_MAX;
 use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::{Streak, Work};
+use surehook_core::model::schedule::Streak;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{Forge, Unfollowed, from_row, members, pull_reads};
+use crate::remotes::waits;
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
 
@@ -91,6 +92,7 @@ impl Claim {
             members::retry_failing(&transaction, forge.connection_id).await?;
             pull_reads::retry_failed(&transaction, forge.connection_id).await?;
         }
+        waits::retry_on_host_of(&transaction, forge.connection_id).await?;
         transaction.commit().await
     }
 
@@ -114,11 +116,7 @@ impl Claim {
         let problem = error.problem.as_str();
         let cause = error.cause().to_string();
         let is_rejected = |error: &PollError| error.problem == RemoteProblem::Rejected;
-        let mut retry_s = schedule.after_refusal(error, requested).as_secs_f64();
-        // Webhooks trigger further listings, whose backoff must not delay the one that opens the alert.
-        if is_rejected(error) && !forge.failure_persists {
-            retry_s = retry_s.min(Work::Listing.rules().first_retry_max.as_secs_f64());
-        }
+        let retry_s = schedule.after_refusal(error, requested).as_secs_f64();
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let row = transaction
@@ -129,6 +127,12 @@ impl Claim {
             duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
             is_rejected_again: is_rejected(error) && forge.last_error.as_ref().is_some_and(is_rejected),
         };
+        if requested.is_none() {
+            let limit = schedule.backoff_limit(streak, waits::for_listing(&transaction, forge.connection_id).await?);
+            let sql = "UPDATE forges SET next_listing_at = least(next_listing_at, now() + make_interval(secs => $2))
+                        WHERE connection_id = $1";
+            transaction.execute(sql, &[&forge.connection_id, &limit.as_secs_f64()]).await?;
+        }
         if schedule.has_lasted(streak) {
             let sql = "UPDATE forges SET failure_persists = true WHERE connection_id = $1";
             transaction.execute(sql, &[&forge.connection_id]).await?;

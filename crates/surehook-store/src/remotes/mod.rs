@@ -2,6 +2,7 @@
 
 pub mod polls;
 pub mod secrets;
+pub mod waits;
 
 use std::collections::HashSet;
 

@@ -12,12 +12,13 @@ use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::waits::{self, PUSH_WAITS};
 use super::{HOOKS_REJECTED_MAX, Remote, from_row, resolve_alerts};
 use crate::forges::hints::{self, IS_HOOKED};
 use crate::{alerts, forges, poll_periods, reason_codes};
 
 /// The host and any port in the URL of the remote `m`. Empty for a local path.
-const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
+pub(super) const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
 /// When the poll of a remote is due. Signals cause at most one poll per second. Those of a connection may cause three,
 /// because its budget limits them too. [`list_due`], [`find_due`] and [`until_due`] must agree on this rule.
 const DUE_AT: &str = "least(next_poll_at, last_poll_at + CASE
@@ -73,6 +74,7 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
                FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
                             CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since,
                             CASE WHEN {IS_HOOKED} THEN 'hook'
+                                 WHEN waiting_since IS NOT NULL THEN 'changed'
                                  WHEN failures > {URGENT_RETRIES_MAX} THEN 'sweep'
                                  WHEN (SELECT h.changed_at FROM remote_hints AS h WHERE h.repository_id = m.repository_id)
                                       IS NOT NULL THEN 'changed'
@@ -184,7 +186,6 @@ pub async fn record(
     let error = outcome.err();
     let report_wait = outcome.unwrap_or_default();
     let id = polled.repository.repository_id;
-    let name = &polled.repository.name;
     let schedule = Schedule::new(Work::Poll, polled.settings.interval_s, polled.failures).with_alert_after(alert_after);
     // The first byte of a version 4 UUID is random.
     let backoff =
@@ -202,11 +203,11 @@ pub async fn record(
     let is_rate_limited = error.is_some_and(|error| error.is_rate_limited);
     let cause = error.map(PollError::cause).unwrap_or_default();
     let code = cause.to_string();
-    let waits = report_wait.is_some();
+    let awaits_report = report_wait.is_some();
     let row = transaction
         .query_opt(
             RECORD,
-            &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &code, &waits],
+            &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &code, &awaits_report],
         )
         .await?;
     let Some(row) = row else { return Ok(()) };
@@ -214,25 +215,15 @@ pub async fn record(
         if let Some(code) = error.code {
             reason_codes::save(&transaction, id, code, &error.to_string()).await?;
         }
-        let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
-        let streak = Streak {
-            duration: Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default(),
-            is_rejected_again: is_repeated && error.problem != RemoteProblem::Unreachable,
-        };
-        let is_paused: bool = row.try_get("paused")?;
-        if !is_paused && schedule.has_lasted(streak) {
-            if polled.connection_id.is_some() && error.problem != RemoteProblem::RefsMissing {
-                transaction
-                    .execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id])
-                    .await?;
-            } else {
-                let problem = Problem::new(error.problem.kind(), id, name, format!("{name}: {error}"));
-                alerts::raise(&transaction, &problem.with_cause(cause)).await?;
-            }
-            resolve_alerts(&transaction, id, Some(error.problem)).await?;
+        if !row.try_get::<_, bool>("paused")? {
+            let failing_for = Duration::try_from_secs_f64(row.try_get("failing_s")?).unwrap_or_default();
+            handle_failure(&transaction, polled, error, schedule, failing_for).await?;
         }
     } else {
         resolve_alerts(&transaction, id, None).await?;
+        if polled.failures > 0 {
+            waits::retry_on_host_of(&transaction, id).await?;
+        }
     }
     transaction.commit().await?;
     // Outside the transaction, because a connection is locked before its remotes.
@@ -242,13 +233,48 @@ pub async fn record(
     }
 }
 
-/// When the poll of a remote became late. This leaves out first fetches, which queue up, and the polls of a forge whose
-/// failure has its own alert.
+/// Limits the backoff of a failed poll, and opens its alert if the failures have lasted.
+async fn handle_failure(
+    transaction: &impl Sql,
+    polled: &Remote,
+    error: &PollError,
+    schedule: Schedule,
+    failing_for: Duration,
+) -> Result<(), DatabaseError> {
+    let id = polled.repository.repository_id;
+    let name = &polled.repository.name;
+    let is_repeated = polled.last_error.as_ref().is_some_and(|last| last.problem == error.problem);
+    let are_refs_missing = error.problem == RemoteProblem::RefsMissing;
+    let streak =
+        Streak { duration: failing_for, is_rejected_again: is_repeated && error.problem == RemoteProblem::Rejected };
+    let push_wait = if are_refs_missing { None } else { waits::record_failure(transaction, id).await? };
+    if !are_refs_missing && !error.is_rate_limited {
+        let sql = "UPDATE remotes SET next_poll_at = least(next_poll_at, now() + make_interval(secs => $2))
+                    WHERE repository_id = $1";
+        transaction.execute(sql, &[&id, &schedule.backoff_limit(streak, push_wait).as_secs_f64()]).await?;
+    }
+    let has_lasted = schedule.has_lasted(streak) || (are_refs_missing && is_repeated);
+    if !has_lasted {
+        return Ok(());
+    }
+    if polled.connection_id.is_some() && !are_refs_missing {
+        transaction.execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id]).await?;
+    } else {
+        let details =
+            if push_wait.is_some() { format!("{name}: {PUSH_WAITS}: {error}") } else { format!("{name}: {error}") };
+        let problem = Problem::new(error.problem.kind(), id, name, details);
+        alerts::raise(transaction, &problem.with_cause(error.cause())).await?;
+    }
+    resolve_alerts(transaction, id, Some(error.problem)).await
+}
+
+/// When the poll of a remote became late. This leaves out first fetches, which queue up, and the polls that have another
+/// alert: those of a failing forge, and a slow one for which a push waits.
 ///
 /// A poll that waits for its connection's budget is late only after a whole sweep, and at least an hour.
 const LATE_SINCE: &str = "
     SELECT repository_id, r.name, paused, failures,
-           CASE WHEN paused OR NOT is_cloned
+           CASE WHEN paused OR NOT is_cloned OR (is_poll_slow AND waiting_since IS NOT NULL AND first_fetch IS NULL)
                   OR EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0) THEN NULL
                 WHEN b.deferred_at > next_poll_at
                 THEN least(b.deferred_at, next_poll_at + make_interval(secs => greatest(b.sweep_s, 3600)))

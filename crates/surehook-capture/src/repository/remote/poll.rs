@@ -1,5 +1,6 @@
 //! One poll of a followed repository: compare, fetch, capture, and record the outcome. Safe to cancel at any point.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use surehook_outbox::internal::admission;
 use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::forges::{self, members};
 use surehook_store::remotes::secrets::{self, SecretKind};
-use surehook_store::remotes::{self, Remote, polls};
+use surehook_store::remotes::{self, Remote, polls, waits};
 use surehook_store::repositories::RepositoryState;
 use uuid::Uuid;
 
@@ -27,6 +28,9 @@ use crate::capture::capturer::Capturer;
 use crate::capture::directory;
 use crate::repository::hosted::Storage;
 use crate::repository::maintenance::Preemption;
+
+/// A poll that takes this long may hang. It is reported once a push has waited too long for it.
+const SLOW_AFTER: Duration = Duration::from_secs(15);
 
 /// How much a poll does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +82,10 @@ impl Poller {
         reservation: Option<Reservation>,
     ) -> Result<Result<Synced, PollError>, DatabaseError> {
         let mut requests = 0;
-        let synced = admission::exempt(self.sync(remote, mode, &mut requests)).await;
+        let synced = tokio::select! {
+            synced = Box::pin(admission::exempt(self.sync(remote, mode, &mut requests))) => synced,
+            never = self.mark_when_slow(remote) => match never {},
+        };
         let database = &self.storage.database;
         if let Some(connection_id) = remote.connection_id {
             let session = database.session().await?;
@@ -113,6 +120,16 @@ impl Poller {
         let report_wait = outcome.as_ref().map(|synced| synced.report_wait);
         polls::record(database, storage_id, remote, report_wait, self.alert_after).await?;
         Ok(outcome)
+    }
+
+    /// Runs beside a poll, and never returns.
+    async fn mark_when_slow(&self, remote: &Remote) -> Infallible {
+        tokio::time::sleep(SLOW_AFTER).await;
+        let mark = async { waits::mark_slow(&self.storage.database.session().await?, remote).await };
+        if let Err(error) = mark.await {
+            tracing::warn!(repository = remote.repository.name, %error, "cannot record that a poll is slow");
+        }
+        std::future::pending().await
     }
 
     /// Adds the number that Git has made to `requests`, even if it fails.

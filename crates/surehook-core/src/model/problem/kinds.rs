@@ -334,12 +334,12 @@ kinds! {
 
     // Followed repositories
 
-    /// Polls of a followed repository have failed for `follow.alert_after_s`.
+    /// Polls of a followed repository have failed for `follow.alert_after_s`, or a reported push has waited for a minute.
     RemoteUnreachable = "remote_unreachable", Some(Error), explained_by: [SelfCheckFailing], remedy: [
         "Show the last error: surehook repo remotes {name}",
         "Polling continues and catches up on its own. Retry now: surehook repo fetch {name}",
     ];
-    /// Two consecutive polls failed because of the credentials, URL, address, host key or certificate.
+    /// Polls have failed for a minute because of the credentials, URL, address, host key or certificate.
     RemoteRejected = "remote_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook repo remotes {name}",
         "Correct the URL or credentials, for example: surehook repo set-remote {name} --token-file FILE",
@@ -369,7 +369,7 @@ kinds! {
         "If the organization was renamed: surehook forge set {name} --org NAME",
         "For a GitHub App, replace a revoked key: surehook forge set {name} --app-key-file FILE",
     ];
-    /// The listings of a forge connection have failed for `follow.alert_after_s`, or are five minutes overdue, or the statuses of overdue builds cannot be read.
+    /// The listings of a forge connection have failed for `follow.alert_after_s` or while a push has waited for a minute, or are five minutes overdue, or the statuses of overdue builds cannot be read.
     ForgeUnreachable = "forge_unreachable", Some(Error),
     explained_by: [DatabaseAway, DatabaseUnwritable, StorageUnavailable, StorageUnserved],
     remedy: [
@@ -381,6 +381,7 @@ kinds! {
     ForgeIncomplete = "forge_incomplete", Some(Error), explained_by: [DiskFull, StorageUnavailable, SelfCheckFailing], remedy: [
         "List them with their causes: surehook forge show {name}",
         "Fix each cause, or leave the repository out: surehook forge set {name} --exclude GLOB",
+        "A failed fetch is retried on its own. Retry now: surehook repo fetch REPOSITORY",
         "If a repository that the connection no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];

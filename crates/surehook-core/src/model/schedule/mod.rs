@@ -11,6 +11,13 @@ use super::remote::{PollError, RemoteProblem};
 const MINUTE: Duration = Duration::from_secs(60);
 const FIVE_MINUTES: Duration = Duration::from_secs(300);
 
+/// A reported push that has waited this long gets a further attempt, whose failure opens an alert.
+pub const PUSH_WAIT_MAX: Duration = MINUTE;
+/// While a push waits, the pause between attempts is this part of its wait, within the next two limits.
+const PUSH_WAIT_PER_PAUSE: u32 = 3;
+const PUSH_PAUSE_MIN: Duration = Duration::from_secs(10);
+const PUSH_PAUSE_MAX: Duration = MINUTE;
+
 /// A kind of scheduled work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
@@ -114,7 +121,12 @@ impl Work {
                 overdue_after: FIVE_MINUTES,
                 ..common
             },
-            Self::Poll => Rules { rate_limited_wait_max: 15 * MINUTE, overdue_after: 2 * MINUTE, ..common },
+            Self::Poll => Rules {
+                rate_limited_wait_max: 15 * MINUTE,
+                rejected_alert_after: MINUTE,
+                overdue_after: 2 * MINUTE,
+                ..common
+            },
             Self::Comparison => Rules {
                 // GitHub allows 30 searches a minute.
                 interval_min: Duration::from_secs(5),
@@ -187,10 +199,29 @@ impl Schedule {
         Some(jitter.shorten(backoff))
     }
 
+    /// The limit on a backoff, unless the forge has asked for a pause. `push_wait` is the age of the oldest waiting push.
+    ///
+    /// It depends on time alone, because webhooks cause further attempts, each of which doubles the backoff. An attempt
+    /// also falls on the moment at which an alert is due, so that the alert is punctual and has the present cause.
+    pub fn backoff_limit(self, streak: Streak, push_wait: Option<Duration>) -> Duration {
+        let until = |due: Duration, elapsed: Duration| if elapsed < due { due - elapsed } else { Duration::MAX };
+        let mut limit = streak.duration + self.rules.first_retry_max;
+        limit = limit.min(until(self.alert_threshold(streak), streak.duration));
+        if let Some(waited) = push_wait {
+            let pause = (waited / PUSH_WAIT_PER_PAUSE).clamp(PUSH_PAUSE_MIN, PUSH_PAUSE_MAX);
+            limit = limit.min(pause).min(until(PUSH_WAIT_MAX, waited));
+        }
+        limit
+    }
+
     /// Whether these failures call for an alert.
     pub fn has_lasted(self, streak: Streak) -> bool {
-        streak.duration >= self.rules.alert_after
-            || (streak.is_rejected_again && streak.duration >= self.rules.rejected_alert_after)
+        streak.duration >= self.alert_threshold(streak)
+    }
+
+    fn alert_threshold(self, streak: Streak) -> Duration {
+        let Rules { alert_after, rejected_alert_after, .. } = self.rules;
+        if streak.is_rejected_again { alert_after.min(rejected_alert_after) } else { alert_after }
     }
 
     /// Doubles `first` for each earlier failure, up to `limit` or the interval, whichever is longer.

@@ -87,7 +87,8 @@ fn a_repeated_rejection_lasts_sooner_than_a_failure_that_may_be_transient() {
     for (work, duration_s, is_rejected_again, expected) in [
         (Work::Poll, 299, false, false),
         (Work::Poll, 300, false, true),
-        (Work::Poll, 0, true, true),
+        (Work::Poll, 59, true, false),
+        (Work::Poll, 60, true, true),
         (Work::Listing, 59, true, false),
         (Work::Listing, 60, true, true),
         (Work::Comparison, 299, false, false),
@@ -99,4 +100,23 @@ fn a_repeated_rejection_lasts_sooner_than_a_failure_that_may_be_transient() {
     }
     let patient = Schedule::new(Work::Listing, 60, 1).with_alert_after(Duration::MAX);
     assert!(!patient.has_lasted(Streak { duration: Duration::from_secs(3600), is_rejected_again: false }));
+}
+
+#[test]
+fn time_limits_a_backoff_however_many_attempts_have_failed() {
+    for (failing_s, is_rejected_again, push_wait_s, expected_s) in [
+        (33, false, None, 48),
+        (290, false, None, 10),
+        (300, false, None, 315),
+        (45, true, None, 15),
+        (33, false, Some(33), 11),
+        (55, false, Some(55), 5),
+        (60, false, Some(60), 20),
+        (3600, false, Some(0), 10),
+        (3600, true, Some(3600), 60),
+    ] {
+        let streak = Streak { duration: Duration::from_secs(failing_s), is_rejected_again };
+        let limit = Schedule::new(Work::Poll, 60, 20).backoff_limit(streak, push_wait_s.map(Duration::from_secs));
+        assert_eq!(limit.as_secs(), expected_s, "{streak:?} {push_wait_s:?}");
+    }
 }
