@@ -6,9 +6,9 @@
 use std::collections::HashSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::Kind;
 use surehook_core::model::problem::page::Page;
 use surehook_core::model::problem::scopes::Scopes;
+use surehook_core::model::problem::{Cause, Kind};
 
 use super::Facts;
 use super::failing::{FailingMember, are_stages};
@@ -19,7 +19,7 @@ const RECOVERY: SignedDuration = SignedDuration::from_mins(1);
 pub(super) struct Explanations<'a> {
     members: HashSet<(Kind, &'a str)>,
     subjects: HashSet<(Kind, &'a str)>,
-    /// The problems that explain whatever depends on their subject, oldest first.
+    /// The problems that explain whatever depends on their subject.
     wide: Vec<(Kind, &'a str)>,
     scopes: &'a Scopes,
 }
@@ -45,12 +45,12 @@ impl<'a> Explanations<'a> {
         let id = failing.member.id.as_str();
         let mut causes = effect.explained_by().iter().copied().filter(|cause| !are_stages(*cause, effect));
         causes.any(|cause| {
+            // Freeing space does not repair this.
+            if cause == Kind::DiskFull && failing.member.cause == Cause::ReadOnly {
+                return false;
+            }
             let is_cause =
                 |(kind, other): &(Kind, &str)| *kind == cause && self.scopes.depends_on(effect, subject, other);
-            // Of two kinds that explain each other, the earlier one is the cause.
-            if cause.explained_by().contains(&effect) {
-                return self.wide.iter().take_while(|(kind, _)| *kind != effect).any(is_cause);
-            }
             self.members.contains(&(cause, id))
                 || self.members.contains(&(cause, subject))
                 || (id == subject && self.subjects.contains(&(cause, subject)))

@@ -33,7 +33,7 @@ pub(super) fn list(facts: Facts<'_>) -> Vec<FailingMember<'_>> {
 
 /// Whether two kinds are stages of one failure, such as a failing delivery and its dead letter.
 pub(super) fn are_stages(one: Kind, other: Kind) -> bool {
-    !one.covers_other_subjects() && one.explained_by().contains(&other) && other.explained_by().contains(&one)
+    one.explained_by().contains(&other) && other.explained_by().contains(&one)
 }
 
 impl FailingMember<'_> {

@@ -391,12 +391,17 @@ fn a_page_of_release_0_5_0_takes_the_refs_and_counts_that_are_first_known() {
 }
 
 #[test]
-fn of_two_faults_of_the_database_only_the_first_is_sent() {
-    for kinds in [[Kind::DatabaseAway, Kind::DiskFull], [Kind::DiskFull, Kind::DatabaseAway]] {
+fn a_second_fault_of_the_database_is_sent_unless_the_first_explains_it() {
+    for (first, second, cause, expected) in [
+        (Kind::DiskFull, Kind::DatabaseAway, Cause::ConnectionRefused, 1),
+        (Kind::DatabaseUnwritable, Kind::DatabaseAway, Cause::ConnectionRefused, 1),
+        (Kind::DiskFull, Kind::DatabaseUnwritable, Cause::ReadOnly, 1),
+        (Kind::DiskFull, Kind::DatabaseUnwritable, Cause::NoSpace, 0),
+        (Kind::DatabaseAway, Kind::DiskFull, Cause::NoSpace, 0),
+    ] {
         let mut store = Store::default();
-        let [first, second] = kinds.map(|kind| open(kind, "database", &[]));
-        let expected = format!("{} unspecified database", kinds[0].name());
-        assert_eq!(store.sent(&[first.clone(), second.clone()], 0), [expected]);
-        assert!(store.sent(&[second, first], 60).is_empty());
+        let problems = [open(first, "database", &[]), with_cause(open(second, "database", &[]), cause)];
+        assert_eq!(store.sent(&problems[..1], 0).len(), 1);
+        assert_eq!(store.sent(&problems, 60).len(), expected, "{first:?}, then {second:?}");
     }
 }

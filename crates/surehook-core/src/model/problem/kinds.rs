@@ -225,7 +225,7 @@ kinds! {
         "If it names a disk instead, check that disk and the kernel's log. Accepted pushes are not lost.",
     ];
     /// The database is unavailable, or keeps becoming so. Only the watchdog sends this alert.
-    DatabaseAway = "database_away", Some(Critical), explained_by: [DiskFull, DatabaseUnwritable], remedy: [
+    DatabaseAway = "database_away", Some(Critical), explained_by: [], remedy: [
         "Check that PostgreSQL is running, reachable and has disk space, and read its log.",
         "Pushes are rejected and deliveries wait, but nothing is lost. For details: surehook doctor",
     ];
