@@ -221,7 +221,8 @@ impl Engine {
             Arc::new(context).start_tasks(&loops.runner);
             watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?
         };
-        let ready = Arc::new(AtomicBool::new(false));
+        // No request is served until the start is complete.
+        let ready = Arc::new(AtomicBool::new(true));
         Ok(Self {
             workers,
             wake,
@@ -418,7 +419,6 @@ impl Server {
         let address = listeners.address();
         let closing = CancellationToken::new();
         let http = tokio::spawn(listeners.serve(router, engine.health(&database, config), closing.clone()));
-        engine.ready.store(true, Ordering::SeqCst);
         Self { address, database, engine, git, http: Some(http), closing, grace: config.grace() }
     }
 
