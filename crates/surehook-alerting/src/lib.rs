@@ -12,6 +12,7 @@ pub mod members;
 pub mod monitor;
 mod pages;
 mod planner;
+pub mod restarts;
 pub mod watchdog;
 
 use std::time::Duration;

@@ -116,6 +116,7 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
         // A standby takes a lease that ends later than this.
         columns: &[("expires_at", Due { longest: "interval '3 minutes'", since: None })],
     },
+    TimeColumns { table: "process_starts", rows: "true", columns: &[("started_at", Past), ("seen_at", Past)] },
     TimeColumns { table: "storage_standbys", rows: "true", columns: &[("seen_at", Past)] },
     TimeColumns {
         table: "repositories",

@@ -50,6 +50,7 @@ pub mod outages;
 mod poll_periods;
 pub mod postgres;
 pub mod privileges;
+pub mod process_starts;
 pub mod public_urls;
 pub mod pull_request_changes;
 pub mod push_search;
@@ -139,6 +140,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0131_forge_bodies",
     "m0132_build_precedents",
     "m0137_waiting_pushes",
+    "m0138_process_starts",
     "m0144_recent_builds",
 ];
 

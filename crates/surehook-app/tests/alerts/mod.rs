@@ -7,5 +7,6 @@ mod heartbeat;
 mod members;
 mod paging;
 mod replaced_pagers;
+mod restarts;
 mod tokens;
 mod transitions;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use surehook_alerting::AlertingTask;
 use surehook_alerting::heartbeat::HeartbeatTask;
 use surehook_alerting::loops::LoopHealth;
+use surehook_alerting::restarts::RestartCheck;
 use surehook_app::App;
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::alert::Origin;
@@ -88,6 +89,7 @@ impl ProcessContext {
         start(runner, self, ClockCorrection::new);
         start(runner, self, Self::alerting);
         start(runner, self, AlertRetention::new);
+        start(runner, self, |context: &Self| RestartCheck::new(context.database.clone()));
         if !self.config.alerts.heartbeat_url.0.is_empty() {
             start(runner, self, Self::heartbeat);
         }

@@ -183,7 +183,7 @@ kinds! {
         "If its machine is gone for good, see: surehook storage forget-worker --help",
         "Then verify: surehook doctor",
     ];
-    /// A background loop or a health check keeps failing or is stalled, or a periodic task has not succeeded for 10 minutes.
+    /// A background loop or a health check keeps failing or is stalled, a periodic task has not succeeded for 10 minutes, or a process has died three times within five minutes of its start.
     LoopFailing = "loop_failing", Some(Error),
     explained_by: [DiskFull, DatabaseAway, DatabaseUnwritable, FilesInaccessible, StorageUnavailable, SelfCheckFailing],
     remedy: [
