@@ -87,7 +87,7 @@ pub(super) async fn remove(visit: Visit) -> PageResult {
     Ok(Reply::done(
         "endpoints",
         format!("Removed endpoint {} and cancelled {cancelled}.", removed.record.name),
-        Vec::from_iter(removed.warning),
+        Vec::from_iter(removed.warning.map(Into::into)),
     ))
 }
 
