@@ -2,6 +2,8 @@
 //!
 //! The oracles know only what the test did and what its receivers saw. They never read alerts or pages from the database.
 
+mod arrivals;
+mod forge;
 mod oracle;
 mod recorder;
 mod simulation;
@@ -59,6 +61,18 @@ fn a_redeployment_sends_nothing_and_alternating_errors_send_one_page() {
 #[test]
 fn a_404_after_a_success_is_retried_and_pages_only_if_it_lasts() {
     check(1, stories::stopped_receiver("app"), simulation::run);
+}
+
+#[test]
+fn a_rejected_ref_or_type_holds_back_no_other() {
+    let all = vec![stories::rejected_ref("app"), stories::rejected_type("web"), stories::accepted_type("shop")];
+    check(1, stories::together(all), simulation::run);
+}
+
+#[test]
+fn a_failing_fetch_pages_only_if_a_push_waits_for_long() {
+    let both = vec![stories::short_forge_outage("app"), stories::long_forge_outage("web")];
+    check(1, stories::together(both), simulation::run);
 }
 
 #[test]

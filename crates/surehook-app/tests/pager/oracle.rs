@@ -5,8 +5,10 @@ use jiff::Timestamp;
 use super::Seconds;
 use super::recorder::{Incident, RecordingPager};
 use super::simulation::{BUILD_DEADLINE_S, CHECK_EVERY_S};
-use super::stories::{ORDERS, TOPIC};
+use super::stories::{CI, DEPLOY, ORDERS, TOPIC};
 
+/// Nothing waits for this long without a page.
+pub(super) const WAIT_MAX_S: Seconds = 90;
 /// One check notices a change, and its page may wait for the next.
 const NOTICE_S: Seconds = 2 * CHECK_EVERY_S;
 /// From the third fault of one subject on, a resolve may wait this long.
@@ -29,8 +31,8 @@ struct Fault {
     /// The commit, or the number of the event.
     id: String,
     since: Seconds,
-    /// The latest attempt of a delivery.
-    attempted_at: Seconds,
+    /// Later events of its source may wait for it.
+    holds_lane: bool,
     page_by: Seconds,
     until: Option<Seconds>,
 }
@@ -55,28 +57,35 @@ impl Oracle {
 
     pub(super) fn record_failure(&mut self, affected: Affected, id: &str, status: u16, now: Seconds) {
         let known = self.faults.iter().position(|fault| fault.affected == affected && fault.id == id);
-        let attempted_at = known.map(|index| self.faults[index].attempted_at);
-        let is_transient = status == 404 && self.may_be_stopped(&affected.endpoint, attempted_at, now);
-        let is_dead_letter = affected.endpoint == ORDERS && !is_transient;
-        let patience_s = match status {
-            _ if is_dead_letter => 0,
-            // This may be a redeployment, until the fourth attempt has failed.
-            404 | 500 => 180,
-            _ => 60,
-        };
-        let Some(index) = known else { return self.add_fault(affected, id, now, patience_s) };
-        let fault = &mut self.faults[index];
-        fault.attempted_at = now;
-        fault.page_by = if is_dead_letter {
-            fault.page_by.min(now + NOTICE_S)
-        } else {
-            fault.page_by.max(fault.since + patience_s + NOTICE_S)
-        };
+        // After a success, a 404 may come from the proxy of a stopped receiver.
+        let may_be_stopped =
+            status == 404 && self.successes.iter().any(|(other, _)| other.endpoint == affected.endpoint);
+        let is_dead_letter = affected.endpoint == ORDERS && !may_be_stopped;
+        let page_by = now + if is_dead_letter { NOTICE_S } else { WAIT_MAX_S };
+        // The manual's transient failures keep their place in the lane, as does a rejection that has attempts left.
+        let is_transient = matches!(status, 408 | 429 | 502..=504 | 520..=524 | 530);
+        let holds_lane = is_transient || [CI, DEPLOY].contains(&affected.endpoint.as_str());
+        match known {
+            Some(index) => self.faults[index].page_by = self.faults[index].page_by.min(page_by),
+            None => self.faults.push(Fault { affected, id: id.into(), since: now, page_by, holds_lane, until: None }),
+        }
+    }
+
+    /// A push that a forge has reported is a fault until it arrives. Its `endpoint` is the connection.
+    pub(super) fn expect_fetch(&mut self, affected: Affected, commit: &str, now: Seconds) {
+        self.add_fault(affected, commit, now, now + WAIT_MAX_S);
+    }
+
+    /// Whether an earlier delivery to this endpoint may hold back the events of this source.
+    pub(super) fn is_lane_held(&self, event: &Affected) -> bool {
+        let mut holding = self.faults.iter().filter(|fault| fault.holds_lane && fault.until.is_none());
+        holding.any(|fault| fault.affected.endpoint == event.endpoint && fault.affected.source == event.source)
     }
 
     /// The result of a build ahead can restart the deadline.
     pub(super) fn expect_build(&mut self, affected: Affected, commit: &str, now: Seconds) {
-        self.add_fault(affected, commit, now + BUILD_DEADLINE_S, BUILD_DEADLINE_S + CHECK_EVERY_S);
+        let since = now + BUILD_DEADLINE_S;
+        self.add_fault(affected, commit, since, since + BUILD_DEADLINE_S + CHECK_EVERY_S + NOTICE_S);
     }
 
     pub(super) fn record_success(&mut self, affected: Affected, id: &str, now: Seconds) {
@@ -121,16 +130,8 @@ impl Oracle {
         Ok(())
     }
 
-    /// The manual's rule for a 404: the endpoint has had a success, but none since the delivery's previous attempt.
-    fn may_be_stopped(&self, endpoint: &str, attempted_at: Option<Seconds>, now: Seconds) -> bool {
-        let successes = Vec::from_iter(self.successes.iter().filter(|(affected, _)| affected.endpoint == endpoint));
-        let between_attempts = attempted_at.unwrap_or(now) + 1..now;
-        !successes.is_empty() && !successes.iter().any(|(_, at)| between_attempts.contains(at))
-    }
-
-    fn add_fault(&mut self, affected: Affected, id: &str, since: Seconds, patience_s: Seconds) {
-        let page_by = since + patience_s + NOTICE_S;
-        self.faults.push(Fault { affected, id: id.into(), since, attempted_at: since, page_by, until: None });
+    fn add_fault(&mut self, affected: Affected, id: &str, since: Seconds, page_by: Seconds) {
+        self.faults.push(Fault { affected, id: id.into(), since, page_by, holds_lane: false, until: None });
     }
 
     fn read<'a>(&'a self, incident: &'a Incident) -> ShownPage<'a> {
@@ -141,11 +142,14 @@ impl Oracle {
             let mut names = trigger[field].as_array().unwrap().iter().map(|listed| listed.as_str().unwrap());
             names.any(|listed| listed.trim_start_matches("events of type ") == name)
         };
+        let is_about_forge = trigger["kind"].as_str().unwrap().starts_with("forge_");
+        let says_push_waits = trigger["details"].as_str().unwrap().contains("push is waiting");
+        let names_source = |source: &str| if is_about_forge { says_push_waits } else { lists("members", source) };
         let is_named = |fault: &&Fault| {
             fault.existed_between(written_at, written_at)
                 && fault.affected.is_build == (trigger["kind"] == "build_missing")
                 && lists("subjects", &fault.affected.endpoint)
-                && lists("members", &fault.affected.source)
+                && names_source(&fault.affected.source)
         };
         ShownPage { incident, written_at, named: self.faults.iter().filter(is_named).collect() }
     }

@@ -12,9 +12,11 @@ use surehook_store::statuses::{self, NewStatus};
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 
+use super::arrivals::Arrivals;
+use super::forge::SimulatedForge;
 use super::oracle::{Affected, Oracle};
 use super::recorder::RecordingPager;
-use super::stories::{Action, BuildBehavior, CI, DEPLOY, ORDERS, Story};
+use super::stories::{Action, BuildBehavior, CI, DEPLOY, MAIN, ORDERS, PREVIEW, Story};
 use super::{CLOCK, Seconds};
 
 pub(super) const CHECK_EVERY_S: Seconds = 30;
@@ -26,8 +28,8 @@ const ENDING_MAX_S: Seconds = 1_200;
 const EMPTY_TREE: &str = "4b825dc642cb6eb9a060e54bf8d69288fbee4904";
 const BUSY_LANES: &str = "outbox_lanes WHERE ready_at <= now() OR owner IS NOT NULL";
 
-/// The status of each endpoint for each source, unless it is 200.
-type Responses = HashMap<(String, String), u16>;
+/// The status of each endpoint for each source and ref, unless it is 200. An empty ref stands for all.
+type Responses = HashMap<(String, String, String), u16>;
 
 struct Simulation {
     test: TestApp,
@@ -42,13 +44,15 @@ struct Simulation {
     /// The commit of each repository and ref.
     heads: HashMap<(&'static str, &'static str), String>,
     pager: RecordingPager,
+    forges: HashMap<&'static str, SimulatedForge>,
+    arrivals: Arrivals,
     oracle: Oracle,
     now: Seconds,
 }
 
 /// Returns the first broken rule. The test's output has the events that led to it.
 pub(super) async fn run(story: Story) -> Result<(), String> {
-    let mut simulation = Simulation::start(story.actions.iter().map(|(_, source, _)| *source).collect()).await;
+    let mut simulation = Simulation::start(&story).await;
     let last_action_at = story.actions.last().unwrap().0;
     let mut actions = story.actions.into_iter().peekable();
     for now in (0..last_action_at + ENDING_MAX_S).step_by(STEP_S as usize) {
@@ -58,18 +62,26 @@ pub(super) async fn run(story: Story) -> Result<(), String> {
             println!("{now:>5} s  {source}: {action:?}");
             simulation.act(source, action).await;
         }
+        if !simulation.forges.is_empty() {
+            simulation.test.run_default_polls().await;
+        }
         simulation.deliver().await;
+        simulation.excuse_waits();
         simulation.report_builds().await;
         if now % CHECK_EVERY_S != 0 {
             continue;
         }
         simulation.run_checks().await;
-        let Simulation { oracle, pager, .. } = &simulation;
+        let Simulation { oracle, pager, arrivals, .. } = &simulation;
         // The bound is judged last, so that noise hides no missing page.
         let is_over = now > last_action_at;
         let pages_max = if is_over { story.pages_max } else { usize::MAX };
-        oracle.judge(pager, pages_max, now).map_err(|broken| format!("at {now} s, {broken}"))?;
-        if is_over && oracle.is_settled(now) && pager.has_caught_up(now) && pager.open_incidents().count() == 0 {
+        oracle
+            .judge(pager, pages_max, now)
+            .and(arrivals.judge(now))
+            .map_err(|broken| format!("at {now} s, {broken}"))?;
+        let is_settled = oracle.is_settled(now) && arrivals.are_complete();
+        if is_over && is_settled && pager.has_caught_up(now) && pager.open_incidents().count() == 0 {
             return Ok(());
         }
     }
@@ -77,11 +89,18 @@ pub(super) async fn run(story: Story) -> Result<(), String> {
 }
 
 impl Simulation {
-    async fn start(sources: BTreeSet<&str>) -> Self {
+    async fn start(story: &Story) -> Self {
+        let sources = BTreeSet::from_iter(story.actions.iter().map(|(_, source, _)| *source));
         let test = TestApp::new().await;
         let host = Receiver::accepting().await;
         for source in &sources {
             test.create_repository(source).await;
+        }
+        let mut forges = HashMap::new();
+        for source in &sources {
+            if story.actions.iter().any(|(_, other, action)| other == source && matches!(action, Action::PushToForge)) {
+                forges.insert(*source, Box::pin(SimulatedForge::start(&test, source)).await);
+            }
         }
         let pushes = ["RepositoryPushed"];
         let ci = json!({
@@ -91,9 +110,11 @@ impl Simulation {
             "expect_result_within_s": BUILD_DEADLINE_S,
         });
         let deploy = json!({ "event_types": pushes, "max_attempts": 100, "retry_max_delay_ms": 28_000 });
+        let preview = json!({ "event_types": pushes, "max_attempts": 2 });
         let orders = json!({ "event_types": sources, "max_attempts": 1 });
-        for (name, mut options) in [(CI, ci), (DEPLOY, deploy), (ORDERS, orders)] {
-            options["repository"] = "*".into();
+        for (name, mut options) in [(CI, ci), (DEPLOY, deploy), (PREVIEW, preview), (ORDERS, orders)] {
+            // The CI server builds only the hosted repositories.
+            options["repositories"] = if name == CI { json!(sources) } else { json!(["*"]) };
             test.add_endpoint(name, &host.url(&format!("/{name}")), options).await;
         }
         let pager = RecordingPager::start(&test).await;
@@ -111,6 +132,8 @@ impl Simulation {
             unfinished_builds: Vec::new(),
             heads: HashMap::new(),
             pager,
+            forges,
+            arrivals: Arrivals::default(),
             oracle: Oracle::new(started_at),
             now: 0,
         }
@@ -126,11 +149,24 @@ impl Simulation {
                     self.now
                 );
                 self.test.execute(&sql).await;
+                for number in 1..=count {
+                    self.arrivals.expect(
+                        delivery(ORDERS, source, ""),
+                        &format!("{source}-{}-{number}", self.now),
+                        self.now,
+                    );
+                }
             }
-            Action::Respond(endpoint, status) => {
-                self.responses.insert((endpoint.into(), source.into()), status);
-                let responses = self.responses.clone();
-                self.host.set_script(move |request| MockResponse::status(status_for(&responses, &parse(request).0)));
+            Action::Respond(endpoint, status) => self.respond(delivery(endpoint, source, ""), status),
+            Action::RespondToRef(endpoint, ref_name, status) => {
+                self.respond(delivery(endpoint, source, ref_name), status)
+            }
+            Action::Forge(part, status) => self.forges.get_mut(source).unwrap().respond_with(part, status),
+            Action::PushToForge => {
+                let forge = &self.forges[source];
+                let commit = forge.push().await;
+                self.oracle.expect_fetch(delivery(&forge.connection, &forge.repository, MAIN), &commit, self.now);
+                self.arrivals.expect(delivery(DEPLOY, &forge.repository, MAIN), &commit, self.now);
             }
             Action::Replay(endpoint) => {
                 let sql = "SELECT delivery_id FROM outbox_dlq AS q JOIN endpoints AS e USING (endpoint_id)
@@ -146,6 +182,20 @@ impl Simulation {
         }
     }
 
+    fn respond(&mut self, to: Affected, status: u16) {
+        self.responses.insert((to.endpoint, to.source, to.ref_name), status);
+        let responses = self.responses.clone();
+        self.host.set_script(move |request| MockResponse::status(status_for(&responses, &parse(request).0)));
+    }
+
+    /// An event may wait for its forge, or behind a failing delivery. The oracle requires a page for both.
+    fn excuse_waits(&mut self) {
+        let Self { arrivals, forges, oracle, now, .. } = self;
+        let is_forge_failing =
+            |source: &str| forges.values().any(|forge| forge.repository == source && forge.status != 200);
+        arrivals.excuse(|event| oracle.is_lane_held(event) || is_forge_failing(&event.source), *now);
+    }
+
     /// Refs share no commits, so that the build of one never counts for another.
     async fn push(&mut self, repository: &'static str, ref_name: &'static str) {
         let git = self.test.git.at(self.test.repository_path(repository));
@@ -156,6 +206,9 @@ impl Simulation {
         }
         let commit = git.ok(arguments).await.trim().to_owned();
         git.ok(["update-ref", ref_name, &commit]).await;
+        for endpoint in [CI, DEPLOY, PREVIEW] {
+            self.arrivals.expect(delivery(endpoint, repository, ref_name), &commit, self.now);
+        }
         self.heads.insert((repository, ref_name), commit);
         self.test.capture().await;
     }
@@ -176,6 +229,10 @@ impl Simulation {
             let (affected, id) = parse(&request);
             let status = status_for(&self.responses, &affected);
             println!("{:>5} s  {}: {status} from {}", self.now, affected.source, affected.endpoint);
+            self.arrivals.record(&affected, &id);
+            if let Some(forge) = self.forges.values().find(|forge| forge.repository == affected.source) {
+                self.oracle.record_success(delivery(&forge.connection, &forge.repository, MAIN), &id, self.now);
+            }
             if status != 200 {
                 self.oracle.record_failure(affected, &id, status, self.now);
                 continue;
@@ -219,6 +276,10 @@ impl Simulation {
     }
 }
 
+fn delivery(endpoint: &str, source: &str, ref_name: &str) -> Affected {
+    Affected { endpoint: endpoint.into(), source: source.into(), ref_name: ref_name.into(), is_build: false }
+}
+
 /// The subject of a webhook, and its commit or the id of its event.
 fn parse(request: &Request) -> (Affected, String) {
     let body: Value = serde_json::from_slice(&request.body).unwrap();
@@ -229,5 +290,7 @@ fn parse(request: &Request) -> (Affected, String) {
 }
 
 fn status_for(responses: &Responses, affected: &Affected) -> u16 {
-    responses.get(&(affected.endpoint.clone(), affected.source.clone())).copied().unwrap_or(200)
+    let of_ref =
+        |name: &str| responses.get(&(affected.endpoint.clone(), affected.source.clone(), name.to_owned())).copied();
+    of_ref(&affected.ref_name).or(of_ref("")).unwrap_or(200)
 }

@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use proptest::sample::select;
 
-use self::Action::{Builds, Pager, Publish, Push, Replay, Respond};
+use self::Action::{Builds, Forge, Pager, Publish, Push, PushToForge, Replay, Respond, RespondToRef};
 use super::Seconds;
 use super::recorder::CATCH_UP_S;
 
@@ -11,10 +11,12 @@ use super::recorder::CATCH_UP_S;
 pub(super) const CI: &str = "ci";
 /// Receives pushes on the same host, and is retried every half minute.
 pub(super) const DEPLOY: &str = "deploy";
+/// Receives pushes, and has two attempts for each.
+pub(super) const PREVIEW: &str = "preview";
 /// Receives an application's events. Its first rejection makes a dead letter.
 pub(super) const ORDERS: &str = "orders";
 
-const MAIN: &str = "refs/heads/main";
+pub(super) const MAIN: &str = "refs/heads/main";
 pub(super) const TOPIC: &str = "refs/heads/topic";
 const TAG: &str = "refs/tags/v1";
 /// Longer than any fault may go without a page.
@@ -28,11 +30,23 @@ pub(super) enum Action {
     Publish(usize),
     /// The endpoint responds to the source with this status from now on.
     Respond(&'static str, u16),
+    /// Like `Respond`, for only this ref.
+    RespondToRef(&'static str, &'static str, u16),
+    /// Pushes a commit to the source's forge, which reports it.
+    PushToForge,
+    /// That forge responds with this status from now on.
+    Forge(ForgePart, u16),
     /// Replays the source's dead letters at this endpoint.
     Replay(&'static str),
     Builds(BuildBehavior),
     /// The pager responds with this status from now on.
     Pager(u16),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ForgePart {
+    Git,
+    GitAndApi,
 }
 
 /// What the CI server does with the unfinished builds of a repository.
@@ -68,6 +82,11 @@ pub(super) fn any_story(source: &'static str) -> BoxedStrategy<Story> {
         redeployment(source),
         alternating_errors(source),
         restarting_builds(source),
+        rejected_ref(source),
+        rejected_type(source),
+        accepted_type(source),
+        short_forge_outage(source),
+        long_forge_outage(source),
     ]
     .boxed()
 }
@@ -135,7 +154,7 @@ pub(super) fn failing_pager(source: &'static str) -> BoxedStrategy<Story> {
 
 /// Ordinary work, during which a proxy responds for the CI server for 45 s.
 pub(super) fn redeployment(source: &'static str) -> BoxedStrategy<Story> {
-    generate(source, 0, select(&[404, 500]), |story, status| {
+    generate(source, 0, any_failure(), |story, status| {
         story.fail(CI, status).then(Publish(3)).wait(45).then(Respond(CI, 200)).then(Push(TOPIC));
     })
 }
@@ -162,9 +181,55 @@ pub(super) fn alternating_errors(source: &'static str) -> BoxedStrategy<Story> {
     })
 }
 
+/// A receiver that has worked refuses one ref, while another gets pushes.
+pub(super) fn rejected_ref(source: &'static str) -> BoxedStrategy<Story> {
+    generate(source, 1, (select(&[TOPIC, TAG]), prop_oneof![Just(404), any_failure()]), |story, (ref_name, status)| {
+        story.then(Push(MAIN)).wait(10).then(RespondToRef(PREVIEW, ref_name, status)).then(Push(ref_name));
+        story.wait(10).then(Push(MAIN)).wait(60).then(Push(MAIN)).wait(90);
+        story.then(RespondToRef(PREVIEW, ref_name, 200)).then(Replay(PREVIEW));
+    })
+}
+
+/// A receiver refuses many events of one type.
+pub(super) fn rejected_type(source: &'static str) -> BoxedStrategy<Story> {
+    generate(source, 1, rejection(), |story, status| {
+        story.then(Respond(ORDERS, status)).then(Publish(25)).wait(150).repair(ORDERS);
+    })
+}
+
+/// Ordinary events, which the faults of other stories must not delay.
+pub(super) fn accepted_type(source: &'static str) -> BoxedStrategy<Story> {
+    generate(source, 0, 1..=3_usize, |story, events| {
+        for _ in 0..4 {
+            story.then(Publish(events)).wait(30);
+        }
+    })
+}
+
+pub(super) fn short_forge_outage(source: &'static str) -> BoxedStrategy<Story> {
+    forge_outage(source, 50, 0)
+}
+
+pub(super) fn long_forge_outage(source: &'static str) -> BoxedStrategy<Story> {
+    forge_outage(source, 150, 1)
+}
+
+/// A forge reports pushes that cannot be fetched. A rate limit is one of the manual's exceptions.
+fn forge_outage(source: &'static str, duration_s: Seconds, pages_max: usize) -> BoxedStrategy<Story> {
+    let status = any_failure().prop_filter("a rate limit", |status| *status != 429);
+    let faults = (select(&[ForgePart::Git, ForgePart::GitAndApi]), status, 1..=5_i64);
+    generate(source, pages_max, faults, move |story, (part, status, pushes)| {
+        story.wait(10).then(Forge(part, status));
+        for _ in 0..pushes {
+            story.then(PushToForge).wait(10);
+        }
+        story.wait(duration_s - 10 * pushes).then(Forge(part, 200));
+    })
+}
+
 /// A long fault also becomes a dead letter, or an overdue delivery.
 fn steady(source: &'static str) -> BoxedStrategy<Story> {
-    let faults = (select(&[CI, DEPLOY]), prop_oneof![rejection(), Just(503)], select(&[LASTING_S, 1_000]));
+    let faults = (select(&[CI, DEPLOY]), any_failure(), select(&[LASTING_S, 1_000]));
     generate(source, 1, faults, |story, (endpoint, status, duration_s)| {
         story.fail(endpoint, status).wait(duration_s).repair(endpoint);
     })
@@ -176,6 +241,12 @@ fn restarting_builds(source: &'static str) -> BoxedStrategy<Story> {
         story.then(Builds(BuildBehavior::KeepRestarting)).then(Push(MAIN)).then(Push(other_ref));
         story.wait(LASTING_S).then(Builds(BuildBehavior::Finish));
     })
+}
+
+/// Any status but 409, which can count as delivered, and 410, which pauses an endpoint. Half are common ones.
+fn any_failure() -> impl Strategy<Value = u16> {
+    let common = select(&[302_u16, 400, 401, 403, 404, 408, 429, 500, 502, 503]);
+    prop_oneof![common, 300..600_u16].prop_filter("not a failure", |status| !matches!(*status, 409 | 410))
 }
 
 fn rejection() -> impl Strategy<Value = u16> {
