@@ -90,11 +90,11 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
         others => format!(". {} also missing", count(others, "other build is", "other builds are")),
     };
     format!(
-        "the build of {} ({origin}) {outcome}. Endpoint {} waited {} for commit {:.12} to get a {awaited}{matching}{others}",
+        "the build of {} ({origin}) {outcome}. Commit {:.12} got no {awaited}{matching} within {} at endpoint {}{others}",
         build.repository,
-        deadline.name,
-        span_words(limit_s.unsigned_abs().into()),
         push.commit_sha,
+        span_words(limit_s.unsigned_abs().into()),
+        deadline.name,
     )
 }
 

@@ -50,7 +50,7 @@ async fn a_build_is_not_repeated_because_its_check_run_cannot_be_read() {
     site.mock.set_check_run(APP, &sha, "ci", Some("success"));
     assert_eq!(check.states_after(2).await, "missing");
     let alert = assert_reported(test, "build_missing").await.to_string();
-    assert!(alert.contains("sent no webhook, because not all of the CI server's results can be read"), "{alert}");
+    assert!(alert.contains("sent no webhook, because the repository or some of the CI server's results"), "{alert}");
     assert!(receiver.requests().is_empty());
 }
 
