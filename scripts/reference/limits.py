@@ -127,6 +127,7 @@ def api() -> Rows:
         ("API body", size("web/api/extract.rs:BODY_BYTES_MAX"), "413"),
         ("JSON nesting", count("core/model/json.rs:DEPTH_MAX", "levels"), "400"),
         ("List page", count("outbox/store/operate/lists.rs:LIMIT_MAX", "items"), REJECTED),
+        ("Results in a list page", count("app/deliveries/progress/mod.rs:OUTCOMES_MAX"), "Further `outcome`s are null"),
         ("Form", size("web/dashboard/dispatch.rs:FORM_LIMIT.bytes_max"), "413"),
         ("Form fields", count("web/dashboard/dispatch.rs:FIELDS_MAX"), "413"),
         ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),

@@ -2,6 +2,7 @@
 
 import re
 
+from harness.processes import wait_for
 from playwright.sync_api import expect
 from support import MARKUP, PUBLIC_URL, check_page, follow, press, see, sign_in
 
@@ -28,7 +29,7 @@ def test_a_pusher_follows_the_link_to_the_result_of_the_build(page, new_page, pr
     expect(lines).to_have_count(4)
     for name, text in [("busy", "Blocked.*HTTP 503"), ("held", "Paused"), ("docs", "Filtered.*--branch")]:
         expect(lines.filter(has_text=f"{project.name}-{name}")).to_contain_text(re.compile(text))
-    expect(build).to_contain_text("Expected")
+    expect(build).to_contain_text("Waiting")
     report("pending", "javascript:alert(1)")
     expect(build).to_contain_text(f"Runningci/test: {MARKUP}")
     assert "javascript:" not in pusher.content()
@@ -55,3 +56,61 @@ def test_a_pusher_follows_the_link_to_the_result_of_the_build(page, new_page, pr
     check_page(page)
     for name in ("busy", "held"):
         surehook("endpoint", "remove", f"{project.name}-{name}")
+
+
+def test_the_list_tells_passed_failed_rescued_and_missing_pushes_apart(page, project, surehook, receiver_url, origin):
+    options = ["--expect-status=ci/*", "--expect-within=1h", "--send=if-missing", "--expect-builds=all"]
+    project.add_endpoint(f"{receiver_url}/200", "native", *options)
+    token = project.status_token()
+    repository = f"--repo={project.full_name}"
+
+    def report(state):
+        commit = surehook("event", "list", repository)[0]["commit"]
+        url = f"{origin}/api/v3/repos/{project.full_name}/statuses/{commit}"
+        status = {"state": state, "context": "ci/test", "target_url": "https://ci.example.invalid/builds/7"}
+        assert page.request.post(url, data=status, headers={"Authorization": f"token {token}"}).status == 201
+
+    for title, state in [("Good", "success"), ("Broken", "failure")]:
+        project.push(title)
+        report(state)
+    project.push("Lost once")
+    page.goto(f"pushes?repository={project.full_name}")
+    rows = page.get_by_role("table", name="Pushes").locator("tbody tr")
+    expect(rows.first).to_contain_text("left to the forge")
+    # The pause holds the rescue until its own deadline is long again.
+    surehook("endpoint", "pause", project.name)
+    surehook("endpoint", "set", project.name, "--expect-within=1s")
+    wait_for("the rescue", lambda: any(build["rescued_at"] for build in surehook("build", "list", repository)))
+    surehook("endpoint", "set", project.name, "--expect-within=1h")
+    surehook("endpoint", "resume", project.name)
+    expect(rows.first).to_contain_text("webhook delivered")
+    report("success")
+    project.push("Never built")
+    surehook("endpoint", "set", project.name, "--expect-within=1s")
+
+    expected = {
+        "Never built": ["Missing"],
+        "Lost once": ["Passed", "Rescued"],
+        "Broken": ["Failed"],
+        "Good": ["Passed"],
+    }
+    expect(rows.locator(".row-link")).to_have_text(list(expected))
+    for title, badges in expected.items():
+        expect(rows.filter(has_text=title).locator(".badge")).to_have_text(badges)
+    expect(rows.last).to_contain_text(re.compile(rf"{project.full_name} main \w{{7}} by \w+.*Open build"))
+    events = surehook("event", "list", repository)
+    statuses = [surehook("status", event["commit"], repository)["pushes"][0] for event in events]
+    for items in (events, statuses, surehook("build", "list", repository)):
+        results = [(item["outcome"]["result"], item["outcome"]["is_rescued"]) for item in items]
+        assert results == [("missing", False), ("passed", True), ("failed", False), ("passed", False)]
+    check_page(page)
+    page.set_viewport_size({"width": 360, "height": 740})
+    page.emulate_media(color_scheme="dark")
+    check_page(page)
+
+    follow(page, "Missing")
+    expect(rows.locator(".row-link")).to_have_text(["Never built"])
+    press(page, "Dismiss")
+    see(page, "No matching pushes")
+    page.goto(f"deliveries?repository={project.full_name}")
+    expect(page.get_by_role("row").filter(has_text="Good").get_by_role("cell").nth(2)).to_have_text("Withheld")

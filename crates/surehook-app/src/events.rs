@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_capture::payload::relayed;
 use surehook_capture::routing::explain;
 use surehook_core::model::json::Document;
 use surehook_outbox::internal::bodies::{find_event, load_payload};
@@ -15,7 +16,9 @@ use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::pushes::{PushSummary, Pushes, parse_commit};
+use super::changes::{self, ChangeView, EventLabel};
+use super::deliveries::progress::{self, OUTCOMES_MAX, PushOutcome};
+use super::pushes::{PushSummary, parse_commit};
 use super::time::{self, TimeSpec};
 use super::{App, AppError, Page, PageRequest, filters};
 
@@ -45,7 +48,7 @@ pub struct EventQuery {
 row_view! {
     /// A recorded event.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EventView from (event: Event, counts: &EventCounts, push: PushSummary) {
+    pub struct EventView from (event: Event, counts: &EventCounts, label: EventLabel) {
         pub event_id: Uuid,
         pub event_type: String,
         /// The entity that the event is about. For a push, the repository's id.
@@ -63,7 +66,20 @@ row_view! {
         #[serde(default)]
         pub missing_builds: i64 = counts.missing_builds.get(&event.event_id).copied().unwrap_or_default(),
         #[serde(flatten)]
-        pub push: PushSummary = push,
+        pub push: PushSummary = label.push,
+        /// Null unless it is a push, or a new head of a pull request.
+        #[serde(default)]
+        pub change: Option<ChangeView> = label.change,
+        /// The result of that change. Null after the first 100 changes of a page.
+        #[serde(default)]
+        pub outcome: Option<PushOutcome> = None,
+    }
+}
+
+impl EventView {
+    /// Whether it is a forge's webhook, such as a status, that is no change and that no endpoint receives.
+    pub fn is_unused_webhook(&self) -> bool {
+        self.event_type.starts_with(relayed::TYPE_PREFIX) && self.change.is_none() && self.deliveries == 0
     }
 }
 
@@ -168,13 +184,42 @@ pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) 
 pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest) -> Result<Page<EventView>, AppError> {
     let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
     let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
+    let labels = changes::labels(app, &ids).await?;
+    let events = history::events(&app.database, &keys).await?;
+    Ok(Page { items: Box::pin(views(app, events, &labels)).await?, next_cursor })
+}
+
+/// Those of these events that exist and are visible, in the same order.
+pub async fn with_ids(app: &App, ids: &[Uuid]) -> Result<Vec<EventView>, AppError> {
+    let labels = changes::labels(app, ids).await?;
+    let keys = Vec::from_iter(ids.iter().filter_map(|id| Some((labels.get(id)?.created_at, *id))));
+    let mut events = history::events(&app.database, &keys).await?;
+    events.retain(|event| filters::is_visible(app, &event.aggregate_id));
+    Box::pin(views(app, events, &labels)).await
+}
+
+async fn views(app: &App, events: Vec<Event>, labels: &HashMap<Uuid, EventLabel>) -> Result<Vec<EventView>, AppError> {
+    let ids = Vec::from_iter(events.iter().map(|event| event.event_id));
     let counts = EventCounts::load(app, &ids).await?;
-    let pushes = Pushes::load(app, ids).await?;
-    let page = Page { items: history::events(&app.database, &keys).await?, next_cursor };
-    Ok(page.map(|event| {
-        let push = pushes.summary(event.event_id);
-        EventView::new(event, &counts, push)
-    }))
+    let mut views = Vec::new();
+    let mut positions = HashMap::new();
+    for event in events {
+        let label = labels.get(&event.event_id).cloned().unwrap_or_default();
+        let mut view = EventView::new(event, &counts, label);
+        if view.change.is_some() && positions.len() < OUTCOMES_MAX {
+            view.outcome = Some(PushOutcome::of(&[]));
+            positions.insert(view.event_id, views.len());
+        }
+        views.push(view);
+    }
+    let changed = Vec::from_iter(positions.keys().copied());
+    progress::inspect_lines(app, &changed, |event_id, lines| {
+        if let Some(&position) = positions.get(&event_id) {
+            views[position].outcome = Some(PushOutcome::of(&lines));
+        }
+    })
+    .await?;
+    Ok(views)
 }
 
 pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
@@ -182,13 +227,12 @@ pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
     let event =
         event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
-    let counts = EventCounts::load(app, &[event_id]).await?;
+    let labels = changes::labels(app, &[event_id]).await?;
+    let view = Box::pin(views(app, vec![event.clone()], &labels)).await?.pop().ok_or_else(|| not_found(event_id))?;
     let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
-    Ok(EventDetail {
-        event: EventView::new(event, &counts, PushSummary::of(&bytes)),
-        endpoints,
-        payload: Document::or_base64(&bytes),
-    })
+    // An event that awaits fan-out has no label.
+    let event = EventView { push: PushSummary::of(&bytes), ..view };
+    Ok(EventDetail { event, endpoints, payload: Document::or_base64(&bytes) })
 }
 
 /// The outcome at every endpoint that exists or has a delivery of the event. Those in scope come first.

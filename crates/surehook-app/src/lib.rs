@@ -16,6 +16,7 @@ pub mod audit;
 pub mod backup;
 pub mod builds;
 pub mod causes;
+pub mod changes;
 pub mod dead_letters;
 pub mod deliveries;
 pub mod diagnosis;

@@ -9,6 +9,7 @@ use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::wording::split_lead;
 use super::{App, AppError};
 
 /// Longer commit subjects are cut, and end with an ellipsis.
@@ -54,14 +55,17 @@ impl PushSummary {
 
     /// The name of a branch, `tags/NAME` for a tag, or the full name of another ref.
     pub fn short_ref(&self) -> Option<&str> {
-        let name = self.ref_name.as_deref()?;
-        let tag = name.strip_prefix("refs/").filter(|rest| rest.starts_with("tags/"));
-        name.strip_prefix("refs/heads/").or(tag).or(Some(name))
+        self.ref_name.as_deref().map(short_ref)
     }
 
     pub fn short_commit(&self) -> Option<&str> {
         self.commit.as_deref().map(|commit| commit.get(..7).unwrap_or(commit))
     }
+}
+
+pub(super) fn short_ref(name: &str) -> &str {
+    let tag = name.strip_prefix("refs/").filter(|rest| rest.starts_with("tags/"));
+    name.strip_prefix("refs/heads/").or(tag).unwrap_or(name)
 }
 
 /// The kind of an alert in words, if `source` is the aggregate of its events.
@@ -115,10 +119,9 @@ struct AlertEvent {
 }
 
 impl AlertEvent {
-    /// The details state the problem first, and add particulars after a semicolon or in further sentences.
     fn sentence(self) -> Option<String> {
         let lead = if self.state == "resolved" { "Resolved" } else { "Alert" };
-        let problem = first_line(self.details.split("; ").next()?.split(". ").next()?)?;
+        let problem = first_line(split_lead(&self.details).0)?;
         (self.event_type == ALERT_EVENT).then(|| format!("{lead}: {problem}"))
     }
 }
@@ -135,7 +138,7 @@ impl Commit {
     }
 }
 
-fn first_line(text: &str) -> Option<String> {
+pub(super) fn first_line(text: &str) -> Option<String> {
     let mut line = text.lines().next()?.chars();
     let mut shown: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
     shown.extend(line.next().map(|_| '…'));

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::history::statistics::{self, Series};
+use surehook_store::build_rescues::{self, BuildCounts};
 use surehook_store::build_times::{self, BuildStarts};
 use utoipa::ToSchema;
 
@@ -39,6 +40,8 @@ pub struct Statistics {
     pub bucket_s: i32,
     /// The outcomes of all buckets together.
     pub totals: Outcomes,
+    #[serde(default)]
+    pub builds: BuildCounts,
     pub build_start: BuildStarts,
     /// Oldest first, without gaps. The last one is still in progress.
     pub buckets: Vec<Bucket>,
@@ -94,6 +97,7 @@ pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppEr
     let endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     let buckets = statistics::read(&app.database, series, endpoint_id).await?;
     let build_start = build_times::read(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
+    let builds = build_rescues::recent_counts(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
     let view = |bucket: &statistics::Bucket| Bucket {
         start: bucket.start,
         backlog: bucket.backlog,
@@ -103,6 +107,7 @@ pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppEr
         range: query.range,
         bucket_s: series.bucket_s,
         totals: Outcomes::of(&buckets),
+        builds,
         build_start,
         buckets: buckets.iter().map(view).collect(),
     })

@@ -37,6 +37,12 @@ pub fn span_words(seconds: u64) -> String {
     }
 }
 
+/// Splits the details of a problem, which state it first, and add particulars after a semicolon or in further sentences.
+pub fn split_lead(details: &str) -> (&str, &str) {
+    let splits = ["; ", ". "].into_iter().filter_map(|separator| details.split_once(separator));
+    splits.min_by_key(|(lead, _)| lead.len()).unwrap_or((details, ""))
+}
+
 /// "HTTP 404 Not Found".
 pub fn status_line(code: i32) -> String {
     let reason = u16::try_from(code).ok().and_then(|code| http::StatusCode::from_u16(code).ok()?.canonical_reason());

@@ -87,7 +87,9 @@ pub fn skip_pooler_check(database: &crate::Database) {
 /// The webhooks that one event has at one endpoint.
 pub mod event_webhooks {
     pub use crate::model::send_mode::WITHHELD;
-    pub use crate::store::operate::event_webhooks::{EventWebhook, list, replace_body, withdraw};
+    pub use crate::store::operate::event_webhooks::{
+        EventWebhook, decisive_deliveries, list, replace_body, withdraw, withheld_among,
+    };
     pub use crate::store::operate::outdated::rule::outdating_event;
     pub use crate::store::operate::redeliver::redeliver_in;
 }

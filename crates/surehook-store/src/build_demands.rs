@@ -16,7 +16,8 @@ use super::pull_request_changes;
 /// By event and endpoint.
 type Demands = HashMap<(Uuid, Uuid), Demand>;
 
-/// What each endpoint with a deadline demands for these targets, which are of one repository and ref.
+/// What each endpoint with a deadline demands for these targets, which are the pushes or the pull requests of one
+/// repository.
 pub(super) async fn of_targets(database: &Database, targets: &[&BuildTarget]) -> Result<Demands, DatabaseError> {
     let mut demands = Demands::new();
     let Some(first) = targets.first() else { return Ok(demands) };

@@ -54,13 +54,37 @@ pub async fn reports(
 ) -> Result<Reports, DatabaseError> {
     let mut reports = Reports::default();
     let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(reports) };
-    let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
     let mut later_ids = BTreeSet::from_iter(pushes_with_statuses(database, first, later_max).await?);
     add_endings(database, first, &mut reports).await?;
     if number_in(&first.ref_name).is_some() {
         later_ids.extend(pull_request_changes::add_history(database, first, &mut reports).await?);
     }
-    let mut all = updates(database, &Vec::from_iter(own_ids.union(&later_ids).copied())).await?;
+    with_statuses(database, pushes, &later_ids, reports).await
+}
+
+/// Like [`reports`], without later pushes and endings. That is enough for a build that has its own result. The targets
+/// are of one repository, and either all pushes or all pull requests.
+pub async fn own_reports(database: &Database, pushes: &[&BuildTarget]) -> Result<Reports, DatabaseError> {
+    with_statuses(database, pushes, &BTreeSet::new(), Reports::default()).await
+}
+
+/// Those of these repositories that have any status.
+pub async fn reporting_repositories(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT id FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS r,
+                      LATERAL (SELECT FROM commit_statuses WHERE repository_id = id LIMIT 1) AS s";
+    Plan::Indexed.query(database, sql, &[&ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Adds the updates, their statuses, and the facts that attribute those.
+async fn with_statuses(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    later_ids: &BTreeSet<Uuid>,
+    mut reports: Reports,
+) -> Result<Reports, DatabaseError> {
+    let Some(first) = pushes.first() else { return Ok(reports) };
+    let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
+    let mut all = updates(database, &Vec::from_iter(own_ids.union(later_ids).copied())).await?;
     undo_clock_error(pushes, &mut all, &mut reports);
     reports.demands = build_demands::of_targets(database, pushes).await?;
 

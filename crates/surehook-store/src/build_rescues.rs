@@ -12,8 +12,11 @@ use uuid::Uuid;
 use super::expected_builds::{ExpectedBuild, IS_CHECKED_HERE};
 use super::{build_reports, poll_periods};
 
-/// An endpoint's pushes and pull requests within the retention period, by what became of their builds.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+/// A build that has a status was started by `if-missing`.
+const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
+
+/// Pushes and pull requests, by what became of their builds.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BuildCounts {
     /// Those that got a status.
     pub seen: i64,
@@ -75,13 +78,36 @@ pub async fn latest_built_commits(
     rows.iter().map(|row| Ok(read_row!(row => BuiltCommit { repository, was_rescued }))).collect()
 }
 
+/// Counts an endpoint's builds within the retention period.
 pub async fn counts(client: &impl Sql, endpoint_id: Uuid) -> Result<BuildCounts, DatabaseError> {
-    let sql = "
-        SELECT count(started_at) AS seen,
-               count(started_at) FILTER (WHERE rescued_at IS NOT NULL AND is_sent AND NOT was_missed) AS rescued,
-               count(*) FILTER (WHERE was_missed OR state = 'missing') AS missed
-          FROM expected_builds WHERE endpoint_id = $1";
-    let row = client.query_one(sql, &[&endpoint_id]).await?;
+    count_where(client, "endpoint_id = $1", &[&endpoint_id]).await
+}
+
+/// Counts the builds whose webhooks were delivered or withheld in the last `period_s` seconds.
+pub async fn recent_counts(
+    client: &impl Sql,
+    period_s: i32,
+    endpoint_id: Option<Uuid>,
+) -> Result<BuildCounts, DatabaseError> {
+    let condition =
+        "delivered_at > now() - $1::integer * interval '1 second' AND ($2::uuid IS NULL OR endpoint_id = $2)";
+    count_where(client, condition, &[&period_s, &endpoint_id]).await
+}
+
+/// The event and endpoint of each build of these events that counts as rescued once it has a status.
+pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
+    let sql = format!("SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {IS_RESCUED}");
+    let rows = database.session().await?.query(&sql, &[&event_ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+async fn count_where(client: &impl Sql, condition: &str, params: Params<'_>) -> Result<BuildCounts, DatabaseError> {
+    let sql = format!(
+        "SELECT count(started_at) AS seen, count(started_at) FILTER (WHERE {IS_RESCUED}) AS rescued,
+                count(*) FILTER (WHERE was_missed OR state = 'missing') AS missed
+           FROM expected_builds WHERE {condition}"
+    );
+    let row = client.query_one(&sql, params).await?;
     Ok(read_row!(row => BuildCounts { seen, rescued, missed }))
 }
 

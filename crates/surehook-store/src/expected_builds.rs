@@ -73,7 +73,11 @@ pub struct Delivered<'a> {
 
 /// Selects builds. All conditions that are set must match.
 pub struct Filter {
+    /// The endpoints that have a deadline.
     pub endpoint_ids: Vec<Uuid>,
+    /// One of them.
+    pub only_endpoint_id: Option<Uuid>,
+    pub repository_id: Option<Uuid>,
     pub state: Option<ExpectationState>,
     /// The delivery time, event and endpoint of the previous page's last build.
     pub after: Option<(Timestamp, Uuid, Uuid)>,
@@ -243,6 +247,10 @@ pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<
 
 /// The builds that are expected of one push.
 pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    of_events(database, &[event_id]).await
+}
+
+pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     let sql = "
         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
@@ -251,8 +259,8 @@ pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<Expecte
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
           JOIN repositories AS r USING (repository_id)
-         WHERE b.event_id = $1";
-    database.session().await?.query(sql, &[&event_id]).await?.iter().map(from_row).collect()
+         WHERE b.event_id = ANY ($1)";
+    database.session().await?.query(sql, &[&event_ids]).await?.iter().map(from_row).collect()
 }
 
 /// The build that one endpoint expects of a push.
@@ -274,18 +282,21 @@ pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
           JOIN repositories AS r USING (repository_id)
-         WHERE b.endpoint_id = ANY ($1)
+         WHERE (b.endpoint_id = ANY ($1)) IS TRUE AND b.after_sha <> ''
+           AND ($7::uuid IS NULL OR b.endpoint_id = $7)
+           AND ($8::uuid IS NULL OR b.repository_id = $8)
            AND ($2::text IS NULL OR b.state = $2)
            AND ($3::timestamptz IS NULL
                 OR b.delivered_at <= $3 AND (b.delivered_at, b.event_id, b.endpoint_id) < ($3, $4, $5))
          ORDER BY b.delivered_at DESC, b.event_id DESC, b.endpoint_id DESC
          LIMIT $6";
-    let Filter { endpoint_ids, state, after } = filter;
+    let Filter { endpoint_ids, only_endpoint_id, repository_id, state, after } = filter;
     let state = state.map(<&str>::from);
     let at = after.map(|key| key.0);
     let event_id = after.map(|key| key.1);
     let endpoint_id = after.map(|key| key.2);
-    let params: Params<'_> = &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit];
+    let params: Params<'_> =
+        &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit, &only_endpoint_id, &repository_id];
     Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
 }
 

@@ -53,6 +53,7 @@ pub mod privileges;
 pub mod process_starts;
 pub mod public_urls;
 pub mod pull_request_changes;
+pub mod push_list;
 pub mod push_search;
 pub mod pushes;
 mod reason_codes;
@@ -139,6 +140,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0130_outdated_reports",
     "m0131_forge_bodies",
     "m0132_build_precedents",
+    "m0134_push_lists",
     "m0137_waiting_pushes",
     "m0138_process_starts",
     "m0144_recent_builds",

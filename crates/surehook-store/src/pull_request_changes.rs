@@ -123,7 +123,7 @@ pub(super) async fn facts(
 }
 
 /// Those of these events that ask for a build.
-pub(super) async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     let sql = "
         SELECT event_id, repository_id, ref, head_sha, created_at, branch, is_from_fork, change = 'resumed' AS is_resumed,
                least(updated_at, created_at) AS earliest_at, has_skip_marker

@@ -12,7 +12,7 @@ use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 
 /// With more repositories than this, it is cheaper to filter all pushes to a ref than to read each repository's.
-const REPOSITORIES_PROBED_MAX: usize = 32;
+pub(super) const REPOSITORIES_PROBED_MAX: usize = 32;
 
 /// The full ref names that the name `$7` can stand for, in the form that `surehook_push_field` returns.
 const REF_NAMES: &str = "SELECT DISTINCT left(prefix || convert_from($7::bytea, getdatabaseencoding()), 500) AS name

@@ -55,7 +55,7 @@ async fn a_build_is_queued_while_its_host_works_on_earlier_ones() {
     let line = &status.pushes[0].endpoints[0];
     assert_eq!((line.word(), &view(line)["is_queued"]), ("queued", &json!(true)));
     let page = Browser::sign_in(&test).await.page("/-/builds").await;
-    assert!(page.contains("Queued") && page.contains("behind 1 earlier build"), "{page}");
+    assert!(page.contains("badge busy\">Waiting") && page.contains("behind 1 earlier build"), "{page}");
 
     // The worker dies. Its build may take 40 minutes, as the first did, and the deadline follows.
     pass_minutes(&test, 30).await;

@@ -72,12 +72,12 @@ async fn dismiss_in_dashboard(test: &TestApp, event_id: &str) {
     let csrf = page.split("name=\"csrf\" value=\"").nth(1).unwrap().split('"').next().unwrap();
     let row_of_event = async || {
         let events = browser.page("/-/events").await;
-        let (_, rest) = events.split_once(&format!("<tr data-key=\"{event_id}\"")).unwrap();
+        let (_, rest) = events.split_once(&format!("data-key=\"{event_id}\"")).unwrap();
         rest.split("</tr>").next().unwrap().to_owned()
     };
-    assert!(row_of_event().await.contains("1 missing build"));
+    assert!(row_of_event().await.contains(">Missing<"));
     browser.submit(&format!("/-/{action}"), &format!("csrf={csrf}")).await;
-    assert!(!row_of_event().await.contains("missing build"));
+    assert!(row_of_event().await.contains(">Dismissed<"));
 }
 
 #[tokio::test]

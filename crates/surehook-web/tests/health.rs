@@ -86,7 +86,7 @@ async fn a_repository_fails_with_its_webhooks_and_recovers_with_them() {
     push(&test, &work, "one").await;
     wait_for(&test, &["failing (dead letters)", "failing (dead letters)", "new"]).await;
     assert_badges(&test, PAGES, "bad", "Failing").await;
-    assert_badges(&test, &["events"], "bad", "1 dead letter").await;
+    assert_badges(&test, &["pushes", "events"], "bad", "Undelivered").await;
     assert_badges(&test, &["deliveries?status=failed"], "bad", "Dead letter").await;
 
     receiver.respond_to_all(MockResponse::status(200));

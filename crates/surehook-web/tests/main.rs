@@ -16,6 +16,7 @@ mod owner_erasure;
 mod owner_tokens;
 mod pages;
 mod problems;
+mod push_list;
 mod resending;
 mod scrapes;
 mod simulated_ci;

@@ -37,6 +37,10 @@ UNIT_TESTS = {
         "surehook-outbox/src/http/traffic.rs",
         "a_large_response_without_a_permit_keeps_only_its_status",
     ),
+    "Results in a list page": (
+        "surehook-web/tests/push_list.rs",
+        "only_the_first_hundred_changes_of_a_page_have_an_outcome",
+    ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
     "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),

@@ -66,6 +66,7 @@ pub(super) fn delivery(view: DeliveryView, failures: &HashMap<Uuid, Failure>) ->
         endpoint_name: view.endpoint_name,
         webhook_url: Mask::Hide.url(&view.webhook_url),
         status: view.status,
+        is_withheld: false,
         attempts: view.attempts,
         last_error: failures.get(&view.delivery_id).map(|failure| sentence(&failure.cause)),
         created_at: view.created_at,

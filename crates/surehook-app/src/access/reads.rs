@@ -13,7 +13,7 @@ use crate::feed::{self, Feed, FeedQuery};
 use crate::mask::HIDDEN;
 use crate::pull::{self, PullQuery, PulledEvents};
 use crate::search::{self, NameMatches, SearchQuery};
-use crate::{AppError, Page, PageRequest, filters, ids};
+use crate::{AppError, Page, PageRequest, changes, filters, ids};
 
 impl Caller {
     /// Only administrators may abbreviate ids, because a prefix is matched against all repositories.
@@ -27,6 +27,11 @@ impl Caller {
     pub async fn events(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
         self.check_repository(query.repository.as_deref())?;
         events::list(&self.app, query, page).await
+    }
+
+    pub async fn changes(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        Box::pin(changes::list(&self.app, query, page)).await
     }
 
     pub async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {

@@ -11,14 +11,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::internal::deliveries_except;
+use surehook_outbox::internal::event_webhooks::withheld_among;
 use surehook_outbox::store::history::{DeliverySelection, EventSelection};
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use surehook_store::push_search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
+pub(crate) use views::has_withheld;
 pub use views::{AttemptView, DeliveryDetail, DeliveryView, has_delivered};
-pub(crate) use views::{has_withheld, is_withheld};
 
 use super::pushes::{Pushes, parse_commit};
 use super::time::{self, TimeSpec};
@@ -83,7 +84,8 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
     let rows = deliveries_except(&app.database, &selection, &hidden, after, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;
-    Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes)))
+    let withheld = withheld_among(&app.database, &Vec::from_iter(&page.items)).await?;
+    Ok(page.map(|delivery| DeliveryView::new(delivery, &pushes, &withheld)))
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
@@ -117,7 +119,8 @@ pub(super) fn not_found(id: Uuid) -> AppError {
 
 async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
-    Ok(DeliveryView::new(delivery, &pushes))
+    let withheld = withheld_among(&app.database, &[&delivery]).await?;
+    Ok(DeliveryView::new(delivery, &pushes, &withheld))
 }
 
 fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {

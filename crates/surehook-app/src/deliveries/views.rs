@@ -1,7 +1,10 @@
 //! The views of a delivery and its attempts.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::state::StateWord;
 use surehook_outbox::internal::event_webhooks::WITHHELD;
 use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
@@ -13,7 +16,7 @@ use crate::{App, AppError, OpenEnum};
 row_view! {
     /// The delivery of one event to one endpoint.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes) {
+    pub struct DeliveryView from (delivery: Delivery, pushes: &Pushes, withheld: &HashSet<Uuid>) {
         /// Sent as `X-Webhook-Id`, and the same in every attempt.
         pub delivery_id: Uuid,
         pub event_id: Uuid,
@@ -32,6 +35,9 @@ row_view! {
         /// `pending`, `published` (delivered), `failed` (dead-lettered), `skipped` or `cancelled`.
         #[schema(value_type = String)]
         pub status: DeliveryStatus,
+        /// It is `skipped` because of the endpoint's `send`, which is not a failure.
+        #[serde(default)]
+        pub is_withheld: bool = withheld.contains(&delivery.delivery_id),
         /// Attempts made, including those of replays.
         pub attempts: i32,
         /// The last failure, or why it was skipped.
@@ -54,7 +60,18 @@ row_view! {
     }
 }
 
+impl StateWord for DeliveryView {
+    fn word(&self) -> &'static str {
+        if self.is_withheld { "withheld" } else { self.status.word() }
+    }
+}
+
 impl DeliveryView {
+    /// The last error, for people.
+    pub fn failure(&self) -> Option<&str> {
+        self.last_error.as_deref().filter(|_| !self.is_withheld)
+    }
+
     /// The name of the repository or other aggregate, or its id if the name is unknown.
     pub fn source(&self) -> &str {
         self.aggregate_name.as_deref().unwrap_or(&self.aggregate_id)
@@ -132,9 +149,4 @@ pub fn has_delivered(attempt: &Attempt) -> bool {
 /// stored code, but a worker skips for no other reason.
 pub(crate) fn has_withheld(attempt: &Attempt) -> bool {
     attempt.ends.as_deref() == Some(DeliveryStatus::Skipped.into()) && attempt.worker.is_some()
-}
-
-/// Whether the delivery's last attempt did so, for display. The released [`Delivery`] has only its text.
-pub(crate) fn is_withheld(delivery: &Delivery) -> bool {
-    delivery.status == DeliveryStatus::Skipped && delivery.last_error.as_deref() == Some(WITHHELD)
 }

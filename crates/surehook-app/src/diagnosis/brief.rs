@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use surehook_outbox::internal::event_webhooks::withheld_among;
 use surehook_outbox::internal::{Summary, last_failures, summaries};
 use surehook_outbox::store::operate::{self, DeliveryStatus, Explanation};
 use surehook_outbox::store::workers;
@@ -20,6 +21,7 @@ pub(crate) struct Brief {
     /// For a pending delivery, the failure of the first one in its lane.
     pub(crate) cause: Option<Cause>,
     pub(crate) waiting: Option<WaitKind>,
+    pub(crate) is_withheld: bool,
 }
 
 /// Returns the briefs by delivery id. Unknown and expired deliveries have none.
@@ -27,6 +29,8 @@ pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uui
     let summaries = summaries(&app.database, ids).await?;
     let failed = Vec::from_iter(summaries.iter().filter_map(|summary| failed_id(&summary.facts)));
     let failures = last_failures(&app.database, &failed).await?;
+    let deliveries = Vec::from_iter(summaries.iter().map(|summary| &summary.facts.delivery));
+    let withheld = withheld_among(&app.database, &deliveries).await?;
     let workers = workers::count_alive(&app.database).await?;
     let mut briefs = HashMap::new();
     let mut blockers = HashMap::new();
@@ -38,7 +42,8 @@ pub(crate) async fn of_deliveries(app: &App, ids: &[Uuid]) -> Result<HashMap<Uui
         let blocker = blockers.get(&locker).and_then(Option::as_ref);
         let waiting = Waiting::new(&facts, blocker, workers).filter(|_| is_pending).map(|waiting| waiting.kind);
         let cause = failed_id(&facts).and_then(|id| failures.get(&id)).cloned().map(Cause::new);
-        briefs.insert(facts.delivery.delivery_id, Brief { facts, format, cause, waiting });
+        let is_withheld = withheld.contains(&facts.delivery.delivery_id);
+        briefs.insert(facts.delivery.delivery_id, Brief { facts, format, cause, waiting, is_withheld });
     }
     Ok(briefs)
 }

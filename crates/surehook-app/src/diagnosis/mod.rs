@@ -17,7 +17,7 @@ use surehook_outbox::store::workers;
 use utoipa::ToSchema;
 use waiting::Waiting;
 
-use super::deliveries::is_withheld;
+use super::deliveries::has_withheld;
 use super::replay::newer_state;
 use super::wording::{count, when};
 use super::{App, AppError, dead_letters, endpoints};
@@ -92,7 +92,7 @@ pub(super) async fn of_delivery(
             cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
             format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
         }
-        DeliveryStatus::Skipped if is_withheld(delivery) => {
+        DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
             "Not sent, because the CI server gets this event from the forge.".into()
         }
         DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),

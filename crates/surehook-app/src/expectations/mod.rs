@@ -21,7 +21,6 @@ pub use surehook_core::model::build::ExpectationState;
 use surehook_core::model::build::pull_request::{ExpectedPullRequests, number_in};
 use surehook_core::model::build::{BuildTarget, Ending, QueuePlace, Reports};
 use surehook_core::model::problem::Kind;
-use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, build_deadlines};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
@@ -35,9 +34,10 @@ pub(crate) use self::forge::refresh;
 pub(crate) use self::reader::ExtraRead;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
-pub(crate) use self::view::{BuildState, BuildView, builds_of};
+pub(crate) use self::view::{BuildState, BuildView, Recipients, builds_of, missing_build_notes};
+use super::deliveries::progress::{self, OUTCOMES_MAX, PushOutcome, PushResult};
 use super::time::{self, TimeSpec};
-use super::{App, AppError, Page, PageRequest, endpoints, filters};
+use super::{App, AppError, OpenEnum, Page, PageRequest, endpoints, filters};
 
 /// Selects expected builds. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -48,6 +48,9 @@ pub struct BuildQuery {
     pub state: Option<ExpectationState>,
     /// An endpoint's name or id.
     pub endpoint: Option<String>,
+    /// A repository name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub repository: Option<String>,
     /// Delivered at or after this time.
     pub since: Option<TimeSpec>,
     /// Delivered before this time.
@@ -99,22 +102,28 @@ row_view! {
         #[serde(default)]
         pub unsent_reason: Option<String> =
             build.rescue_obstacle.filter(|_| !build.is_sent).map(|obstacle| obstacle.describe().to_owned()),
-    }
-}
-
-impl StateWord for ExpectedBuildView {
-    fn word(&self) -> &'static str {
-        if self.is_queued {
-            "queued"
-        } else if self.is_unconfirmed {
-            UNCONFIRMED
-        } else {
-            self.state.into()
-        }
+        /// The result at this endpoint. Null if the event has expired, and after the first 100 items of a page.
+        #[serde(default)]
+        pub outcome: Option<PushOutcome> = None,
     }
 }
 
 impl ExpectedBuildView {
+    /// The result. Without an outcome, the stored state gives it, unless the build has finished.
+    pub fn result(&self) -> OpenEnum<PushResult> {
+        if let Some(outcome) = &self.outcome {
+            return outcome.result.clone();
+        }
+        OpenEnum::Known(match self.state {
+            _ if self.is_unconfirmed => PushResult::Unconfirmed,
+            ExpectationState::Expected => PushResult::Waiting,
+            ExpectationState::Running => PushResult::Running,
+            ExpectationState::Missing => PushResult::Missing,
+            ExpectationState::Dismissed => PushResult::Dismissed,
+            ExpectationState::Finished => return OpenEnum::Unknown("finished".into()),
+        })
+    }
+
     /// Why it was dismissed, or not rescued.
     pub fn explanation(&self) -> Option<String> {
         self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("not sent, because {reason}")))
@@ -149,13 +158,16 @@ pub struct DismissedBuilds {
 
 /// Lists expected builds, most recently delivered first.
 pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Page<ExpectedBuildView>, AppError> {
-    let only = filters::endpoint_id(app, query.endpoint).await?;
+    let only_endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     let deadlines = build_deadlines(&app.database).await?;
-    let endpoint_ids = deadlines.iter().map(|deadline| deadline.endpoint_id);
-    let endpoint_ids = endpoint_ids.filter(|id| only.is_none_or(|only| only == *id)).collect();
+    let endpoint_ids = deadlines.iter().map(|deadline| deadline.endpoint_id).collect();
+    let repository_id = match &query.repository {
+        Some(name) => Some(filters::repository_id(app, name).await?),
+        None => None,
+    };
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(|until| (until, Uuid::nil(), Uuid::nil())));
-    let filter = Filter { endpoint_ids, state: query.state, after };
+    let filter = Filter { endpoint_ids, only_endpoint_id, repository_id, state: query.state, after };
     let mut builds = expected_builds::list(&app.database, filter, page.rows_to_read()).await?;
     builds.retain(|build| Some(build.delivered_at) >= since);
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
@@ -171,6 +183,24 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
             places.get(&key).copied().unwrap_or_default(),
         )
     }))
+}
+
+/// Like [`list`], with the builds' outcomes.
+pub async fn list_with_outcomes(
+    app: &App,
+    query: BuildQuery,
+    page: PageRequest,
+) -> Result<Page<ExpectedBuildView>, AppError> {
+    let mut page = list(app, query, page).await?;
+    let event_ids = Vec::from_iter(page.items.iter().take(OUTCOMES_MAX).map(|build| build.event_id));
+    progress::inspect_lines(app, &event_ids, |event_id, lines| {
+        for build in page.items.iter_mut().take(OUTCOMES_MAX).filter(|build| build.event_id == event_id) {
+            let line = lines.iter().find(|line| line.endpoint_id == build.endpoint_id);
+            build.outcome = line.map(|line| PushOutcome::of(std::slice::from_ref(line)));
+        }
+    })
+    .await?;
+    Ok(page)
 }
 
 /// Stops waiting for missing builds. An alert resolves when none of its builds remains. Idempotent.

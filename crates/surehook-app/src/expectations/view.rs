@@ -1,5 +1,6 @@
 //! The current state of a push's build at each endpoint.
 
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
@@ -7,8 +8,10 @@ use surehook_core::model::build::{
     BuildTarget, Coverage, Ending, Expectation, ExpectationState, QueuePlace, Reports, Update,
 };
 use surehook_core::model::status::{CommitStatus, StatusState};
+use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_store::{build_checks, build_reports, expected_builds};
+use surehook_store::expected_builds::{self, ExpectedBuild};
+use surehook_store::{build_checks, build_reports, build_rescues};
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
@@ -54,60 +57,153 @@ pub(crate) struct BuildView {
     pub(crate) builds_ahead: usize,
     /// It has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub(crate) assumed_for: Option<String>,
-    /// For a missing build, sentences about the response and the likely causes.
-    pub(crate) notes: Vec<String>,
+    /// It started after `if-missing` had sent its webhook.
+    pub(crate) is_rescued: bool,
 }
 
-/// The builds of a push or pull request at endpoints that received it. An endpoint that neither expects nor has a status has no entry.
+/// An event and an endpoint.
+type BuildKey = (Uuid, Uuid);
+/// By event: the endpoints that have a delivery of it, each with the time at which that succeeded.
+pub(crate) type Recipients = HashMap<Uuid, Vec<(Uuid, Option<Timestamp>)>>;
+
+/// The builds of pushes and pull requests. An endpoint that neither expects nor has a status has no entry.
 ///
-/// `published_at` lists the endpoints, each with the time of its delivery. The caller checks that the event is visible.
-pub(crate) async fn builds_of(
-    app: &App,
-    event_id: Uuid,
-    published_at: &[(Uuid, Option<Timestamp>)],
-) -> Result<HashMap<Uuid, BuildView>, AppError> {
-    let database = &app.database;
+/// The caller checks that the events are visible.
+pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<HashMap<BuildKey, BuildView>, AppError> {
+    let event_ids = Vec::from_iter(recipients.keys().copied());
+    let updates = build_reports::updates(&app.database, &event_ids).await?;
     let mut views = HashMap::new();
-    let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else { return Ok(views) };
-    let push = &update.target;
-    let deadlines = endpoints::build_deadlines(database).await?;
-    let checked_at = build_checks::checked_at(database).await?;
-    let stored = expected_builds::of_event(database, event_id).await?;
-    let places = queues::places(database, &deadlines, &stored).await?;
-    let all = build_reports::reports(database, &[push], Some(LATER_MAX)).await?;
-    let deadlines = deadlines.iter().filter(|deadline| all.exemption(event_id, deadline.endpoint_id).is_none());
-    let deadlines: HashMap<_, _> = deadlines.map(|deadline| (deadline.endpoint_id, deadline)).collect();
-    let builds: HashMap<_, _> = stored.iter().map(|build| (build.endpoint_id, build)).collect();
-    let endings = expected_builds::endings(database, &[event_id]).await?;
-    let mut containing: Option<HashSet<String>> = None;
-    for &(endpoint_id, published_at) in published_at {
-        let deadline = deadlines.get(&endpoint_id).copied();
-        let expected = builds.get(&endpoint_id).copied().zip(deadline);
-        let stored = expected.map(|(build, _)| build.expectation);
-        let reports = match deadline {
-            Some(deadline) => seen_by(database, all.clone(), deadline).await?,
-            // An endpoint that expects no build shows any status, so its exemption must not end the build.
-            None => all.clone().for_endpoint(Uuid::nil(), "*"),
-        };
-        let any = reports.coverage(push);
-        let is_decided = any.own.is_some_and(|own| own.has_result());
-        if containing.is_none() && !is_decided && !reports.later.is_empty() {
-            containing = Some(commits_containing(app, &update, &all).await?);
+    if updates.is_empty() {
+        return Ok(views);
+    }
+    let facts = BuildFacts::read(app, recipients, &event_ids).await?;
+    let repository_ids = Vec::from_iter(updates.iter().map(|update| update.target.repository_id));
+    let reporting = build_reports::reporting_repositories(&app.database, &repository_ids).await?;
+    let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
+    for update in updates {
+        let push = &update.target;
+        let has_deadline = facts.recipients(push).iter().any(|(id, _)| facts.deadlines.contains_key(id));
+        if has_deadline || reporting.contains(&push.repository_id) {
+            groups.entry((push.repository_id, push.is_pull_request())).or_default().push(update);
         }
-        let relevant = reports.clone().limited_to(containing.as_ref().unwrap_or(&HashSet::new()));
-        let place = places.get(&(event_id, endpoint_id)).copied().unwrap_or_default();
-        let mut view = describe(push, relevant.coverage(push), any, stored, deadline, place);
+    }
+    for group in groups.values() {
+        views.extend(admission::transient(facts.views_of_group(group)).await?);
+    }
+    Ok(views)
+}
+
+/// For each endpoint at which an event's build is missing, sentences about the response and the likely causes.
+pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<HashMap<Uuid, Vec<String>>, AppError> {
+    let deadlines = endpoints::build_deadlines(&app.database).await?;
+    let mut notes = HashMap::new();
+    for build in expected_builds::of_event(&app.database, event_id).await? {
+        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
+        let Some(deadline) = deadline.filter(|_| build.expectation.state == ExpectationState::Missing) else {
+            continue;
+        };
+        let sentences = Box::pin(explain_missing_build(&app.database, deadline, &build, app.actor.is_admin)).await?;
+        notes.insert(build.endpoint_id, sentences.into_iter().map(|sentence| sentence + ".").collect());
+    }
+    Ok(notes)
+}
+
+/// What the check of deadlines has stored about the builds of several events.
+struct BuildFacts<'a> {
+    app: &'a App,
+    recipients: &'a Recipients,
+    deadlines: HashMap<Uuid, BuildDeadline>,
+    checked_at: Option<Timestamp>,
+    builds: HashMap<BuildKey, ExpectedBuild>,
+    places: HashMap<BuildKey, QueuePlace>,
+    endings: HashMap<BuildKey, Ending>,
+    rescued: Vec<BuildKey>,
+}
+
+impl<'a> BuildFacts<'a> {
+    async fn read(app: &'a App, recipients: &'a Recipients, event_ids: &[Uuid]) -> Result<Self, AppError> {
+        let database = &app.database;
+        let deadlines = endpoints::build_deadlines(database).await?;
+        let checked_at = build_checks::checked_at(database).await?;
+        let builds = expected_builds::of_events(database, event_ids).await?;
+        let places = queues::places(database, &deadlines, &builds).await?;
+        let endings = expected_builds::endings(database, event_ids).await?;
+        let rescued = build_rescues::rescued(database, event_ids).await?;
+        let deadlines = deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
+        let builds = builds.into_iter().map(|build| ((build.push.event_id, build.endpoint_id), build)).collect();
+        Ok(Self { app, recipients, deadlines, checked_at, builds, places, endings, rescued })
+    }
+
+    fn recipients(&self, push: &BuildTarget) -> &[(Uuid, Option<Timestamp>)] {
+        self.recipients.get(&push.event_id).map_or(&[][..], Vec::as_slice)
+    }
+
+    /// Most builds have their own result, and one read serves all of those. Only the others need their ref's later pushes.
+    async fn views_of_group(&self, updates: &[Update]) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+        let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
+        let mut own = EndpointReports::new(build_reports::own_reports(&self.app.database, &pushes).await?);
+        let mut views = Vec::new();
+        for update in updates {
+            let push = &update.target;
+            let mut undecided = Vec::new();
+            for &(endpoint_id, published_at) in self.recipients(push) {
+                let is_exempt = own.all.exemption(push.event_id, endpoint_id).is_some();
+                let deadline = self.deadlines.get(&endpoint_id).filter(|_| !is_exempt);
+                let recipient = Recipient { endpoint_id, published_at, deadline };
+                let coverage = own.seen_by(self.app, deadline).await?.coverage(push);
+                if coverage.own.is_some_and(|build| build.has_result()) {
+                    views.extend(self.view(push, &recipient, coverage, coverage));
+                } else {
+                    undecided.push(recipient);
+                }
+            }
+            if !undecided.is_empty() {
+                views.extend(admission::transient(self.views_with_later_pushes(update, &undecided)).await?);
+            }
+        }
+        Ok(views)
+    }
+
+    async fn views_with_later_pushes(
+        &self,
+        update: &Update,
+        recipients: &[Recipient<'_>],
+    ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
+        let push = &update.target;
+        let all = build_reports::reports(&self.app.database, &[push], Some(LATER_MAX)).await?;
+        let containing =
+            if all.later.is_empty() { HashSet::new() } else { commits_containing(self.app, update, &all).await? };
+        let mut reports = EndpointReports::new(all);
+        let mut views = Vec::new();
+        for recipient in recipients {
+            let any = reports.seen_by(self.app, recipient.deadline).await?;
+            let relevant = any.clone().limited_to(&containing);
+            views.extend(self.view(push, recipient, relevant.coverage(push), any.coverage(push)));
+        }
+        Ok(views)
+    }
+
+    /// `None` if there is no build to show.
+    fn view(
+        &self,
+        push: &BuildTarget,
+        recipient: &Recipient<'_>,
+        coverage: Coverage<'_>,
+        any: Coverage<'_>,
+    ) -> Option<(BuildKey, BuildView)> {
+        let Recipient { endpoint_id, published_at, deadline } = *recipient;
+        let key = (push.event_id, endpoint_id);
+        let stored = self.builds.get(&key).filter(|_| deadline.is_some()).map(|build| build.expectation);
+        let place = self.places.get(&key).copied().unwrap_or_default();
+        let mut view = describe(push, coverage, any, stored, deadline, place);
+        view.is_rescued = view.status.is_some() && self.rescued.contains(&key);
         if view.state == BuildState::Dismissed {
-            match endings.get(&(event_id, endpoint_id)).copied() {
+            match self.endings.get(&key).copied() {
                 Some(Ending::AwaitsApproval) => view = BuildView { state: BuildState::Running, due_at: None, ..view },
                 Some(ending @ (Ending::Declined | Ending::SkipRequested)) => view.state = BuildState::Excused(ending),
                 Some(ending) if ending.is_unconfirmed() => view.state = BuildState::Excused(ending),
                 _ => {}
             }
-        }
-        if let Some((build, deadline)) = expected.filter(|_| view.state == BuildState::Missing) {
-            let sentences = Box::pin(explain_missing_build(database, deadline, build, app.actor.is_admin)).await?;
-            view.notes = sentences.into_iter().map(|sentence| sentence + ".").collect();
         }
         let is_shown = match stored.map(|stored| stored.state) {
             // There was nothing new to build.
@@ -115,11 +211,43 @@ pub(crate) async fn builds_of(
             _ if view.status.is_some() => true,
             // The statuses of a finished build have expired.
             Some(state) => state != ExpectationState::Finished,
-            None => deadline.is_some() && !was_delivered_before(published_at, checked_at),
+            None => deadline.is_some() && !was_delivered_before(published_at, self.checked_at),
         };
-        views.extend(is_shown.then_some((endpoint_id, view)));
+        is_shown.then_some((key, view))
     }
-    Ok(views)
+}
+
+/// An endpoint that has a delivery of a push.
+struct Recipient<'a> {
+    endpoint_id: Uuid,
+    published_at: Option<Timestamp>,
+    /// `None` if it expects no build of this push.
+    deadline: Option<&'a BuildDeadline>,
+}
+
+/// Reports, and the part of them that counts for each endpoint.
+struct EndpointReports {
+    all: Reports,
+    by_endpoint: HashMap<Option<Uuid>, Reports>,
+}
+
+impl EndpointReports {
+    fn new(all: Reports) -> Self {
+        Self { all, by_endpoint: HashMap::new() }
+    }
+
+    async fn seen_by(&mut self, app: &App, deadline: Option<&BuildDeadline>) -> Result<&Reports, AppError> {
+        let entry = match self.by_endpoint.entry(deadline.map(|deadline| deadline.endpoint_id)) {
+            Entry::Occupied(entry) => return Ok(entry.into_mut()),
+            Entry::Vacant(entry) => entry,
+        };
+        let reports = match deadline {
+            Some(deadline) => seen_by(&app.database, self.all.clone(), deadline).await?,
+            // An endpoint that expects no build shows any status, so its exemption must not end the build.
+            None => self.all.clone().for_endpoint(Uuid::nil(), "*"),
+        };
+        Ok(entry.insert(reports))
+    }
 }
 
 /// The events of a pull request show no ancestry, but the pushes to its branch do, unless that is in a fork.
@@ -170,7 +298,7 @@ fn describe(
         is_queued: place.is_queued && state == BuildState::Expected,
         builds_ahead: if is_open { place.builds_ahead } else { 0 },
         assumed_for: any.assumed_for.map(String::from),
-        notes: Vec::new(),
+        is_rescued: false,
     }
 }
 

@@ -13,7 +13,7 @@ use surehook_outbox::model::routing::Webhook;
 use super::formats::{ForgeEvent, ForgeFormat as _};
 
 /// The SQL function `outbox_subscribes_to` knows it too.
-const TYPE_PREFIX: &str = "surehook.relay.";
+pub const TYPE_PREFIX: &str = "surehook.relay.";
 /// The last part of the type of an event that surehook has built. It follows a subtype.
 const RECONSTRUCTED: &str = "reconstructed";
 const SUBTYPE_BYTES_MAX: usize = 64;

@@ -2,6 +2,7 @@
 
 pub(crate) mod builds;
 mod claims;
+mod heading;
 mod push;
 mod subject;
 
@@ -17,6 +18,7 @@ use surehook_core::model::reports::ReportKind;
 
 pub use self::builds::{build_change, built_commit};
 pub use self::claims::{BodyClaims, RepositoryAddresses};
+pub use self::heading::PullRequestHeading;
 pub(crate) use self::push::PusherFields;
 pub use self::push::{PushHook, PushedBranch, Pusher};
 pub use self::subject::{Change, Subject};

@@ -12,7 +12,7 @@ define_routes!(list, dismiss);
 #[utoipa::path(get, path = "/builds", params(Paged<BuildQuery>),
     responses((status = 200, body = Page<ExpectedBuildView>)))]
 async fn list(Admin(app): Admin, Paged(query, page): Paged<BuildQuery>) -> Reply<Page<ExpectedBuildView>> {
-    ok(expectations::list(&app, query, page).await?)
+    ok(expectations::list_with_outcomes(&app, query, page).await?)
 }
 
 /// Dismiss an endpoint's missing builds

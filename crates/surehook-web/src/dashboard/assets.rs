@@ -17,6 +17,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("base.css", CSS, include_str!("assets/base.css")),
     ("layout.css", CSS, include_str!("assets/layout.css")),
     ("components.css", CSS, include_str!("assets/components.css")),
+    ("pushes.css", CSS, include_str!("assets/pushes.css")),
     ("forms.css", CSS, include_str!("assets/forms.css")),
     ("charts.css", CSS, include_str!("assets/charts.css")),
     ("charts.js", SCRIPT, include_str!("assets/charts.js")),

@@ -13,17 +13,12 @@ use crate::status_of;
 /// Path, label and icon.
 type Section = (&'static str, &'static str, Icon);
 
-const EVENTS: Section = ("events", "Events", Icon::Commit);
+const PUSHES: Section = ("pushes", "Pushes", Icon::Commit);
+const EVENTS: Section = ("events", "Events", Icon::Bolt);
 const DELIVERIES: Section = ("deliveries", "Deliveries", Icon::Send);
-const REPOSITORY_MENU: &[&[Section]] = &[&[EVENTS, DELIVERIES]];
+const REPOSITORY_MENU: &[&[Section]] = &[&[PUSHES, EVENTS, DELIVERIES]];
 const ADMIN_MENU: &[&[Section]] = &[
-    &[
-        ("", "Overview", Icon::Chart),
-        EVENTS,
-        DELIVERIES,
-        ("builds", "Builds", Icon::Check),
-        ("dead-letters", "Dead letters", Icon::Tray),
-    ],
+    &[("", "Overview", Icon::Chart), PUSHES, EVENTS, DELIVERIES, ("dead-letters", "Dead letters", Icon::Tray)],
     &[
         ("endpoints", "Endpoints", Icon::Target),
         ("repositories", "Repositories", Icon::Folder),
@@ -42,6 +37,7 @@ pub(super) struct Screen {
     actions: Markup,
     body: Markup,
     is_live: bool,
+    section: Option<&'static str>,
 }
 
 impl Screen {
@@ -56,6 +52,11 @@ impl Screen {
 
     pub(super) fn parent(self, path: &str, label: &str) -> Self {
         Self { parent: html! { a href=(path) { span aria-hidden="true" { "← " } (label) } }, ..self }
+    }
+
+    /// Marks this entry of the menu, instead of the one that the page's path starts with.
+    pub(super) fn section(self, path: &'static str) -> Self {
+        Self { section: Some(path), ..self }
     }
 
     pub(super) fn subtitle(self, subtitle: impl Render) -> Self {
@@ -99,7 +100,7 @@ pub(super) fn framed(visit: &Visit, screen: &Screen, notices: &[String]) -> Stri
     let content = html! {
         a.button.skip href={ (visit.request.own_url()) "#content" } { "Skip to content" }
         div.shell {
-            (sidebar(visit))
+            (sidebar(visit, screen))
             (topbar(visit, screen.is_live))
             main id="content" tabindex="-1" {
                 (screen.heading())
@@ -137,10 +138,10 @@ fn brand() -> Markup {
     html! { a.brand href=(links::HOME) { img src=(assets::url("icon.svg")) alt="" width="26" height="26"; "surehook" } }
 }
 
-fn sidebar(visit: &Visit) -> Markup {
+fn sidebar(visit: &Visit, screen: &Screen) -> Markup {
     let (menu, role) =
         if visit.is_admin() { (ADMIN_MENU, "Administrator") } else { (REPOSITORY_MENU, "Repository access") };
-    let section = visit.request.path.split('/').next();
+    let section = screen.section.or(visit.request.path.split('/').next());
     html! {
         aside.sidebar {
             div {

@@ -29,7 +29,7 @@ async fn send(site: &ForgeSite, action: &str, number: u32, head: u32) {
     let head_id = if number == FROM_FORK { 1 } else { base_id };
     let state = if action == "close" { "closed" } else { "opened" };
     let fields = json!({
-        "iid": number, "action": action, "state": state, "draft": number == DRAFT,
+        "iid": number, "title": format!("Request {number}"), "action": action, "state": state, "draft": number == DRAFT,
         "last_commit": { "id": sha(head) }, "oldrev": (action == "update").then(|| sha(0)),
         "source_branch": "topic", "source_project_id": head_id, "target_project_id": base_id,
     });
@@ -64,8 +64,11 @@ async fn an_open_pull_request_needs_a_status() {
     send(&site, "close", 3, 3).await;
     assert_eq!(check.states_after(0).await, "finished finished dismissed missing finished");
     assert_status(test, &sha(3), Failure, "ci superseded no result; the pull request was closed").await;
-    let page = Browser::sign_in(test).await.page("/-/builds").await;
-    assert!(page.contains("pull request 3") && page.contains("the pull request was closed"), "{page}");
+    for path in ["/-/builds".to_owned(), "/-/pushes".to_owned(), format!("/-/pushes?commit={}", sha(3))] {
+        let page = Browser::sign_in(test).await.page(&path).await;
+        assert_eq!(page.matches(">Request 3<").count(), 1, "{page}");
+        assert!(page.contains("pull request 3") && page.contains("the pull request was closed"), "{page}");
+    }
 
     endpoints::update(&test.app, "ci", request(json!({ "expect_pull_requests": "no-forks" }))).await.unwrap();
     send(&site, "update", FROM_FORK, 44).await;

@@ -2,12 +2,12 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::ids::DIGITS_MIN;
 use surehook_app::wording::count;
-use surehook_core::model::state::StateWord as _;
 use uuid::Uuid;
 
-use super::client::with_client;
+use super::client::{Client, all_pages, with_client};
 use super::output::{Out, Row, cell, page_request, when, when_or};
 use super::values::{Since, parse_id, parse_since};
 use super::{CliError, Globals};
@@ -21,12 +21,15 @@ pub enum BuildCommand {
     #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
         To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY")]
     List {
-        /// Only builds in this state; expected includes the queued ones, and dismissed the unconfirmed ones
+        /// Only builds in this state: expected ones are waiting, finished ones passed or failed, and dismissed includes unconfirmed
         #[arg(long, value_parser = ["expected", "running", "finished", "missing", "dismissed"])]
         state: Option<String>,
         /// Only builds of this endpoint
         #[arg(long, value_name = "NAME")]
         endpoint: Option<String>,
+        /// Only builds of this repository
+        #[arg(long, value_name = "REPO")]
+        repo: Option<String>,
         /// Only since this time: a date, a timestamp, or an age such as 2h or 3d
         #[arg(long, value_name = "TIME", value_parser = parse_since)]
         since: Option<Since>,
@@ -40,14 +43,17 @@ pub enum BuildCommand {
         #[arg(long)]
         cursor: Option<String>,
     },
-    /// Stop waiting for an endpoint's missing builds, which resolves their alerts
+    /// Stop waiting for missing builds, which resolves their alerts
     #[command(after_help = "Examples:\n  \
         surehook build dismiss --endpoint ci\n  \
-        surehook build dismiss --endpoint ci --event 5b3a1f6e")]
+        surehook build dismiss 5b3a1f6e")]
     Dismiss {
+        /// One missing build, by its delivery, event or commit as `build list` shows them
+        #[arg(value_name = "ID", conflicts_with = "event")]
+        build: Option<String>,
         /// The endpoint whose builds are missing
-        #[arg(long, value_name = "NAME")]
-        endpoint: String,
+        #[arg(long, value_name = "NAME", required_unless_present = "build")]
+        endpoint: Option<String>,
         /// Only the build of this push
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         event: Option<Uuid>,
@@ -56,16 +62,26 @@ pub enum BuildCommand {
 
 pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        BuildCommand::List { state, endpoint, since, until, limit, cursor } => {
+        BuildCommand::List { state, endpoint, repo, since, until, limit, cursor } => {
             let since = since.map(Into::into);
             let until = until.map(Into::into);
-            let query = BuildQuery { since, until, state: state.and_then(|state| state.parse().ok()), endpoint };
+            let query = BuildQuery {
+                since,
+                until,
+                state: state.and_then(|state| state.parse().ok()),
+                endpoint,
+                repository: repo,
+            };
             let page = client.list_builds(query, page_request(limit, cursor)).await?;
             let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
-        BuildCommand::Dismiss { endpoint, event } => {
-            let result = client.dismiss_builds(DismissBuilds { endpoint, event_id: event }).await?;
+        BuildCommand::Dismiss { build, endpoint, event } => {
+            let request = match build {
+                Some(id) => only_missing_build(client, &id, endpoint).await?,
+                None => DismissBuilds { endpoint: endpoint.unwrap_or_default(), event_id: event },
+            };
+            let result = client.dismiss_builds(request).await?;
             let DismissedBuilds { dismissed, remaining } = result;
             let remaining = if remaining > 0 { format!(" Still missing: {remaining}.") } else { String::new() };
             out.one(&result, || {
@@ -76,12 +92,37 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
     .await
 }
 
+/// Selects the missing build whose delivery, event or commit begins with `id`. Fails unless there is exactly one.
+async fn only_missing_build(client: Client<'_>, id: &str, endpoint: Option<String>) -> Result<DismissBuilds, CliError> {
+    let advice = "List them with: surehook build list --state missing";
+    if id.len() < DIGITS_MIN {
+        return Err(CliError::new(format!("Give at least {DIGITS_MIN} digits of a missing build's id."), advice));
+    }
+    let query = BuildQuery { state: Some(ExpectationState::Missing), endpoint, ..BuildQuery::default() };
+    let mut builds = all_pages(async |page| client.list_builds(query.clone(), page).await).await?;
+    let prefix = id.to_ascii_lowercase();
+    builds.retain(|build| {
+        let ids = [build.delivery_id.to_string(), build.event_id.to_string(), build.commit.clone()];
+        ids.iter().any(|known| known.starts_with(&prefix))
+    });
+    match builds.as_slice() {
+        [build] => Ok(DismissBuilds { endpoint: build.endpoint_name.clone(), event_id: Some(build.event_id) }),
+        [] => Err(CliError::new(format!("No missing build has the delivery, event or commit {id}."), advice)),
+        several => Err(CliError::new(
+            format!("{id} matches {} missing builds, so none was dismissed.", several.len()),
+            format!("Give the id of one delivery. {advice}"),
+        )),
+    }
+}
+
 fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
     let delivered = match (build.is_sent, build.rescued_at) {
         (false, _) => "not sent".to_owned(),
         (true, None) => when(build.delivered_at, now),
         (true, Some(_)) => format!("{} (rescue)", when(build.delivered_at, now)),
     };
+    let queue =
+        build.is_queued.then(|| format!("behind {}", count(build.builds_ahead, "earlier build", "earlier builds")));
     vec![
         ("DELIVERY", format!("{:.8}", build.delivery_id.to_string())),
         ("EVENT", format!("{:.8}", build.event_id.to_string())),
@@ -89,9 +130,9 @@ fn list_row(build: &ExpectedBuildView, now: Timestamp) -> Row {
         ("REPOSITORY", cell(&build.repository, 40)),
         ("REF", cell(&build.subject(), 40)),
         ("COMMIT", format!("{:.8}", build.commit)),
-        ("STATE", build.word().to_owned()),
+        ("RESULT", build.outcome.as_ref().map_or_else(|| build.result().to_string(), ToString::to_string)),
         ("DELIVERED", delivered),
         ("STARTED", when_or(build.started_at, now, "-")),
-        ("REASON", build.explanation().unwrap_or_else(|| "-".into())),
+        ("REASON", build.explanation().or(queue).unwrap_or_else(|| "-".into())),
     ]
 }

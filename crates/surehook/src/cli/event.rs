@@ -101,12 +101,15 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
 }
 
 fn list_row(event: &EventView, now: Timestamp) -> Row {
+    let change = event.change.as_ref();
+    let commit = change.and_then(|change| change.commit.as_deref());
     vec![
         ("EVENT", event.event_id.to_string()),
         ("TYPE", cell(&event.event_type, 30)),
         ("SOURCE", cell(&event.push.source(&event.aggregate_name), 60)),
-        ("REF", ref_cell(&event.push)),
-        ("COMMIT", commit_cell(&event.push)),
+        ("REF", change.map_or_else(|| ref_cell(&event.push), |change| cell(&change.short_ref(), 40))),
+        ("COMMIT", commit.map_or_else(|| commit_cell(&event.push), |commit| cell(&format!("{commit:.7}"), 7))),
+        ("RESULT", event.outcome.as_ref().map_or("-".into(), ToString::to_string)),
         ("CREATED", when(event.created_at, now)),
         ("BYTES", event.payload_bytes.to_string()),
         ("DELIVERIES", event.deliveries.to_string()),
@@ -114,7 +117,7 @@ fn list_row(event: &EventView, now: Timestamp) -> Row {
 }
 
 fn detail_text(EventDetail { event, endpoints, payload, .. }: &EventDetail, now: Timestamp) -> String {
-    let rows = [
+    let mut rows = vec![
         ("event", event.event_id.to_string()),
         ("type", event.event_type.clone()),
         ("source", source_text(&event.aggregate_name, &event.push)),
@@ -122,6 +125,11 @@ fn detail_text(EventDetail { event, endpoints, payload, .. }: &EventDetail, now:
         ("created", when(event.created_at, now)),
         ("deliveries", event.deliveries.to_string()),
     ];
+    if let (Some(change), Some(outcome)) = (&event.change, &event.outcome) {
+        rows.push(("title", cell(&change.title, LINE_CHARS_MAX)));
+        rows.push(("author", cell(change.author.as_deref().unwrap_or("-"), LINE_CHARS_MAX)));
+        rows.push(("result", cell(&format!("{outcome}: {}", outcome.detail), LINE_CHARS_MAX)));
+    }
     format!("{}\n\n{}\n\n{payload:#}", properties(&rows), outcome_table(endpoints))
 }
 

@@ -190,7 +190,7 @@ async fn waiting_ends_with_the_result_of_the_build() {
     let mut waiting =
         status(&world, &clone, &["--wait"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut progress = BufReader::new(waiting.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(progress.any(|line| line.contains("ci  expected")));
+    assert!(progress.any(|line| line.contains("ci  waiting")));
     report(&sha, "pending", "https://ci.test/1");
     assert!(progress.any(|line| line.contains("ci  running")));
     report(&sha, "success", "https://ci.test/1");
@@ -206,7 +206,7 @@ async fn waiting_ends_with_the_result_of_the_build() {
     assert!(failed.contains("ci failed ci/test") && !failed.contains("javascript"), "{failed}");
     world.run(&["endpoint", "set", "ci", "--expect-within", "1s"]);
     push("4").await;
-    assert_has(&run(status(&world, &clone, &["--wait"]), 1), &["ci missing", "no status for ci/*"]);
+    assert_has(&run(status(&world, &clone, &["--wait"]), 1), &["ci missing", "no build matching ci/*", ": missing\n"]);
 
     let starts = "UPDATE expected_builds SET pushed_at = started_at - sequence * interval '10 seconds' WHERE started_at IS NOT NULL";
     assert_eq!(world.sql.execute(starts, &[]).await.unwrap(), 3);

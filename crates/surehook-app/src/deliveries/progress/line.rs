@@ -3,14 +3,13 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
-use surehook_core::model::build::ExpectationState;
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::deliveries::{DeliveryStatus, is_withheld};
+use crate::deliveries::DeliveryStatus;
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;
@@ -49,9 +48,11 @@ pub struct EndpointProgress {
     /// For a missing build, sentences about the CI server's response and the likely causes.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// Its ref or pull request ended before a result, so it does not decide the result of the commit's other pushes.
+    /// The build started after `if-missing` had sent its webhook.
+    #[serde(default)]
+    pub is_rescued: bool,
     #[serde(skip)]
-    pub(super) has_ended: bool,
+    pub(super) build: Option<BuildState>,
 }
 
 /// A stage between a push and the result of its build.
@@ -106,9 +107,7 @@ impl StateWord for EndpointProgress {
                 DeliveryStatus::Cancelled.word()
             }
             ProgressState::NotSent => "not sent",
-            // As in the list of builds.
             ProgressState::Waiting if self.is_queued => ProgressState::Queued.into(),
-            ProgressState::Waiting => ExpectationState::Expected.into(),
             state => state.into(),
         }
     }
@@ -133,7 +132,12 @@ impl EndpointProgress {
         self.state == ProgressState::Delivered || self.is_withheld()
     }
 
-    fn is_withheld(&self) -> bool {
+    /// Whether its ref or pull request ended before a result.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.build, Some(BuildState::Ended(_)))
+    }
+
+    pub(super) fn is_withheld(&self) -> bool {
         self.state == ProgressState::NotSent && self.detail.starts_with(LEFT_TO_FORGE)
     }
 
@@ -161,11 +165,12 @@ impl EndpointProgress {
             is_unconfirmed: false,
             builds_ahead: 0,
             notes: Vec::new(),
-            has_ended: false,
+            is_rescued: false,
+            build: None,
         }
     }
 
-    pub(super) fn of_delivery(Brief { facts, cause, waiting, .. }: &Brief) -> Self {
+    pub(super) fn of_delivery(Brief { facts, cause, waiting, is_withheld, .. }: &Brief) -> Self {
         let delivery = &facts.delivery;
         let cause = cause.as_ref();
         let (state, detail) = match delivery.status {
@@ -178,7 +183,7 @@ impl EndpointProgress {
                 let attempts = count(delivery.attempts, "attempt", "attempts");
                 (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
             }
-            DeliveryStatus::Skipped if is_withheld(delivery) => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
+            DeliveryStatus::Skipped if *is_withheld => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
             DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
             DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
         };
@@ -194,14 +199,18 @@ impl EndpointProgress {
             is_unconfirmed: false,
             builds_ahead: 0,
             notes: Vec::new(),
-            has_ended: false,
+            is_rescued: false,
+            build: None,
         }
     }
 
     /// Continues the line of a delivered or withheld webhook with its build.
     pub(super) fn add_build(&mut self, build: &BuildView, now: Timestamp) {
         let webhook = if self.is_withheld() { LEFT_TO_FORGE } else { "webhook delivered" };
-        let context = build.expected_context.as_deref().unwrap_or("*");
+        let no_build = match build.expected_context.as_deref() {
+            None | Some("*") => "no build".to_owned(),
+            Some(glob) => format!("no build matching {glob}"),
+        };
         let deadline = build.due_at.map(|at| format!("; deadline {}", when(at, now))).unwrap_or_default();
         let reported = build.status.as_ref().map(|status| {
             let later =
@@ -227,26 +236,25 @@ impl EndpointProgress {
                 (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
             }
             (BuildState::Missing | BuildState::Dismissed, None) if self.is_withheld() => {
-                (ProgressState::Missing, format!("the CI reported no status for {context} in time"))
+                (ProgressState::Missing, format!("the CI reported {no_build} in time"))
             }
-            (BuildState::Missing | BuildState::Dismissed, None) => (
-                ProgressState::Missing,
-                format!("the CI accepted the webhook, but reported no status for {context} in time"),
-            ),
+            (BuildState::Missing | BuildState::Dismissed, None) => {
+                (ProgressState::Missing, format!("the CI accepted the webhook, but reported {no_build} in time"))
+            }
             _ if build.is_queued => {
                 let ahead = count(build.builds_ahead, "earlier build", "earlier builds");
                 (ProgressState::Waiting, format!("{webhook}; behind {ahead} in the CI{deadline}"))
             }
-            _ => (ProgressState::Waiting, format!("{webhook}; no status for {context} yet{deadline}")),
+            _ => (ProgressState::Waiting, format!("{webhook}; {no_build} yet{deadline}")),
         };
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
-        self.notes.clone_from(&build.notes);
+        self.is_rescued = build.is_rescued;
         self.is_unconfirmed = matches!(build.state, BuildState::Excused(ending) if ending.is_unconfirmed());
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
-        self.has_ended = matches!(build.state, BuildState::Ended(_));
+        self.build = Some(build.state);
         if build.state == BuildState::Dismissed {
             self.detail += "; dismissed by an operator";
         }

@@ -3,15 +3,16 @@
 //! Repository tokens can read this, so it quotes no URL of an endpoint, and errors and responses only for administrators.
 
 mod line;
+mod outcome;
+mod sent;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_capture::payload::formats::Format;
 use surehook_capture::routing;
 use surehook_outbox::internal::bodies::find_event;
-use surehook_outbox::store::audience::{self, EndpointMatch};
+use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventSelection};
 use surehook_outbox::store::operate::{Delivery, Event};
 use surehook_store::push_search::{self, PushFilter};
@@ -20,11 +21,15 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub use self::line::{EndpointProgress, ProgressResult, ProgressState};
-use crate::diagnosis::brief::{self, Brief};
-use crate::expectations::{self, BuildView, ExtraRead, builds_of};
+pub use self::outcome::{PushOutcome, PushResult};
+pub(crate) use self::sent::inspect_lines;
+use crate::diagnosis::brief;
+use crate::expectations::{self, ExtraRead, Recipients, builds_of, missing_build_notes};
 use crate::pushes::{PushSummary, Pushes, parse_commit};
 use crate::{App, AppError, events, filters, time};
 
+/// The most items of a page that get an outcome, which takes several queries to read.
+pub(crate) const OUTCOMES_MAX: usize = 100;
 /// The newest pushes of a commit that are considered.
 const PUSHES_MAX: i64 = 50;
 /// The most pushes and pull requests whose statuses one call reads from their forges.
@@ -65,6 +70,9 @@ pub struct PushProgress {
     pub pushed_at: Timestamp,
     #[serde(flatten)]
     pub push: PushSummary,
+    /// Absent from the responses of older servers.
+    #[serde(default)]
+    pub outcome: Option<PushOutcome>,
     /// The endpoints that subscribe to the repository's pushes.
     pub endpoints: Vec<EndpointProgress>,
 }
@@ -153,12 +161,14 @@ async fn pull_requests_of(
 async fn describe(app: &App, found: &[(Event, PushSummary)]) -> Result<Vec<PushProgress>, AppError> {
     let mut pushes = Vec::new();
     for (event, push) in found {
+        let endpoints = Box::pin(lines(app, event)).await?;
         pushes.push(PushProgress {
             event_id: event.event_id,
             repository: event.aggregate_name.clone(),
             pushed_at: event.created_at,
             push: push.clone(),
-            endpoints: Box::pin(lines(app, event)).await?,
+            outcome: Some(PushOutcome::of(&endpoints)),
+            endpoints,
         });
     }
     Ok(pushes)
@@ -167,7 +177,7 @@ async fn describe(app: &App, found: &[(Event, PushSummary)]) -> Result<Vec<PushP
 /// A build whose ref or pull request has ended counts only if the commit was sent for no other.
 fn overall_result(pushes: &[PushProgress]) -> ProgressResult {
     let lines = pushes.iter().flat_map(|push| &push.endpoints);
-    let current = lines.clone().filter(|line| !line.has_ended).map(EndpointProgress::result).max();
+    let current = lines.clone().filter(|line| !line.has_ended()).map(EndpointProgress::result).max();
     let nothing = if pushes.is_empty() { ProgressResult::NotPushed } else { ProgressResult::NotSent };
     let current = current.filter(|result| *result != ProgressResult::NotSent);
     current.or(lines.map(EndpointProgress::result).max()).unwrap_or(nothing)
@@ -196,9 +206,12 @@ pub(super) async fn build_of_delivery(app: &App, delivery: &Delivery) -> Result<
         return Ok(None);
     }
     let mut line = of_delivery(app, delivery.delivery_id).await?;
-    let builds = builds_of(app, delivery.event_id, &[(delivery.endpoint_id, delivery.published_at)]).await?;
-    let Some(build) = builds.get(&delivery.endpoint_id).filter(|_| line.can_have_build()) else { return Ok(None) };
+    let recipients = Recipients::from([(delivery.event_id, vec![(delivery.endpoint_id, delivery.published_at)])]);
+    let builds = Box::pin(builds_of(app, &recipients)).await?;
+    let build = builds.get(&(delivery.event_id, delivery.endpoint_id));
+    let Some(build) = build.filter(|_| line.can_have_build()) else { return Ok(None) };
     line.add_build(build, time::now(app).await?);
+    add_notes(app, delivery.event_id, std::slice::from_mut(&mut line)).await?;
     Ok(Some(line))
 }
 
@@ -209,51 +222,31 @@ async fn lines(app: &App, event: &Event) -> Result<Vec<EndpointProgress>, AppErr
         !endpoint.deliveries.is_empty()
             || (endpoint.is_in_scope && (endpoint.is_subscribed || endpoint.recorded_reason.is_some()))
     });
-    let briefs = brief::of_deliveries(app, &Vec::from_iter(endpoints.iter().filter_map(decisive_delivery))).await?;
+    let mut sent = HashMap::new();
+    inspect_lines(app, &[event.event_id], |_, lines| {
+        sent.extend(lines.into_iter().map(|line| (line.endpoint_id, line)));
+    })
+    .await?;
     let mut absences = routing::explain::absences(&app.database, event, &endpoints).await?;
-    let line = |endpoint: EndpointMatch| match decisive_delivery(&endpoint) {
-        Some(delivery_id) => briefs.get(&delivery_id).map(EndpointProgress::of_delivery),
-        None => absences.remove(&endpoint.endpoint_id).map(|why| EndpointProgress::without_delivery(endpoint, why)),
-    };
-    let mut lines = Vec::from_iter(endpoints.into_iter().filter_map(line));
-    add_builds(app, event.event_id, &briefs, &mut lines).await?;
+    let mut lines = Vec::new();
+    for endpoint in endpoints {
+        if let Some(line) = sent.remove(&endpoint.endpoint_id) {
+            lines.push(line);
+        } else if let Some(absence) = absences.remove(&endpoint.endpoint_id) {
+            lines.push(EndpointProgress::without_delivery(endpoint, absence));
+        }
+    }
+    add_notes(app, event.event_id, &mut lines).await?;
     lines.sort_by_key(|line| std::cmp::Reverse(line.result()));
     Ok(lines)
 }
 
-/// A status does not name its endpoint. One without `expect_status` gets a status only if no other endpoint expects it.
-async fn add_builds(
-    app: &App,
-    event_id: Uuid,
-    briefs: &HashMap<Uuid, Brief>,
-    lines: &mut [EndpointProgress],
-) -> Result<(), AppError> {
-    let brief = |line: &EndpointProgress| briefs.get(&line.delivery_id?);
-    let published_at = |line: &EndpointProgress| brief(line)?.facts.delivery.published_at;
-    let endpoints = Vec::from_iter(lines.iter().map(|line| (line.endpoint_id, published_at(line))));
-    let builds = builds_of(app, event_id, &endpoints).await?;
-    let now = time::now(app).await?;
-    let status_id = |build: &BuildView| build.status.as_ref().map(|status| status.status_id);
-    let expected: HashSet<_> =
-        builds.values().filter(|build| build.expected_context.is_some()).map(status_id).collect();
-    for line in lines.iter_mut().filter(|line| line.can_have_build()) {
-        let Some(build) = builds.get(&line.endpoint_id) else { continue };
-        let is_own = build.expected_context.is_some()
-            || (!expected.contains(&status_id(build))
-                && brief(line).is_some_and(|brief| brief.format != Format::Slack.as_str()));
-        if is_own {
-            line.add_build(build, now);
+async fn add_notes(app: &App, event_id: Uuid, lines: &mut [EndpointProgress]) -> Result<(), AppError> {
+    if lines.iter().any(|line| line.state == ProgressState::Missing) {
+        let mut notes = missing_build_notes(app, event_id).await?;
+        for line in lines.iter_mut().filter(|line| line.state == ProgressState::Missing) {
+            line.notes = notes.remove(&line.endpoint_id).unwrap_or_default();
         }
     }
     Ok(())
-}
-
-/// An event can be several webhooks, each of which can be sent again under a new id. Of the latest delivery of each,
-/// this is the one that is furthest from arriving.
-fn decisive_delivery(endpoint: &EndpointMatch) -> Option<Uuid> {
-    let latest: BTreeMap<_, _> =
-        endpoint.deliveries.iter().map(|delivery| (&delivery.webhook_name, delivery)).collect();
-    let order = ["published", "cancelled", "pending", "skipped", "failed"];
-    let worst = latest.values().max_by_key(|delivery| order.iter().position(|status| *status == delivery.status));
-    worst.map(|delivery| delivery.delivery_id)
 }

@@ -1,13 +1,15 @@
 //! Reads and changes the webhooks that one event has at one endpoint, for the product's check of builds.
 
+use std::collections::HashSet;
+
 use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::DeliveryStatus;
+use super::{Delivery, DeliveryStatus};
 use crate::model::routing::{Webhook, private_name};
 use crate::store::routing::subscription;
-use crate::store::{Database, DatabaseError, Plan, Sql, read_row};
+use crate::store::{Database, DatabaseError, Plan, Sql, column, read_row};
 
 /// The latest delivery of one of an event's webhooks.
 #[derive(Clone, Debug)]
@@ -43,6 +45,42 @@ pub async fn list(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Res
         Ok(read_row!(row => EventWebhook { delivery_id, status, is_withheld, ended_at; response_headers }))
     };
     Plan::Indexed.query(database, sql, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
+}
+
+/// For each of these events that has deliveries, one per endpoint. An event can be several webhooks, each of which can be
+/// sent again under a new id. Of the latest delivery of each, this is the one that is furthest from arriving.
+pub async fn decisive_deliveries(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Vec<Uuid>>, DatabaseError> {
+    let sql = "
+        SELECT array_agg(d.delivery_id)
+          FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS e,
+               LATERAL (SELECT DISTINCT ON (endpoint_id) delivery_id
+                          FROM (SELECT DISTINCT ON (endpoint_id, webhook_name) endpoint_id, webhook_name, delivery_id, status
+                                  FROM (SELECT endpoint_id, webhook_name, delivery_id, status, lane_id, seq
+                                          FROM outbox_status WHERE event_id = e.id OFFSET 0) AS of_event
+                                 ORDER BY endpoint_id, webhook_name, lane_id DESC, seq DESC) AS latest
+                         ORDER BY endpoint_id,
+                                  array_position(ARRAY['failed', 'skipped', 'pending', 'cancelled', 'published'], status),
+                                  webhook_name DESC) AS d
+         GROUP BY e.id";
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// The ids of those deliveries that a worker skipped because of the endpoint's `send`.
+pub async fn withheld_among(database: &Database, deliveries: &[&Delivery]) -> Result<HashSet<Uuid>, DatabaseError> {
+    let mut skipped = deliveries.to_vec();
+    skipped.retain(|delivery| delivery.status == DeliveryStatus::Skipped);
+    if skipped.is_empty() {
+        return Ok(HashSet::new());
+    }
+    let sql = "
+        SELECT a.delivery_id
+          FROM unnest($1::bigint[], $2::bigint[]) AS d (lane_id, seq),
+               LATERAL (SELECT delivery_id, ends, cause_code, worker FROM outbox_attempts
+                         WHERE lane_id = d.lane_id AND seq = d.seq OFFSET 0) AS a
+         WHERE outbox_is_withheld(a.ends, a.cause_code, a.worker)";
+    let lane_ids = column(&skipped, |delivery| delivery.lane_id);
+    let seqs = column(&skipped, |delivery| delivery.seq);
+    Plan::Indexed.query(database, sql, &[&lane_ids, &seqs]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Turns a pending redelivery into an ordinary delivery, which the worker then withholds. Unlike a skip, that works at

@@ -38,12 +38,10 @@ pub(super) fn item(alert: &AlertView) -> Markup {
         (None, None | Some("warning")) => (Tone::Warning, "warning"),
         (None, Some(severity)) => (Tone::Bad, severity),
     };
+    let steps: &[String] = if alert.resolved_at.is_none() { &alert.what_to_do } else { &[] };
     let description = html! {
         strong data-problem=(alert.kind) { (ui::label(&alert.kind)) @if !alert.name.is_empty() { ": " (alert.name) } }
-        (ui::prose(&alert.details))
-        @if alert.resolved_at.is_none() {
-            details.muted { summary { "Next steps" } @for step in &alert.what_to_do { (ui::prose(step)) } }
-        }
+        (ui::problem_details(&alert.details, steps))
     };
     let since = html! {
         (ui::badge(tone, ui::label(state)))

@@ -1,20 +1,18 @@
-//! Lists the builds that endpoints expect, and redelivers or dismisses missing ones.
+//! Filters the list of pushes by their expected builds, and redelivers or dismisses missing ones.
 
-use maud::{Markup, html};
+use std::collections::HashSet;
+
+use maud::{Markup, Render as _, html};
+use surehook_app::changes::ChangeView;
+use surehook_app::deliveries::progress::PushOutcome;
+use surehook_app::events::{self, EventView};
 use surehook_app::expectations::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
 use surehook_app::wording::count;
-use surehook_core::model::state::StateWord as _;
+use uuid::Uuid;
 
-use super::ui::{self, Field, Tone};
-use super::{PageResult, Routes, Screen, Visit, action, links, page};
-
-const STATES: &[(&str, &str)] = &[
-    ("", "All"),
-    ("missing", "Missing"),
-    ("expected", "Expected or queued"),
-    ("running", "Running"),
-    ("dismissed", "Dismissed or unconfirmed"),
-];
+use super::pushes::{self, PushRow};
+use super::ui::{self, Field};
+use super::{PageResult, Routes, Visit, action, links, page};
 
 pub(super) fn routes() -> Routes {
     Routes::new().route("/-/builds", page(list)).route("/-/builds/dismiss", action(dismiss))
@@ -27,32 +25,34 @@ async fn list(visit: Visit) -> PageResult {
         let state = params.typed("state")?;
         let since = params.time("since")?;
         let until = params.time("until")?;
-        let query = BuildQuery { state, endpoint: params.optional("endpoint"), since, until };
+        let [endpoint, repository] = ["endpoint", "repository"].map(|name| params.optional(name));
+        let query = BuildQuery { state, endpoint, repository, since, until };
         expectations::list(app, query, visit.page()).await
     };
     let found = found.await;
     let name = params.text("endpoint");
     let has_missing = found.iter().flat_map(|page| &page.items).any(|build| build.state == ExpectationState::Missing);
-    let screen = Screen::new("Builds")
-        .subtitle("Pushes and pull requests to endpoints that expect a commit status.")
-        .actions(html! {
-            (visit.tabs("state", STATES))
-            // It would also dismiss the builds outside a time range.
-            @if has_missing && !name.is_empty() && !params.has("since") && !params.has("until") {
-                @let path = links::with_query("builds/dismiss", [("endpoint", name)]);
-                (visit.danger_button(&path, "Dismiss all", &format!("Dismiss all missing builds of {name}?")))
-            }
-        });
+    let mut event_ids = Vec::from_iter(found.iter().flat_map(|page| &page.items).map(|build| build.event_id));
+    let mut seen = HashSet::new();
+    event_ids.retain(|id| seen.insert(*id));
+    let events = events::with_ids(app, &event_ids).await?;
+    let dismiss_all = html! {
+        // It would also dismiss the builds that these filters hide.
+        @if has_missing && !name.is_empty() && !["repository", "since", "until"].iter().any(|filter| params.has(filter)) {
+            @let path = links::with_query("builds/dismiss", [("endpoint", name)]);
+            (visit.danger_button(&path, "Dismiss all", &format!("Dismiss all missing builds of {name}?")))
+        }
+    };
     let fields = html! {
         input type="hidden" name="state" value=(params.text("state"));
+        (Field::new("repository", "Repository").input(params.text("repository")))
         (Field::new("endpoint", "Endpoint").input(name))
     };
-    visit.list(screen, fields, found, |builds| html! {
+    visit.list(pushes::screen(&visit, dismiss_all), fields, found, |builds| html! {
         @if builds.is_empty() {
-            (ui::empty("No builds", html! { p { "To be alerted when a push is not built, set an endpoint's expected status." } }))
+            (ui::empty("No matching pushes", html! { p { "This filter covers the endpoints that have an expected status." } }))
         } @else {
-            @let rows = html! { @for build in builds { (row(&visit, build)) } };
-            (ui::table("Builds", &["Push", "Endpoint", "State", "Delivered", "Started", "Actions"], rows))
+            (pushes::table_of_rows(html! { @for id in &event_ids { (row(&visit, *id, &events, builds)) } }))
         }
     })
 }
@@ -64,40 +64,44 @@ async fn dismiss(visit: Visit) -> PageResult {
     Ok(visit.done(format!("Dismissed {}.", count(dismissed, "missing build", "missing builds"))))
 }
 
-fn row(visit: &Visit, build: &ExpectedBuildView) -> Markup {
-    let tone = match build.state {
-        ExpectationState::Missing => Tone::Bad,
-        ExpectationState::Expected | ExpectationState::Running => Tone::Busy,
-        ExpectationState::Finished | ExpectationState::Dismissed => Tone::Neutral,
+fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBuildView]) -> Markup {
+    let builds = Vec::from_iter(builds.iter().filter(|build| build.event_id == event_id));
+    let Some(first) = builds.first() else { return html! {} };
+    // A missing build outlasts its event.
+    let change = ChangeView::of_ref(first.ref_name.clone(), Some(first.commit.clone()));
+    let outcome = PushOutcome {
+        result: first.result(),
+        is_rescued: false,
+        endpoint: Some(first.endpoint_name.clone()),
+        detail: "the event has expired".into(),
+        target_url: None,
     };
-    let endpoint = ("endpoint", build.endpoint_name.as_str());
-    let delivery = links::delivery(build.delivery_id);
+    let expired = PushRow {
+        event_id,
+        repository: &first.repository,
+        pushed_at: first.pushed_at,
+        change: &change,
+        outcome: &outcome,
+        extra: html! {},
+    };
+    let row = events.iter().find(|event| event.event_id == event_id).and_then(PushRow::of).unwrap_or(expired);
+    let extra = html! { @for build in &builds { (particulars(visit, build, row.outcome, builds.len())) } };
+    PushRow { extra, ..row }.render()
+}
+
+/// What the push's outcome does not say about one of its `listed` builds, and the actions for a missing one.
+fn particulars(visit: &Visit, build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Markup {
+    let name = build.endpoint_name.as_str();
     let event = build.event_id.to_string();
     html! {
-        tr {
-            td {
-                a href=(links::event(build.event_id)) { (build.repository) " " code { (format!("{:.8}", build.commit)) } }
-                small { (build.subject()) }
-            }
-            td { a href=(links::with_query("builds", [endpoint])) { (build.endpoint_name) } }
-            td {
-                (ui::badge(tone, ui::label(build.word())))
-                @if build.is_queued { small { "behind " (count(build.builds_ahead, "earlier build", "earlier builds")) } }
-                @if let Some(reason) = build.explanation() { small { (reason) } }
-            }
-            td {
-                a href=(delivery) { @if build.is_sent { (ui::time(build.delivered_at)) } @else { "Not sent" } }
-                @if !build.is_sent { small { "Pushed " (ui::time(build.pushed_at)) } }
-                @else if build.rescued_at.is_some() { small { "Rescue" } }
-            }
-            td { (ui::time_or(build.started_at, "No status")) }
-            td {
-                @if build.state == ExpectationState::Missing {
-                    div.row {
-                        @if build.can_redeliver { (visit.button(&format!("{delivery}/redeliver"), "Redeliver")) }
-                        (visit.button(&links::with_query("builds/dismiss", [endpoint, ("event", event.as_str())]), "Dismiss"))
-                    }
+        @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
+        @if let Some(reason) = build.explanation().filter(|reason| !outcome.detail.contains(reason)) { small { (reason) } }
+        @if build.state == ExpectationState::Missing {
+            div.row {
+                @if build.can_redeliver {
+                    (visit.button(&format!("{}/redeliver", links::delivery(build.delivery_id)), "Redeliver"))
                 }
+                (visit.button(&links::with_query("builds/dismiss", [("endpoint", name), ("event", event.as_str())]), "Dismiss"))
             }
         }
     }

@@ -35,7 +35,7 @@ pub(super) fn table(deliveries: &[DeliveryView]) -> Markup {
     let rows = html! {
         @for delivery in deliveries {
             @let path = links::delivery(delivery.delivery_id);
-            @let error = delivery.last_error.as_ref().filter(|_| delivery.status != DeliveryStatus::Published);
+            @let error = delivery.failure().filter(|_| delivery.status != DeliveryStatus::Published);
             tr data-key=(delivery.delivery_id) {
                 (status::event_cell(&path, delivery.source(), &delivery.push, &delivery.webhook_name))
                 td { (delivery.endpoint_name) }

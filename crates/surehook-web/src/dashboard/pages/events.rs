@@ -1,15 +1,16 @@
 //! Lists and shows events. Repository tokens can use these pages.
 
 use maud::{Markup, Render as _, html};
+use surehook_app::AppError;
 use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::events::{EventDetail, EventQuery, EventView};
 use surehook_app::wording::count;
-use surehook_app::{AppError, Page};
 use surehook_core::model::event::PushEvent;
 use surehook_core::model::state::StateWord as _;
 
-use super::ui::{self, Field, Tone};
+use super::pushes::{self, PushRow};
+use super::ui::{self, Field, Icon, Tone};
 use super::{PageResult, Reply, Routes, Screen, Visit, links, page, status};
 
 const COMMITS_SHOWN: usize = 20;
@@ -21,59 +22,95 @@ pub(super) fn routes() -> Routes {
 pub(super) fn table(events: &[EventView]) -> Markup {
     let rows = html! {
         @for event in events {
-            tr data-key=(event.event_id) {
-                (status::event_cell(&links::event(event.event_id), &event.aggregate_name, &event.push, &event.event_type))
-                td { div.row { (missing_builds(event)) (delivery_counts(event)) } }
-                td { (ui::time(event.created_at)) }
-            }
+            @if let Some(row) = PushRow::of(event) { (row) } @else { (other_row(event)) }
         }
     };
-    ui::table("Events", &["Event", "Deliveries", "Recorded"], rows)
+    ui::table("Events", &["Event", "Result", "Recorded"], rows)
 }
 
-async fn list(visit: Visit) -> PageResult {
+pub(super) fn filter_fields(visit: &Visit) -> Markup {
     let params = visit.params();
-    let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
-    let fields = html! {
+    html! {
         (Field::new("repository", "Repository").input(params.text("repository")))
         (Field::new("ref", "Branch or tag").input(params.text("ref")))
         (Field::new("commit", "Commit").input(params.text("commit")))
+    }
+}
+
+fn other_row(event: &EventView) -> Markup {
+    let title = status::title(&event.aggregate_name, &event.push, &event.event_type);
+    html! {
+        tr.push data-key=(event.event_id) {
+            td {
+                div.change {
+                    (ui::symbol(Tone::Neutral, Icon::Bolt))
+                    div {
+                        a.row-link href=(links::event(event.event_id)) { (title) }
+                        small { (status::origin(&event.aggregate_name, &event.push)) }
+                    }
+                }
+            }
+            td { div.row { (delivery_counts(event)) } }
+            td { (ui::time(event.created_at)) }
+        }
+    }
+}
+
+async fn list(visit: Visit) -> PageResult {
+    let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
+    let mut found = async { visit.caller().events(query(&visit)?, visit.page()).await }.await;
+    // They are hidden from the page that was read, because no index skips them.
+    let hidden = match &mut found {
+        Ok(page) if !visit.params().has("show") => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),
+        _ => 0,
     };
-    visit.list(screen, fields, matching(&visit).await, |events| html! {
+    let show_all = links::with_query("events", visit.params().pairs().chain([("show", "all")]));
+    visit.list(screen, filter_fields(&visit), found, |events| html! {
         @if !events.is_empty() {
             (table(events))
-        } @else if visit.is_filtered() {
-            (ui::empty("No matching events", html! { p { "Change the filters, or wait here for a matching push." } }))
-        } @else {
-            (ui::empty("No events yet", html! { p { "Push to a repository. The push appears here within seconds." } }))
+        } @else if hidden == 0 && visit.is_filtered() {
+            (ui::empty("No matching events", html! { p { "Change the filters, or wait here for a matching event." } }))
+        } @else if hidden == 0 {
+            (ui::empty("No events yet", html! { p { "Push to a repository, or publish an event. It appears here within seconds." } }))
+        }
+        @if hidden > 0 {
+            p.muted {
+                "This page hides " (count(hidden, "forge webhook", "forge webhooks")) " that no endpoint receives. "
+                a href=(show_all) { "Show all" }
+            }
         }
     })
 }
 
 /// The target of the link that `git push` prints.
 async fn open_push(visit: Visit) -> PageResult {
-    Ok(Reply::redirect(match matching(&visit).await?.items.as_slice() {
+    Ok(Reply::redirect(match visit.caller().events(query(&visit)?, visit.page()).await?.items.as_slice() {
         [event] => links::event(event.event_id),
-        _ => links::with_query("events", visit.params().pairs()),
+        _ => links::with_query("pushes", visit.params().pairs()),
     }))
 }
 
-async fn matching(visit: &Visit) -> Result<Page<EventView>, AppError> {
+pub(super) fn query(visit: &Visit) -> Result<EventQuery, AppError> {
     let [repository, ref_name] = ["repository", "ref"].map(|name| visit.params().optional(name));
     let commit = visit.params().commit("commit")?;
     let since = visit.params().time("since")?;
     let until = visit.params().time("until")?;
-    let query = EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() };
-    visit.caller().events(query, visit.page()).await
+    Ok(EventQuery { repository, ref_name, commit, since, until, ..EventQuery::default() })
 }
 
 async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
     let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
-    let screen = Screen::new(status::title(&event.aggregate_name, &event.push, &event.event_type))
-        .parent("events", "Events")
-        .subtitle(status::origin(&event.aggregate_name, &event.push));
+    let screen = match PushRow::of(&event) {
+        Some(row) => Screen::new(&row.change.title)
+            .section("pushes")
+            .parent("pushes", "Pushes")
+            .subtitle(html! { (pushes::badges(row.outcome)) (pushes::origin(row.repository, row.change)) }),
+        None => Screen::new(status::title(&event.aggregate_name, &event.push, &event.event_type))
+            .parent("events", "Events")
+            .subtitle(status::origin(&event.aggregate_name, &event.push)),
+    };
     Ok(screen.show_live(html! {
         div.split {
             div.stack {
@@ -84,11 +121,6 @@ async fn show(visit: Visit) -> PageResult {
             (ui::card("Details", details(&event, push.as_ref())))
         }
     }))
-}
-
-fn missing_builds(event: &EventView) -> Markup {
-    let text = count(event.missing_builds, "missing build", "missing builds");
-    html! { @if event.missing_builds > 0 { (ui::badge(Tone::Bad, text)) } }
 }
 
 fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
@@ -102,6 +134,8 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     html! {
         @for (status, count) in counts {
             @let (tone, word) = status::of_status(status);
+            // Most of these were withheld, and not skipped by an operator.
+            @let word = if status == DeliveryStatus::Skipped { "not sent" } else { word };
             @let plural = if status == DeliveryStatus::Failed && count > 1 { "s" } else { "" };
             @if count > 0 { (ui::badge(tone, format!("{count} {word}{plural}"))) }
         }
@@ -117,7 +151,7 @@ fn progress_table(lines: &[EndpointProgress]) -> Markup {
     html! {
         ul.issues aria-label="Endpoints" {
             @for line in lines {
-                @let tone = status::progress_tone(line.state);
+                @let tone = if line.is_unconfirmed { Tone::Neutral } else { status::progress_tone(line.state) };
                 @let description = html! {
                     div.row {
                         strong {

@@ -51,6 +51,6 @@ fn item(problem: &HealthProblem, subject: (&str, &str)) -> Markup {
         _ => ("alerts".to_owned(), "See alerts"),
     };
     let tone = if problem.is_urgent() { Tone::Bad } else { Tone::Warning };
-    let description = html! { strong { (ui::label(&problem.kind)) } (ui::prose(&problem.details)) };
+    let description = html! { strong { (ui::label(&problem.kind)) } (ui::problem_details(&problem.details, &[])) };
     ui::issue(&problem.kind, tone, description, html! { a.button href=(path) { (label) } })
 }

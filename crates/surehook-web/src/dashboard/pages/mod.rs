@@ -14,6 +14,7 @@ mod forges;
 mod health;
 mod jobs;
 mod overview;
+mod pushes;
 mod remotes;
 mod repositories;
 mod search;
@@ -40,6 +41,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/", page(overview::show))
         .route("/-/alerts", page(alerts::list))
         .route("/-/audit", page(audit::list))
+        .route("/-/pushes", page(pushes::list))
         .route("/-/search", page(search::show))
         .route("/-/add-forge", page(add_forge::form).merge(action(add_forge::create)))
         .route("/-/watches/{id}/unwatch", action(watches::unwatch))

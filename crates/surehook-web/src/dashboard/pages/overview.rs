@@ -1,17 +1,17 @@
-//! The home page: problems first, then charts, endpoints by health, and the latest events.
+//! The home page: problems first, then the latest pushes, charts, and endpoints by health.
 
 use maud::{Markup, html};
-use surehook_app::PageRequest;
 use surehook_app::alerts::AlertView;
 use surehook_app::events::EventQuery;
 use surehook_app::health::{HealthProblem, causes};
 use surehook_app::overview::{self, EndpointSummary, Overview, ProblemView};
 use surehook_app::wording::count;
+use surehook_app::{AppError, PageRequest};
 use surehook_core::model::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Tone};
-use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, first_run, health, links};
+use super::{PageResult, Reply, Screen, Visit, alerts, endpoints, events, first_run, health, links, pushes};
 
 const NOTICE: &str = "notice";
 const PROBLEMS_SHOWN: usize = 6;
@@ -19,9 +19,9 @@ const ENDPOINTS_SHOWN: usize = 10;
 const EVENTS_SHOWN: u32 = 5;
 
 pub(super) async fn show(visit: Visit) -> PageResult {
-    let Ok(app) = visit.admin() else { return Ok(Reply::redirect("events")) };
+    let Ok(app) = visit.admin() else { return Ok(Reply::redirect("pushes")) };
     let overview = overview::show(app).await?;
-    let latest = visit.caller().events(EventQuery::default(), PageRequest::first(EVENTS_SHOWN)).await?.items;
+    let (latest_pushes, latest_events) = Box::pin(latest(&visit)).await?;
     let screen = Screen::new("Overview");
     let problems = problems(&overview);
     if overview.endpoints.iter().all(|endpoint| endpoint.is_for_alerts || is_unused(endpoint)) {
@@ -29,7 +29,8 @@ pub(super) async fn show(visit: Visit) -> PageResult {
         return Ok(screen.show_live(html! {
             @if !problems.is_empty() { (attention(&problems)) }
             (checklist)
-            @if !latest.is_empty() { (ui::card("Latest events", events::table(&latest))) }
+            (latest_pushes)
+            (latest_events)
             (notices(&overview))
         }));
     }
@@ -37,14 +38,27 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     let charts = statistics::section(&visit, None, Backlog { pending, oldest_pending_at, dead_letters }).await?;
     Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
         (attention(&problems))
+        (latest_pushes)
         (charts)
         (ui::card("Endpoints by health", endpoint_table(&overview.endpoints)))
         @if overview.endpoints.len() > ENDPOINTS_SHOWN {
             p { a href="endpoints" { "All " (overview.endpoints.len()) " endpoints" } }
         }
-        @if !latest.is_empty() { (ui::card("Latest events", events::table(&latest))) }
+        (latest_events)
         (notices(&overview))
     }))
+}
+
+/// The card of the latest pushes, or, in an installation without any, that of the latest events. The other is empty.
+async fn latest(visit: &Visit) -> Result<(Markup, Markup), AppError> {
+    let page = PageRequest::first(EVENTS_SHOWN);
+    let changes = visit.caller().changes(EventQuery::default(), page.clone()).await?.items;
+    if !changes.is_empty() {
+        return Ok((ui::card("Latest pushes", pushes::table(&changes)), html! {}));
+    }
+    let mut others = visit.caller().events(EventQuery::default(), page).await?.items;
+    others.retain(|event| !event.is_unused_webhook());
+    Ok((html! {}, html! { @if !others.is_empty() { (ui::card("Latest events", events::table(&others))) } }))
 }
 
 fn is_unused(endpoint: &EndpointSummary) -> bool {
@@ -95,8 +109,7 @@ fn problem_item(problem: &ProblemView) -> Markup {
         strong data-problem=(problem.kind) title=(problem.cause) {
             (ui::label(&problem.kind)) @if problem.count > 1 { " (" (problem.count) ")" }
         }
-        (ui::prose(&problem.details))
-        details.muted { summary { "Next steps" } @for step in &problem.what_to_do { (ui::prose(step)) } }
+        (ui::problem_details(&problem.details, &problem.what_to_do))
     };
     ui::issue(&problem.kind, if problem.severity == NOTICE { Tone::Warning } else { Tone::Bad }, description, html! {})
 }

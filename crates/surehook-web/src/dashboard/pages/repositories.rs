@@ -10,7 +10,7 @@ use surehook_app::wording::shell_quote;
 use surehook_app::{self as app, AppError};
 
 use super::ui::{self, Field};
-use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, events, health, links, page, remotes};
+use super::{PageResult, Reply, Routes, Screen, Visit, action, endpoints, health, links, page, pushes, remotes};
 
 const ENDPOINTS_SHOWN_MAX: usize = 20;
 const STATES: &[(&str, &str)] = &[("", "Any"), ("active", "Active"), ("held", "Held"), ("unavailable", "Unavailable")];
@@ -50,8 +50,7 @@ async fn list(visit: Visit) -> PageResult {
         (Field::new("name", "Name").example("team/app").hint("Slashes separate groups.").required().input(""))
         div.row { button.primary { "Create repository" } }
     };
-    let subtitle = "Each push to a hosted or watched repository is an event. \
-        In a followed one, pushes to a branch between two fetches become one event.";
+    let subtitle = "The repositories that surehook hosts, watches or follows.";
     Ok(Screen::new("Repositories").subtitle(subtitle).show_live(html! {
         div.split {
             div.stack {
@@ -88,7 +87,7 @@ async fn show(visit: Visit) -> PageResult {
     let summary = &repository.summary;
     let name = repository.summary.name.as_str();
     let query = EventQuery { repository: Some(name.into()), ..EventQuery::default() };
-    let events = visit.caller().events(query, visit.page()).await?;
+    let events = visit.caller().changes(query, visit.page()).await?;
     let badge = health::badge(health_of(summary), &summary.problems);
     let screen = Screen::new(name).parent("repositories", "Repositories").subtitle(badge).actions(html! {
         a.button href=(links::with_query("tokens/new", [("push", name)])) { "Create token" }
@@ -99,13 +98,13 @@ async fn show(visit: Visit) -> PageResult {
     } else {
         html! {}
     };
-    let history = if events.items.is_empty() { push_instructions(&repository) } else { events::table(&events.items) };
+    let history = if events.items.is_empty() { push_instructions(&repository) } else { pushes::table(&events.items) };
     let endpoints = subscribers(&visit, summary).await?;
     Ok(screen.show_live(html! {
         (health::panel(&summary.problems, ("repository", name)))
         @if summary.problems.is_empty() { (ui::warnings(summary.state_reason.as_slice())) }
         div.split {
-            div.stack { (ui::card("Events", history)) (visit.pager(&events)) }
+            div.stack { (ui::card("Pushes", history)) (visit.pager(&events)) }
             div.stack { (upstream) (ui::card("Details", details(&repository))) }
         }
         (ui::card("Endpoints", endpoints))

@@ -30,7 +30,7 @@ pub(super) async fn show(visit: Visit) -> PageResult {
                     "Enter a part of a repository's or an endpoint's name, a whole branch or tag name, 7 or more digits "
                     "of a commit, or 8 or more of an event or delivery id."
                 }
-                a.button href="events" { "Browse events" }
+                a.button href="pushes" { "Browse pushes" }
             }))
         }
         (visit.pager(&found))
@@ -44,8 +44,8 @@ fn name_tables(names: &NameMatches, text: &str) -> Markup {
     };
     let readable = html! {
         @for name in &names.readable {
-            @let path = links::with_query("events", [("repository", name.as_str())]);
-            tr { td { a.row-link href=(path) { (name) } } td { small { "Show its events" } } }
+            @let path = links::with_query("pushes", [("repository", name.as_str())]);
+            tr { td { a.row-link href=(path) { (name) } } td { small { "Show its pushes" } } }
         }
     };
     html! {

@@ -24,10 +24,33 @@ pub(super) fn range_tabs(visit: &Visit) -> Markup {
 pub(super) async fn section(visit: &Visit, endpoint: Option<String>, backlog: Backlog) -> Result<Markup, AppError> {
     let range = visit.params().typed("range")?.unwrap_or_default();
     let statistics = statistics::show(visit.admin()?, StatisticsQuery { range, endpoint }).await?;
-    Ok(html! { (figures(&statistics, &backlog)) (charts(&statistics)) })
+    let Statistics { builds, totals, .. } = &statistics;
+    let has_builds = builds.seen + builds.missed > 0;
+    let has_webhooks = totals.delivered + totals.failed_attempts + backlog.pending + backlog.dead_letters > 0;
+    Ok(html! {
+        @if has_builds { (build_figures(&statistics)) }
+        @if has_webhooks || !has_builds { (webhook_figures(&statistics, &backlog)) (charts(&statistics)) }
+    })
 }
 
-fn figures(Statistics { totals, build_start, .. }: &Statistics, backlog: &Backlog) -> Markup {
+fn build_figures(Statistics { builds, build_start, .. }: &Statistics) -> Markup {
+    let span = |ms: i64| if ms < 60_000 { ui::duration(ms) } else { span_words(ms.unsigned_abs() / 1000) };
+    let latest_start = match build_start.p95_ms {
+        Some(ms) => format!("95% within {}", span(ms)),
+        None if builds.seen > 0 => "Before surehook saw the push".into(),
+        None => "No build has started".into(),
+    };
+    html! {
+        dl.figures data-key="builds" {
+            (figure("Builds", &ui::number(builds.seen), "Reported by the CI"))
+            (figure("Rescued", &ui::number(builds.rescued), "Started by a resent webhook"))
+            (figure("Missed", &ui::number(builds.missed), "Not reported in time"))
+            (figure("Push to build start", &build_start.p50_ms.map_or("–".into(), span), latest_start))
+        }
+    }
+}
+
+fn webhook_figures(Statistics { totals, .. }: &Statistics, backlog: &Backlog) -> Markup {
     let failures =
         html! { (ui::number(totals.failed_attempts)) " failed attempt" @if totals.failed_attempts != 1 { "s" } };
     let oldest = html! {
@@ -35,15 +58,12 @@ fn figures(Statistics { totals, build_start, .. }: &Statistics, backlog: &Backlo
     };
     let to_replay = if backlog.dead_letters > 0 { "Waiting for a replay" } else { "Nothing to replay" };
     let slowest = totals.p95_ms.map_or("No responses yet".into(), |ms| format!("95% within {}", ui::duration(ms)));
-    let span = |ms: i64| if ms < 60_000 { ui::duration(ms) } else { span_words(ms.unsigned_abs() / 1000) };
-    let latest_start = build_start.p95_ms.map_or("No builds reported".into(), |ms| format!("95% within {}", span(ms)));
     html! {
         dl.figures {
             (figure("Delivered", &ui::number(totals.delivered), failures))
             (figure("Pending", &ui::number(backlog.pending), oldest))
             (figure("Dead letters", &ui::number(backlog.dead_letters), to_replay))
             (figure("Median response", &totals.p50_ms.map_or("–".into(), ui::duration), slowest))
-            (figure("Push to build start", &build_start.p50_ms.map_or("–".into(), span), latest_start))
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn of_delivery(delivery: &DeliveryView) -> (Tone, &'static str) {
     match delivery.status {
         DeliveryStatus::Pending if delivery.replay => (Tone::Busy, "replaying"),
         DeliveryStatus::Pending if delivery.attempts > 0 => (Tone::Warning, "retrying"),
-        status => of_status(status),
+        status => (of_status(status).0, delivery.word()),
     }
 }
 

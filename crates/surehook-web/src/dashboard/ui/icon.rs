@@ -6,11 +6,14 @@ use maud::{Markup, Render, html};
 #[derive(Clone, Copy)]
 pub(crate) enum Icon {
     Alert,
+    Bolt,
     Chart,
     Check,
     Clock,
     Cloud,
     Commit,
+    Cross,
+    Dash,
     Folder,
     Info,
     Key,
@@ -27,11 +30,14 @@ impl Render for Icon {
     fn render(&self) -> Markup {
         let outline = match self {
             Self::Alert => "M8 1.8 14.6 13.5H1.4ZM8 6.3v2.8M8 11.3v.1",
+            Self::Bolt => "M9 1.5 3 9h4.5L7 14.5 13 7H8.5Z",
             Self::Chart => "M2 2v12h12M5.5 11V8M9 11V4M12.5 11V6.5",
             Self::Check => "m3 8.5 3.4 3.4L13 4.5",
             Self::Clock => "M8 1.5a6.5 6.5 0 1 0 .01 0M8 4.5V8l2.3 1.5",
             Self::Cloud => "M4.5 12.5a3 3 0 0 1-.3-6 4 4 0 0 1 7.7.5 2.75 2.75 0 0 1-.4 5.5Z",
             Self::Commit => "M8 5a3 3 0 1 0 .01 0M1 8h4M11 8h4",
+            Self::Cross => "m4 4 8 8M12 4l-8 8",
+            Self::Dash => "M4 8h8",
             Self::Folder => "M1.8 3h4.4l1.6 2h6.4v8H1.8Z",
             Self::Info => "M8 1.5a6.5 6.5 0 1 0 .01 0M8 7.5V11M8 5v.1",
             Self::Key => "M5 8a3 3 0 1 0 .01 0M7.2 8.8 13.5 2.5M11.5 4.5l2 2",

@@ -8,6 +8,7 @@ mod text;
 
 use maud::{Markup, Render, html};
 use surehook_app::AppError;
+use surehook_app::wording::split_lead;
 use surehook_core::model::message::{Interface, Setting, Warning};
 
 pub(super) use self::bidi::reveal as reveal_bidi;
@@ -135,6 +136,25 @@ pub(super) fn secret(title: &str, value: &str, instructions: &str, next: &str) -
 /// An item of a list with the class `issues`.
 pub(super) fn issue(key: &str, tone: Tone, description: Markup, actions: Markup) -> Markup {
     html! { li data-key=(key) { (symbol(tone, tone.icon())) div.stack { (description) } div.row { (actions) } } }
+}
+
+/// The first sentence about a problem. The others, and the steps to take, are folded.
+pub(super) fn problem_details(details: &str, steps: &[String]) -> Markup {
+    let (lead, rest) = split_lead(details);
+    let summary = match (rest.is_empty(), steps.is_empty()) {
+        (true, true) => return prose(lead),
+        (true, false) => "Next steps",
+        (false, true) => "Details",
+        (false, false) => "Details and next steps",
+    };
+    html! {
+        (prose(lead))
+        details.muted {
+            summary { (summary) }
+            @if !rest.is_empty() { (prose(rest)) }
+            @for step in steps { (prose(step)) }
+        }
+    }
 }
 
 /// A request or response.

@@ -87,7 +87,7 @@ operations! {
         = audit::list, GET["audit"].query(query).query(page);
 
     fn list_builds(query: BuildQuery, page: PageRequest) -> Page<ExpectedBuildView>
-        = expectations::list, GET["builds"].query(query).query(page);
+        = expectations::list_with_outcomes, GET["builds"].query(query).query(page);
     fn dismiss_builds(request: DismissBuilds) -> DismissedBuilds
         = expectations::dismiss, POST["builds", "dismiss"].body(request);
 

@@ -167,6 +167,9 @@ fn push_text(progress: &CommitProgress, push: &PushProgress) -> String {
         text += &format!(" \"{}\"", cell(subject, 72));
     }
     text += &format!(", pushed {}", when(push.pushed_at, progress.as_of));
+    if let Some(outcome) = &push.outcome {
+        text += &format!(": {outcome}");
+    }
     if push.push.commit.as_ref().is_some_and(|head| !head.starts_with(&progress.commit)) {
         text += &format!("\nCommit {:.7} was part of this push. Builds are for its last commit.", progress.commit);
     }

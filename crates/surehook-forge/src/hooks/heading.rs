@@ -1,0 +1,61 @@
+//! Reads the title and author of a pull request from any forge's webhook, to label lists.
+
+use serde::Deserialize;
+
+/// What people know a pull request by.
+#[derive(Debug, Default)]
+pub struct PullRequestHeading {
+    pub title: Option<String>,
+    pub author: Option<String>,
+}
+
+impl PullRequestHeading {
+    /// Empty for another kind of body.
+    pub fn read(body: &[u8]) -> Self {
+        let Ok(Body { pull_request }) = serde_json::from_slice(body) else { return Self::default() };
+        // GitLab gives only the id of a merge request's author.
+        let author = pull_request.user.or(pull_request.last_commit.and_then(|commit| commit.author));
+        Self { title: pull_request.title, author: author.and_then(|author| author.login.or(author.name)) }
+    }
+}
+
+#[derive(Deserialize)]
+struct Body {
+    #[serde(alias = "object_attributes")]
+    pull_request: Fields,
+}
+
+#[derive(Deserialize)]
+struct Fields {
+    title: Option<String>,
+    user: Option<Person>,
+    last_commit: Option<LastCommit>,
+}
+
+#[derive(Deserialize)]
+struct LastCommit {
+    author: Option<Person>,
+}
+
+#[derive(Deserialize)]
+struct Person {
+    login: Option<String>,
+    name: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_author_is_not_the_sender() {
+        for body in [
+            r#"{"sender":{"login":"bot"},"pull_request":{"title":"Fix","user":{"login":"ann"}}}"#,
+            r#"{"user":{"name":"bot"},"object_attributes":{"title":"Fix","last_commit":{"author":{"name":"ann"}}}}"#,
+        ] {
+            let heading = PullRequestHeading::read(body.as_bytes());
+            assert_eq!((heading.title.as_deref(), heading.author.as_deref()), (Some("Fix"), Some("ann")));
+        }
+        assert_eq!(PullRequestHeading::read(b"").title, None);
+    }
+}

@@ -1,0 +1,161 @@
+//! The list of pushes and pull requests with their results. Repository tokens can use it.
+
+use jiff::Timestamp;
+use maud::{Markup, Render, html};
+use surehook_app::OpenEnum;
+use surehook_app::changes::ChangeView;
+use surehook_app::deliveries::progress::{PushOutcome, PushResult};
+use surehook_app::events::EventView;
+use uuid::Uuid;
+
+use super::ui::{self, Icon, Tone};
+use super::{PageResult, Screen, Visit, events, links};
+
+/// The path, the value of `state`, and the label.
+const TABS: &[(&str, &str, &str)] = &[
+    ("pushes", "", "All"),
+    ("builds", "missing", "Missing"),
+    ("builds", "expected", "Waiting"),
+    ("builds", "running", "Running"),
+    ("builds", "dismissed", "Not built"),
+];
+
+/// One push or pull request in a table.
+pub(super) struct PushRow<'a> {
+    pub(super) event_id: Uuid,
+    pub(super) repository: &'a str,
+    pub(super) pushed_at: Timestamp,
+    pub(super) change: &'a ChangeView,
+    pub(super) outcome: &'a PushOutcome,
+    /// Shown below the result.
+    pub(super) extra: Markup,
+}
+
+pub(super) async fn list(visit: Visit) -> PageResult {
+    let found = async { visit.caller().changes(events::query(&visit)?, visit.page()).await }.await;
+    let fields = events::filter_fields(&visit);
+    visit.list(screen(&visit, html! {}), fields, found, |changes| html! {
+        @if !changes.is_empty() {
+            (table(changes))
+        } @else if visit.is_filtered() {
+            (ui::empty("No matching pushes", html! { p { "Change the filters, or wait here for a matching push." } }))
+        } @else {
+            (ui::empty("No pushes yet", html! {
+                p { "Push to a repository, and it appears here. An application's events are under " a href="events" { "Events" } "." }
+            }))
+        }
+    })
+}
+
+/// The heading of the list, with the tabs that filter it by the state of a build.
+pub(super) fn screen(visit: &Visit, actions: Markup) -> Screen {
+    let params = visit.params();
+    let tabs = html! {
+        nav.tabs aria-label="Builds" {
+            @for (path, state, label) in TABS {
+                @let kept = ["repository", "since", "until"].map(|name| (name, params.text(name)));
+                @let endpoint = if state.is_empty() { "" } else { params.text("endpoint") };
+                @let query = [("state", *state), ("endpoint", endpoint)].into_iter().chain(kept);
+                @let current = (params.text("state") == *state).then_some("true");
+                a href=(links::with_query(path, query)) aria-current=[current] { (label) }
+            }
+        }
+    };
+    Screen::new("Pushes")
+        .section("pushes")
+        .subtitle("Every push and pull request, and what became of it.")
+        .actions(html! { @if visit.is_admin() { (tabs) (actions) } })
+}
+
+pub(super) fn table(events: &[EventView]) -> Markup {
+    table_of_rows(html! { @for row in events.iter().filter_map(PushRow::of) { (row) } })
+}
+
+pub(super) fn table_of_rows(rows: Markup) -> Markup {
+    ui::table("Pushes", &["Push", "Result", "Pushed"], rows)
+}
+
+pub(super) fn badges(outcome: &PushOutcome) -> Markup {
+    html! {
+        (ui::badge(style(&outcome.result).0, ui::label(&outcome.result.to_string())))
+        @if outcome.is_rescued {
+            span.badge.warning title="The build started only after surehook sent the webhook" { "Rescued" }
+        }
+    }
+}
+
+/// The repository, ref, commit and author.
+pub(super) fn origin(repository: &str, change: &ChangeView) -> Markup {
+    html! {
+        bdi { (repository) } " "
+        bdi.chip { (change.short_ref()) } " "
+        @if let Some(commit) = &change.commit { code { (format!("{commit:.7}")) } " " }
+        @if let Some(author) = &change.author { span { "by " bdi { (author) } } " " }
+        @if let Some(total) = change.total_commits.filter(|total| *total > 1) { span { (total) " commits" } " " }
+        @if change.is_forced { span { "forced" } }
+    }
+}
+
+impl<'a> PushRow<'a> {
+    /// `None` for another kind of event.
+    pub(super) fn of(event: &'a EventView) -> Option<Self> {
+        Some(Self {
+            event_id: event.event_id,
+            repository: &event.aggregate_name,
+            pushed_at: event.created_at,
+            change: event.change.as_ref()?,
+            outcome: event.outcome.as_ref()?,
+            extra: html! {},
+        })
+    }
+}
+
+impl Render for PushRow<'_> {
+    fn render(&self) -> Markup {
+        let outcome = self.outcome;
+        let (tone, icon) = style(&outcome.result);
+        // The detail of these results starts with the build's own name.
+        let names_build =
+            matches!(outcome.result.known(), Some(PushResult::Passed | PushResult::Failed | PushResult::Running));
+        let endpoint = outcome.endpoint.as_ref().filter(|_| !names_build);
+        html! {
+            tr.push data-key=(self.event_id) {
+                td {
+                    div.change {
+                        (ui::symbol(tone, icon))
+                        div {
+                            a.row-link href=(links::event(self.event_id)) { (self.change.title) }
+                            small { (origin(self.repository, self.change)) }
+                        }
+                    }
+                }
+                td {
+                    div.row {
+                        (badges(outcome))
+                        @if let Some(url) = &outcome.target_url { a href=(url) rel="noreferrer" { "Open build" } }
+                    }
+                    small { @if let Some(name) = endpoint { (name) ": " } bdi { (outcome.detail) } }
+                    (self.extra)
+                }
+                td { (ui::time(self.pushed_at)) }
+            }
+        }
+    }
+}
+
+/// Results that share a color differ in their icons.
+fn style(result: &OpenEnum<PushResult>) -> (Tone, Icon) {
+    match result.known() {
+        Some(PushResult::Passed) => (Tone::Good, Icon::Check),
+        Some(PushResult::Delivered) => (Tone::Good, Icon::Send),
+        Some(PushResult::Failed) => (Tone::Bad, Icon::Cross),
+        Some(PushResult::Missing) => (Tone::Bad, Icon::Alert),
+        Some(PushResult::Undelivered) => (Tone::Bad, Icon::Tray),
+        Some(PushResult::Running) => (Tone::Busy, Icon::Repeat),
+        Some(PushResult::Waiting) => (Tone::Busy, Icon::Clock),
+        Some(PushResult::Delayed) => (Tone::Warning, Icon::Clock),
+        Some(PushResult::Superseded) => (Tone::Warning, Icon::Dash),
+        Some(PushResult::Unconfirmed) | None => (Tone::Neutral, Icon::Info),
+        Some(PushResult::NotSent | PushResult::NoBuild | PushResult::Dismissed) => (Tone::Neutral, Icon::Dash),
+    }
+}
