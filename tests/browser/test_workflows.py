@@ -28,7 +28,7 @@ def test_a_failed_push_is_found_fixed_and_replayed(page, project, receiver_url):
     follow(page, "Events")
     see(page, "whether their webhooks arrived")
     project.push(f"Fix {MARKUP}\n\n{MARKUP}", "<b>bold</b>")
-    expect(page.get_by_role("row").filter(has_text=project.full_name)).to_contain_text("1 dead letter")
+    expect(page.get_by_role("row").filter(has_text=project.full_name)).to_contain_text("Undelivered")
     see(page, "<b>bold</b>")
     check_page(page)
     follow(page, f"Fix {MARKUP}")
@@ -141,6 +141,8 @@ def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, sureho
             endpoints = page.get_by_role("table", name="Endpoints").get_by_role("row")
             expect(endpoints.filter(has_text="demo-silent")).to_contain_text("DegradedBuild missing")
             expect(endpoints.filter(has_text="demo-flaky")).to_contain_text("Healthy")
+            results = page.get_by_role("table", name="Pushes").locator(".badge").all_inner_texts()
+            assert sorted(results) == ["Failed", "Missing", "Passed"]
             follow(page, "Add a greeting and a build script")
             see(page, "Payload")
             follow(page, "demo-flaky")

@@ -11,9 +11,11 @@ use surehook_app::wording::shell_quote;
 
 use crate::cli::CliError;
 
+/// The branch whose build goes missing.
+pub(super) const SILENT_BRANCH: &str = "release";
 /// The build script in the demo's commit.
 const BUILD_SCRIPT: &str = "#!/bin/sh\nset -eu\necho \"building commit $(git rev-parse --short HEAD) of $SUREHOOK_REPOSITORY ($SUREHOOK_REF)\"\n\
-     sleep 1\ntest -f hello.txt\necho \"tests passed: $(cat hello.txt)\"\n";
+     test -f hello.txt\nsleep 1\necho \"tests passed: $(cat hello.txt)\"\n";
 
 /// Git credentials. The password is in a private file, because other users can read command lines.
 pub(super) struct Login {
@@ -92,6 +94,18 @@ pub(super) async fn commit(work: &Path, login: &Login) -> Result<String, CliErro
 /// Pushes the working copy's branch.
 pub(super) async fn push(work: &Path) -> Result<(), CliError> {
     git(work, &["push", "--quiet", "--set-upstream", "origin", "main"]).await?;
+    Ok(())
+}
+
+/// Pushes a branch that only the silent receiver gets, and one whose build fails. Returns to `main`.
+pub(super) async fn push_branches(work: &Path) -> Result<(), CliError> {
+    git(work, &["checkout", "--quiet", "-b", SILENT_BRANCH]).await?;
+    git(work, &["commit", "--quiet", "--allow-empty", "--message=Release version 1.0"]).await?;
+    git(work, &["checkout", "--quiet", "-b", "cleanup", "main"]).await?;
+    git(work, &["rm", "--quiet", "hello.txt"]).await?;
+    git(work, &["commit", "--quiet", "--message=Remove a file that the tests need"]).await?;
+    git(work, &["checkout", "--quiet", "main"]).await?;
+    git(work, &["push", "--quiet", "origin", SILENT_BRANCH, "cleanup"]).await?;
     Ok(())
 }
 

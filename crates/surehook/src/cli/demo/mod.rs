@@ -1,8 +1,9 @@
 //! `surehook demo`: starts a real server and receiver, pushes to a new repository, and prints a timeline up to the
-//! finished build, and the alert about a receiver that builds nothing.
+//! finished build. It then lists that push beside one that fails, and one whose receiver builds nothing.
 
 mod client;
 mod faulty;
+mod results;
 mod timeline;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -11,6 +12,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_app::endpoints::EndpointPatch;
 use surehook_app::repositories::{self, CreateRepository, RepositorySummary};
 use surehook_app::statuses::Reporter;
 use surehook_app::tokens::{self, CreateToken};
@@ -32,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 use url::Url;
 use uuid::Uuid;
 
-use self::client::Login;
+use self::client::{Login, SILENT_BRANCH};
 use self::timeline::Sources;
 use super::connect::{connect_receive, connect_service, data_dir};
 use super::services::Signals;
@@ -125,8 +127,9 @@ impl Demo {
         let mut faulty_receivers = JoinSet::new();
         let faulty = faulty::start(&mut faulty_receivers, receiver_stop.clone()).await?;
         let names = [name.clone(), format!("{name}-flaky"), format!("{name}-silent")];
-        let endpoints =
+        let [building, flaky, silent] =
             add_endpoints(database, &names, repository_id, [receiver.address(), faulty], secret_text).await?;
+        select_branches(&app, &names).await?;
         let demo = Self {
             server,
             receiver: Some(receiver),
@@ -143,23 +146,17 @@ impl Demo {
         let inbox = &receiving.database;
         let repository = name.as_str();
         let sources = Sources {
-            app: &app,
             outbox: database,
             inbox,
             statuses,
             repository,
             repository_id,
             commit: &commit,
-            endpoints,
+            endpoints: [building, flaky],
         };
         let progress = sources.follow(BUILD_WITHIN).await?;
         print!("{}", progress.render(pushed_at, accepted_at, &commit));
-        let built = progress.is_built();
-        if built {
-            println!("\nThe push was built exactly once, and the receiver that built nothing was caught.");
-        } else {
-            println!("\nThe build failed or did not finish. For details, run the demo with SUREHOOK_LOG=info.");
-        }
+        let built = Box::pin(conclude(&app, progress.is_built(), &work, repository, silent)).await?;
         if !once {
             let link = sessions::create_link(&app, Some(format!("http://{address}"))).await?;
             println!("\n{}\n\n{}", dashboard::invitation(&link), next_steps(&work, globals));
@@ -186,6 +183,20 @@ impl Demo {
         }
         self.server.stop().await;
     }
+}
+
+/// After the first push, makes two that go wrong, and lists all. Returns whether everything went as intended.
+async fn conclude(app: &App, is_built: bool, work: &Path, repository: &str, silent: Uuid) -> Result<bool, CliError> {
+    if is_built {
+        println!("\n  After two more pushes:\n");
+        client::push_branches(work).await?;
+        if results::show(app, repository, silent, BUILD_WITHIN).await? {
+            println!("\nEach push has a result, and the receiver that built nothing was caught.");
+            return Ok(true);
+        }
+    }
+    println!("\nA build did not end as intended. For details, run the demo with SUREHOOK_LOG=info.");
+    Ok(false)
 }
 
 /// Unless an address is chosen, an interactive demo uses the default port if it is free.
@@ -298,9 +309,9 @@ async fn add_endpoints(
         },
     ];
     let roles = [
-        "builds every push, and reports its status".to_owned(),
-        format!("fails {} times for every push, then recovers", faulty::FAILURES),
-        "responds with 200 and builds nothing\n".to_owned(),
+        "builds a push, and reports its status".to_owned(),
+        format!("fails {} times for every push to main, then recovers", faulty::FAILURES),
+        format!("gets the branch {SILENT_BRANCH}, responds with 200 and builds nothing\n"),
     ];
     let mut ids = [Uuid::nil(); 3];
     for (index, settings) in changes.into_iter().enumerate() {
@@ -311,6 +322,16 @@ async fn add_endpoints(
         step("endpoint", &format!("{}: {}", names[index], roles[index]));
     }
     Ok(ids)
+}
+
+/// Sends one branch only to the silent receiver, so that other pushes can pass.
+async fn select_branches(app: &App, names: &[String; 3]) -> Result<(), CliError> {
+    let patterns = [format!("!{SILENT_BRANCH}"), "main".to_owned(), SILENT_BRANCH.to_owned()];
+    for (name, pattern) in names.iter().zip(patterns) {
+        let patch = EndpointPatch { branches: Some(vec![pattern]), ..EndpointPatch::default() };
+        Box::pin(surehook_app::endpoints::update(app, name, patch)).await?;
+    }
+    Ok(())
 }
 
 fn step(label: &str, text: &str) {

@@ -3,10 +3,8 @@
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
-use surehook_app::alerts::{self, AlertView};
 use surehook_app::deliveries::has_delivered;
 use surehook_app::statuses::{CommitStatus, Reporter, StatusState};
-use surehook_app::{App, PageRequest};
 use surehook_outbox::Database;
 use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
 use surehook_receiver::store::{self, Build};
@@ -14,7 +12,7 @@ use uuid::Uuid;
 
 use crate::cli::CliError;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The progress of the push.
 #[derive(Debug, Default)]
@@ -23,25 +21,21 @@ pub(super) struct Progress {
     delivery: Option<operate::Delivery>,
     attempts: Vec<operate::Attempt>,
     flaky_attempts: Vec<operate::Attempt>,
-    silent_attempts: Vec<operate::Attempt>,
     build: Option<Build>,
     /// Newest first.
     statuses: Vec<CommitStatus>,
-    /// The alert about the silent receiver.
-    alert: Option<AlertView>,
 }
 
 /// Where the demo's push leaves its traces.
 pub(super) struct Sources<'a> {
-    pub(super) app: &'a App,
     pub(super) outbox: &'a Database,
     pub(super) inbox: &'a Database,
     pub(super) statuses: Reporter,
     pub(super) repository: &'a str,
     pub(super) repository_id: Uuid,
     pub(super) commit: &'a str,
-    /// The endpoints of the receiver that builds, the flaky one and the silent one.
-    pub(super) endpoints: [Uuid; 3],
+    /// The endpoints of the receiver that builds, and of the flaky one.
+    pub(super) endpoints: [Uuid; 2],
 }
 
 impl Sources<'_> {
@@ -58,13 +52,12 @@ impl Sources<'_> {
     }
 
     async fn read(&self) -> Result<Progress, CliError> {
-        let [building, flaky, silent] = self.endpoints;
+        let [building, flaky] = self.endpoints;
         let filter =
             EventFilter { aggregate_id: Some(self.repository_id.to_string()), limit: 1, ..EventFilter::default() };
         let event = operate::list_events(self.outbox, &filter).await?.pop();
         let (delivery, attempts) = read_delivery(self.outbox, building).await?;
         let (_, flaky_attempts) = read_delivery(self.outbox, flaky).await?;
-        let (_, silent_attempts) = read_delivery(self.outbox, silent).await?;
         let key = delivery.as_ref().map(|delivery| delivery.delivery_id.to_string());
         let build =
             store::list(self.inbox, 20).await?.into_iter().find(|build| Some(&build.webhook_id) == key.as_ref());
@@ -72,9 +65,7 @@ impl Sources<'_> {
             Some(repository) => self.statuses.list(&repository, self.commit, (0, 20)).await?,
             None => Vec::new(),
         };
-        let open = alerts::list(self.app, alerts::AlertQuery::default(), PageRequest::first(1_000)).await?.items;
-        let alert = open.into_iter().find(|alert| alert.subject == silent.to_string());
-        Ok(Progress { event, delivery, attempts, flaky_attempts, silent_attempts, build, statuses, alert })
+        Ok(Progress { event, delivery, attempts, flaky_attempts, build, statuses })
     }
 }
 
@@ -90,12 +81,12 @@ async fn read_delivery(
 }
 
 impl Progress {
-    /// Whether the build has a result, the flaky receiver has recovered, and the silent one is caught.
+    /// Whether the build has a result, and the flaky receiver has recovered.
     fn is_finished(&self) -> bool {
         let delivered = self.delivery.as_ref().is_some_and(|delivery| delivery.published_at.is_some());
         let recovered = self.flaky_attempts.iter().any(has_delivered);
         let has_result = self.statuses.first().is_some_and(|status| status.state != StatusState::Pending);
-        delivered && recovered && has_result && self.alert.is_some()
+        delivered && recovered && has_result
     }
 
     /// The build ran and succeeded.
@@ -126,18 +117,8 @@ impl Progress {
             let result = attempt.error.as_ref().map_or("recovered".into(), |error| format!("failed with {error}"));
             lines.push((since(attempt.started_at), format!("flaky receiver, attempt {}: {result}", attempt.attempt)));
         }
-        for attempt in &self.silent_attempts {
-            let code = attempt.status_code.map_or("nothing".into(), |code| code.to_string());
-            lines.push((since(attempt.started_at), format!("silent receiver responded with {code}")));
-        }
         for status in self.statuses.iter().rev() {
             lines.push((since(status.created_at), status.description.clone().unwrap_or_default()));
-        }
-        if let Some(alert) = &self.alert {
-            lines.push((
-                since(alert.opened_at),
-                format!("alert {}: the silent receiver reported no status in time", alert.kind),
-            ));
         }
         // A stable sort keeps simultaneous entries in causal order.
         lines.sort_by(|(a, _), (b, _)| a.total_cmp(b));
