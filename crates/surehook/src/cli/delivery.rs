@@ -1,7 +1,10 @@
 //! `surehook delivery`: inspects, retries, skips and redelivers deliveries.
 
+use std::collections::BTreeMap;
+
 use clap::Subcommand;
 use jiff::Timestamp;
+use surehook_app::deliveries::progress::CommitQuery;
 use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
 use surehook_app::mask::Mask;
 use surehook_app::replay::ReplayOptions;
@@ -19,6 +22,9 @@ use super::output::{Out, Row, cell, page_request, properties, when, when_or};
 use super::replay::queued_text;
 use super::values::{Since, parse_id, parse_since, state_choices};
 use super::{CliError, Globals, suggestions};
+
+/// The deliveries that are named when a commit has several.
+const CHOICES_SHOWN: usize = 3;
 
 /// Deliveries.
 #[derive(Debug, Subcommand)]
@@ -105,12 +111,12 @@ pub enum DeliveryCommand {
     /// Send a webhook again that was delivered, was skipped or is a dead letter
     #[command(after_help = "Examples:\n  \
         surehook delivery redeliver 0d9bd7e6\n  \
-        surehook delivery redeliver 0d9bd7e6 --new-id\n\n\
+        surehook delivery redeliver HEAD --new-id\n\n\
         The original body is queued behind pending deliveries and signed with the endpoint's current secret. \
         The push of a missing build gets the repository's current name, except in the native format.")]
     Redeliver {
-        /// Delivery id (X-Webhook-Id), or a unique prefix
-        #[arg(value_name = "ID", value_parser = parse_id)]
+        /// Delivery id (X-Webhook-Id), a unique prefix, or a commit that has exactly one delivery
+        #[arg(value_name = "ID|COMMIT", value_parser = parse_id)]
         delivery_id: Uuid,
         /// Use a new delivery id, so that a receiver that drops duplicates builds again
         #[arg(long)]
@@ -183,7 +189,7 @@ pub(super) async fn run(globals: &Globals, mut command: DeliveryCommand, out: Ou
 fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {
     vec![
         ("DELIVERY", delivery.delivery_id.to_string()),
-        ("STATE", delivery.status.word().into()),
+        ("STATE", delivery.word().into()),
         ("SOURCE", cell(&delivery.push.source(delivery.source()), 60)),
         ("REF", ref_cell(&delivery.push)),
         ("COMMIT", commit_cell(&delivery.push)),
@@ -191,7 +197,7 @@ fn list_row(delivery: &DeliveryView, now: Timestamp, mask: Mask) -> Row {
         ("ATTEMPTS", delivery.attempts.to_string()),
         ("CREATED", when(delivery.created_at, now)),
         ("NEXT", next_attempt(delivery, now)),
-        ("LAST ERROR", error_cell(delivery.last_error.as_deref(), mask, 60)),
+        ("LAST ERROR", error_cell(delivery.failure(), mask, 60)),
     ]
 }
 
@@ -217,14 +223,14 @@ fn heading(delivery: &DeliveryView, mask: Mask) -> Vec<(&'static str, String)> {
 fn detail_text(DeliveryDetail { delivery, attempt_list }: &DeliveryDetail, now: Timestamp, mask: Mask) -> String {
     let mut rows = heading(delivery, mask);
     rows.extend([
-        ("state", delivery.status.word().into()),
+        ("state", delivery.word().into()),
         ("event", format!("{} ({})", delivery.event_id, delivery.event_type.as_deref().unwrap_or("expired"))),
         ("webhook", delivery.webhook_name.clone()),
         ("attempts", delivery.attempts.to_string()),
         ("next attempt", next_attempt(delivery, now)),
         ("created", when(delivery.created_at, now)),
         ("delivered", when_or(delivery.published_at, now, "-")),
-        ("last error", error_cell(delivery.last_error.as_deref(), mask, LINE_CHARS_MAX)),
+        ("last error", error_cell(delivery.failure(), mask, LINE_CHARS_MAX)),
         ("replay", if delivery.replay { "yes" } else { "no" }.into()),
     ]);
     let mut sections = vec![properties(&rows)];
@@ -238,12 +244,53 @@ async fn explain_commit(client: Client<'_>, commit: String, mask: Mask, out: Out
     let views = all_pages(async |page| client.explain_deliveries(query.clone(), page).await).await?;
     let views: Vec<_> = views.into_iter().map(with_commands).collect();
     if views.is_empty() {
-        return Err(CliError::new(
-            format!("No delivery belongs to the commit {commit}, or has an id that begins with it."),
-            format!("See whether the commit was pushed or filtered: surehook status {commit}"),
-        ));
+        return Err(no_delivery(&commit));
     }
     out.verbatim(&views, || views.iter().map(|view| explanation_text(view, mask)).collect::<Vec<_>>().join("\n\n\n"))
+}
+
+/// The delivery of the push or pull request whose head is this commit. Fails if another delivery could be meant.
+pub(super) async fn only_delivery_of(client: Client<'_>, commit: &str) -> Result<Uuid, CliError> {
+    let query = DeliveryQuery { commit: Some(commit.to_owned()), ..DeliveryQuery::default() };
+    let mut found = BTreeMap::new();
+    for delivery in all_pages(async |page| client.list_deliveries(query.clone(), page).await).await? {
+        found.insert(delivery.delivery_id, (delivery.endpoint_name, delivery.push));
+    }
+    // That list lacks the pull requests.
+    for push in client.commit_progress(commit, CommitQuery::default()).await?.pushes {
+        for line in push.endpoints {
+            if let Some(id) = line.delivery_id {
+                found.insert(id, (line.endpoint, push.push.clone()));
+            }
+        }
+    }
+    let Some((&id, (_, push))) = found.first_key_value() else { return Err(no_delivery(commit)) };
+    if found.len() > 1 {
+        let choices = found.iter().take(CHOICES_SHOWN);
+        let choices =
+            Vec::from_iter(choices.map(|(id, (endpoint, push))| format!("{id} ({} to {endpoint})", ref_cell(push))));
+        return Err(CliError::new(
+            format!("Commit {commit:.7} has {} deliveries, so none was sent.", found.len()),
+            format!(
+                "Give the id of one, such as {}. For details, run: surehook delivery list --commit {commit:.12}",
+                choices.join(" or ")
+            ),
+        ));
+    }
+    if !push.commit.as_ref().is_some_and(|head| head.starts_with(commit)) {
+        return Err(CliError::new(
+            format!("Commit {commit:.7} was not the last of its push, whose webhook is for {}.", commit_cell(push)),
+            format!("To send that webhook, run: surehook delivery redeliver {id}"),
+        ));
+    }
+    Ok(id)
+}
+
+fn no_delivery(commit: &str) -> CliError {
+    CliError::new(
+        format!("No delivery belongs to the commit {commit}, or has an id that begins with it."),
+        format!("See whether the commit was pushed or filtered: surehook status {commit}"),
+    )
 }
 
 fn with_commands(view: DeliveryExplanation) -> DeliveryExplanation {

@@ -10,7 +10,7 @@ use surehook_app::{AppError, ErrorKind};
 use uuid::Uuid;
 
 use super::client::{select_installation, with_client};
-use super::delivery::DeliveryCommand;
+use super::delivery::{DeliveryCommand, only_delivery_of};
 use super::status::resolve_revision;
 use super::values::parse_id;
 use super::{Cli, CliError, Globals};
@@ -60,13 +60,19 @@ impl Abbreviated {
         parse_id(text).is_err().then(|| Self { kind, text: text.to_owned() })
     }
 
-    /// Parses the command line again with the whole id. For `delivery explain`, text that matches no id is a revision.
+    /// Parses the command line again with the whole id. For `delivery explain` and `redeliver`, text that matches no id
+    /// is a revision.
     pub(super) async fn expand(&self, globals: &Globals) -> Result<Cli, CliError> {
         let found = with_client(globals, async |client| Ok(client.resolve_id(self.kind, &self.text).await)).await?;
         let mut cli = parse_with(*found.as_ref().unwrap_or(&Uuid::nil())).0;
         match (found, &mut cli.command) {
             (Err(error), super::Command::Delivery(DeliveryCommand::Explain { commit, .. })) => {
                 *commit = Some(self.commit(error).await?);
+            }
+            (Err(error), super::Command::Delivery(DeliveryCommand::Redeliver { delivery_id, .. })) => {
+                let commit = self.commit(error).await?;
+                *delivery_id =
+                    with_client(globals, async |client| Box::pin(only_delivery_of(client, &commit)).await).await?;
             }
             (Err(error), _) => return Err(error.into()),
             (Ok(_), _) => {}
@@ -114,7 +120,7 @@ fn parse_with(resolved: Uuid) -> (Cli, ArgMatches) {
 }
 
 fn accepting_prefixes(command: Command, resolved: Uuid) -> Command {
-    let takes_revision = command.get_name() == "explain";
+    let takes_revision = matches!(command.get_name(), "explain" | "redeliver");
     let parser = move |text: &str| {
         let needs_lookup = Prefix::parse(text).is_some() || (takes_revision && !text.is_empty());
         let id = parse_id(text).ok().or(needs_lookup.then_some(resolved));

@@ -118,3 +118,36 @@ async fn deadlines_survive_kills_and_do_not_count_downtime() {
     world.run_loop("builds").await;
     assert_cleared(&world, &server, "loop_failing").await;
 }
+
+#[tokio::test]
+async fn a_commit_names_a_build_or_a_delivery_only_if_it_has_no_other() {
+    let receiver = Receiver::accepting().await;
+    let (world, server) = start(&receiver).await;
+    assert_eq!(states_after(&world, 0).await, "");
+    let checkout = world.checkout(&world.repository(&server, "app")).await;
+    world.run(&["repo", "create", "other"]);
+    let inner = checkout.commit("file", "0").await;
+    let single = push(&checkout, "main", "1").await;
+    let shared = checkout.commit("file", "2").await;
+    checkout.ok(["push", "origin", "HEAD:refs/heads/a", "HEAD:refs/heads/b"]).await;
+    assert_eq!(states_after(&world, 2).await, "missing missing missing");
+    assert!(world.run(&["build", "list", "--repo", "app"]).contains(&single[..8]));
+    assert!(world.run(&["build", "list", "--repo", "other"]).contains("No builds found"));
+
+    for (arguments, reason) in [
+        (["delivery", "redeliver", shared.as_str()], "has 2 deliveries"),
+        (["delivery", "redeliver", inner.as_str()], "was not the last of its push"),
+        (["build", "dismiss", shared.as_str()], "matches 2 missing builds"),
+        (["build", "dismiss", ""], "at least 4 digits"),
+    ] {
+        let output = world.command(&world.database_url, &arguments).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && error.contains(reason), "{arguments:?}: {error}");
+    }
+    assert_eq!(world.json(&["build", "dismiss", &single[..8]])["remaining"], 2);
+    assert_eq!(world.json(&["event", "list", "--ref", "main"])[0]["outcome"]["result"], "dismissed");
+    assert!(world.command(&world.database_url, &["delivery", "redeliver", &single]).output().unwrap().status.success());
+    world.drained().await;
+    let requests = receiver.requests();
+    assert_eq!((requests.len(), requests[3].text()), (4, requests[0].text()));
+}

@@ -183,7 +183,7 @@ pub(super) const ROWS: &[Row] = &[
     (&["event list"], Stray, "to filter, use --repo REPO or --commit COMMIT"),
     (&["delivery retry", "delivery redeliver"], Flag(&["--all", "--endpoint"]), REPLAY_ALL),
     (
-        &["delivery show", "delivery skip", "delivery redeliver"],
+        &["delivery show", "delivery skip"],
         Invalid("ID", &[]),
         "for the deliveries of a commit, run `surehook delivery list --commit COMMIT`",
     ),
