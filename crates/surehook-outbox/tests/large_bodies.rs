@@ -121,3 +121,22 @@ async fn a_connection_that_carried_a_large_body_is_closed() {
         assert_eq!([before_write == before_read, before_read == backend().await], [is_reused; 2], "{bytes}");
     }
 }
+
+#[tokio::test]
+async fn a_receiver_that_hangs_leaves_memory_for_the_others() {
+    let outbox = Outbox::new().await;
+    let (hanging, working) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
+    outbox.endpoint("hanging", &hanging.url("/"), "timeout_ms = 120000").await;
+    let backlog =
+        "SELECT outbox_enqueue('Large', n::text, repeat('x', 1000000)::bytea) FROM generate_series(1, 50) AS n";
+    outbox.sql.batch_execute(backlog).await.unwrap();
+    let mut all_at_once = settings();
+    all_at_once.window_start = 64;
+    let _worker = outbox.worker_with(all_at_once);
+    hanging.wait_for(20).await;
+
+    outbox.endpoint("working", &working.url("/"), "").await;
+    outbox.record_event("both", &"y".repeat(MIB)).await;
+    working.wait_for(1).await;
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_attempts WHERE outcome = 'unanswered'").await, 0);
+}

@@ -28,6 +28,7 @@ mod plans;
 mod pooled;
 mod publish;
 mod purges;
+mod rejections;
 mod removal;
 mod renderings;
 mod replay;

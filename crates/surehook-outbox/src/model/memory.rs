@@ -91,6 +91,11 @@ impl Share {
         tokio::time::timeout(WAIT_MAX, self.reserve(bytes)).await.map_err(|_| MemoryBusy)
     }
 
+    /// The size of the share.
+    pub(crate) fn bytes_max(self) -> usize {
+        self.pool().bytes_max
+    }
+
     fn pool(self) -> &'static Pool {
         match self {
             Self::Hooks => &HOOKS,

@@ -28,3 +28,4 @@ pub(crate) mod settings;
 pub(crate) mod shared_failure;
 pub(crate) mod sql_enum;
 pub mod target;
+pub(crate) mod waiting;

@@ -38,15 +38,31 @@ const QUICK_DELAY: Duration = Duration::from_millis(50);
 
 /// The delays between attempts, before `retry_max_delay` and jitter.
 #[derive(Clone, Copy)]
-struct Schedule {
+pub(crate) struct Schedule {
     rejection_delays_s: &'static [u64],
     transient_delay_max_s: u64,
+    /// See [`super::waiting`]. The failures of an endpoint with an owner cause no page.
+    pub(super) has_fresh_attempt: bool,
 }
 
 impl Schedule {
-    const GENERAL: Self =
-        Self { rejection_delays_s: &REJECTION_DELAYS_S, transient_delay_max_s: TRANSIENT_DELAY_MAX_S };
-    const OWNED: Self = Self { rejection_delays_s: &OWNED_REJECTION_DELAYS_S, transient_delay_max_s: 36_000 };
+    pub(super) const GENERAL: Self = Self {
+        rejection_delays_s: &REJECTION_DELAYS_S,
+        transient_delay_max_s: TRANSIENT_DELAY_MAX_S,
+        has_fresh_attempt: true,
+    };
+    pub(super) const OWNED: Self =
+        Self { rejection_delays_s: &OWNED_REJECTION_DELAYS_S, transient_delay_max_s: 36_000, has_fresh_attempt: false };
+
+    /// The wait after the last attempt that `head` includes.
+    pub(super) fn wait(&self, head: &Head, was_rejected: bool) -> Duration {
+        if was_rejected {
+            let index = (head.strikes as usize).clamp(1, self.rejection_delays_s.len()) - 1;
+            return Duration::from_secs(self.rejection_delays_s[index]);
+        }
+        let failures = head.attempts.saturating_sub(head.strikes).saturating_sub(1);
+        Duration::from_secs(1u64.checked_shl(failures).unwrap_or(u64::MAX).min(self.transient_delay_max_s))
+    }
 }
 
 /// The longest wait between attempts or probes at an endpoint with an owner. `None` if it has no owner.
@@ -232,7 +248,7 @@ pub(crate) fn evaluate_unavailable(
     evaluate_as(AttemptOutcome::Busy, &policy, schedule, head, answer, jitter)
 }
 
-fn limits_of(target: &Target) -> (Policy, Schedule) {
+pub(crate) fn limits_of(target: &Target) -> (Policy, Schedule) {
     match owned_delay_max(target) {
         Some(retry_max_delay) => (Policy { retry_max_delay, ..target.policy }, Schedule::OWNED),
         None => (target.policy, Schedule::GENERAL),
@@ -309,9 +325,7 @@ fn evaluate_rejection(
     } else if too_old(policy, &head) {
         Next::Dead(DeathReason::MaxAge)
     } else {
-        let delays_s = schedule.rejection_delays_s;
-        let index = usize::try_from(head.strikes - 1).unwrap_or(usize::MAX).min(delays_s.len() - 1);
-        Next::Retry(delay(policy, Duration::from_secs(delays_s[index]), answer, jitter()))
+        Next::Retry(delay(policy, schedule.wait(&head, true), answer, jitter()))
     };
     Verdict { outcome: AttemptOutcome::Strike, head, next }
 }
@@ -341,9 +355,7 @@ fn evaluate_transient(
     } else if too_old(policy, &head) {
         Next::Dead(DeathReason::MaxAge)
     } else {
-        let failures = head.attempts.saturating_sub(head.strikes).saturating_sub(1);
-        let seconds = 1u64.checked_shl(failures).unwrap_or(u64::MAX).min(schedule.transient_delay_max_s);
-        Next::Retry(delay(policy, Duration::from_secs(seconds), answer, jitter()))
+        Next::Retry(delay(policy, schedule.wait(&head, false), answer, jitter()))
     };
     Verdict { outcome, head, next }
 }
@@ -355,7 +367,7 @@ fn too_old(policy: &Policy, head: &Head) -> bool {
 
 /// The last quarter of the delay is jitter, so that deliveries that failed together do not retry together.
 /// `Retry-After` is a lower bound, with up to a tenth added as jitter. See [`SPREAD_MIN`] for short delays.
-fn delay(policy: &Policy, wanted: Duration, answer: AttemptResponse, jitter: f64) -> Duration {
+pub(super) fn delay(policy: &Policy, wanted: Duration, answer: AttemptResponse, jitter: f64) -> Duration {
     let jitter = jitter.clamp(0.0, 1.0);
     let wanted = wanted.min(policy.retry_max_delay);
     let fixed = wanted.mul_f64(0.75);

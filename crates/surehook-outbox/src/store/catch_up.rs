@@ -74,7 +74,7 @@ const REMAINING_LETTERS: &str = "
     SELECT e.delivery_id FROM outbox_dlq AS e
      WHERE e.endpoint_id = $1 AND e.state = 'dead' ORDER BY e.event_created_at, e.seq";
 
-/// Sorts the pending deliveries of the lanes `$1` by their events. Positions never change, so it appends the deliveries
+/// Sorts the pending deliveries of the lanes `$1` by their events. It appends the deliveries
 /// again and moves the cursor past the old rows; `outbox_status` shows only the last row of a delivery.
 ///
 /// It skips a lane with a request in flight. A delivery that may have arrived becomes a replay, for which 409 is a success.

@@ -87,6 +87,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0125_owner_boundaries",
     "m0127_withheld",
     "m0129_expect_builds",
+    "m0135_overtaking",
     "m0141_oldest_head",
 ];
 

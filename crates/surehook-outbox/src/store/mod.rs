@@ -27,6 +27,7 @@ pub mod endpoints;
 pub mod enqueue;
 mod error;
 pub(crate) mod error_code;
+pub(crate) mod failing_lanes;
 pub(crate) mod failures;
 mod guarantees;
 pub mod history;

@@ -13,16 +13,19 @@ use crate::model::failure::FailureCause;
 use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head, Next, Verdict};
 use crate::model::target::Target;
 use crate::model::target::route::stored_path;
+use crate::model::waiting::FailedRetry;
 use crate::store::endpoint_failures::has_url_worked;
 use crate::store::options::{self, TimeoutChange};
 use crate::store::repeats::{self, Evidence};
-use crate::store::{DatabaseError, Session};
+use crate::store::{DatabaseError, Session, failing_lanes};
 
 /// An adaptive timeout starts at the default of `endpoints.timeout_ms`.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// The wait for one query. Two of them fit in the margin of a lease.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
+/// With retries at least this often, the last attempt is always fresh.
+const FREQUENT_RETRIES: Duration = Duration::from_secs(2);
 
 /// The circumstances of an attempt.
 pub(super) struct Assessment<'a> {
@@ -74,6 +77,26 @@ impl Assessment<'_> {
             annotate(sent, "if the receiver needs longer, raise --timeout");
         }
         verdict
+    }
+
+    /// Reads the history of a delivery whose retry has failed, unless no rule depends on it.
+    pub(super) async fn failed_retry(&self, before: Head, verdict: &Verdict, sent: &Sent) -> Option<FailedRetry> {
+        let (policy, schedule) = retry::limits_of(self.target);
+        let wait = match verdict.next {
+            Next::Published | Next::PauseEndpoint => return None,
+            Next::Retry(delay) => delay,
+            Next::Dead(_) => policy.retry_max_delay,
+        };
+        if wait <= FREQUENT_RETRIES && sent.status_code != Some(404) {
+            return None;
+        }
+        let query = async {
+            let session = self.session().await?;
+            failing_lanes::history(&session, self.lane_id, self.delivery.seq, before.attempts, sent.started.elapsed())
+                .await
+        };
+        let history = self.bounded("read the earlier attempts of a delivery", query).await??;
+        Some(FailedRetry { policy, schedule, before, answer: sent.answer, history })
     }
 
     /// Reports the attempt to the endpoint's concurrency limiter and circuit breaker.
@@ -157,12 +180,16 @@ impl Assessment<'_> {
         self.shared.poller.request_poll();
     }
 
-    async fn session(&self) -> Result<Session, DatabaseError> {
+    pub(super) async fn session(&self) -> Result<Session, DatabaseError> {
         self.shared.database.worker_session().await
     }
 
     /// A failure is only logged: the attempt must still be reported, and the next one queries again.
-    async fn bounded<T>(&self, purpose: &str, query: impl Future<Output = Result<T, DatabaseError>>) -> Option<T> {
+    pub(super) async fn bounded<T>(
+        &self,
+        purpose: &str,
+        query: impl Future<Output = Result<T, DatabaseError>>,
+    ) -> Option<T> {
         let error = match tokio::time::timeout(QUERY_TIMEOUT, query).await {
             Ok(Ok(value)) => return Some(value),
             Ok(Err(error)) => error_chain(&error),
@@ -173,6 +200,6 @@ impl Assessment<'_> {
     }
 }
 
-fn annotate(sent: &mut Sent, note: &str) {
+pub(super) fn annotate(sent: &mut Sent, note: &str) {
     sent.error = sent.error.take().map(|error| format!("{error}; {note}"));
 }

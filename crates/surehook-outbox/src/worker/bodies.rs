@@ -1,5 +1,8 @@
 //! Loads the bodies that are too large for a claim or a read, within the memory budget. Lanes that send the same body at
 //! the same time share one copy.
+//!
+//! Each endpoint may hold one body. The further bodies of all endpoints get only half of a share, so that receivers that
+//! hang leave memory for the others.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use uuid::Uuid;
 
 use crate::model::memory::{Reservation, Share};
 use crate::store::bodies::BodyKey;
@@ -26,14 +30,25 @@ const COPIES_WHILE_LOADING: usize = 2;
 pub(super) struct Bodies {
     slots: Mutex<HashMap<BodyKey, Weak<Slot>>>,
     connections: Semaphore,
+    /// One permit for each endpoint.
+    first_bodies: Mutex<HashMap<Uuid, Weak<Semaphore>>>,
+    /// One permit per byte.
+    further_small: Arc<Semaphore>,
+    further_large: Arc<Semaphore>,
 }
 
 /// A lane's use of a body. Its memory returns to the budget when the last one is dropped.
-pub(super) struct SharedBody(Arc<Slot>);
+pub(super) struct SharedBody {
+    slot: Arc<Slot>,
+    _quota: Option<OwnedSemaphorePermit>,
+}
+
+/// Shows what a load is waiting for. It has no body until its quota is granted.
+#[derive(Default)]
+pub(super) struct LoadProgress(Mutex<Weak<Slot>>);
 
 #[derive(Debug)]
 struct Slot {
-    key: BodyKey,
     /// Holds `None` if the body is no longer stored.
     loaded: OnceCell<Option<Loaded>>,
     lacks_memory: AtomicBool,
@@ -48,13 +63,63 @@ struct Loaded {
 
 impl Default for Bodies {
     fn default() -> Self {
-        Self { slots: Mutex::default(), connections: Semaphore::new(CONNECTIONS_MAX) }
+        let half_of = |share: Share| Arc::new(Semaphore::new(share.bytes_max() / 2));
+        Self {
+            slots: Mutex::default(),
+            connections: Semaphore::new(CONNECTIONS_MAX),
+            first_bodies: Mutex::default(),
+            further_small: half_of(Share::SmallDeliveries),
+            further_large: half_of(Share::LargeDeliveries),
+        }
     }
 }
 
 impl Bodies {
-    /// The body that other lanes are loading or sending, or else an empty one for [`Self::load`].
-    pub(super) fn share(&self, key: &BodyKey) -> SharedBody {
+    /// Waits for memory and loads a body, unless another lane has done so. Cancel safe.
+    pub(super) async fn load(
+        &self,
+        database: &Database,
+        endpoint_id: Uuid,
+        key: &BodyKey,
+        progress: &LoadProgress,
+    ) -> Result<SharedBody, DatabaseError> {
+        let first = self.first_body_of(endpoint_id);
+        let mut size = None;
+        let mut quota = Arc::clone(&first).try_acquire_owned().ok();
+        if quota.is_none() {
+            size = self.size(database, key).await?;
+            quota = self.wait_for_quota(first, size.unwrap_or(0)).await;
+        }
+        // Only now, because a waiting lane would keep a body in memory that another endpoint has loaded.
+        let slot = self.share(key);
+        *progress.0.lock() = Arc::downgrade(&slot);
+        slot.loaded.get_or_try_init(|| self.read(database, key, size, &slot.lacks_memory)).await?;
+        Ok(SharedBody { slot, _quota: quota })
+    }
+
+    fn first_body_of(&self, endpoint_id: Uuid) -> Arc<Semaphore> {
+        let mut all = self.first_bodies.lock();
+        if let Some(first) = all.get(&endpoint_id).and_then(Weak::upgrade) {
+            return first;
+        }
+        all.retain(|_, first| first.strong_count() > 0);
+        let first = Arc::new(Semaphore::new(1));
+        all.insert(endpoint_id, Arc::downgrade(&first));
+        first
+    }
+
+    /// The semaphores are never closed.
+    async fn wait_for_quota(&self, first: Arc<Semaphore>, size: usize) -> Option<OwnedSemaphorePermit> {
+        let is_small = Share::for_delivery(size) == Share::SmallDeliveries;
+        let further = Arc::clone(if is_small { &self.further_small } else { &self.further_large });
+        tokio::select! {
+            permit = first.acquire_owned() => permit.ok(),
+            permit = further.acquire_many_owned(u32::try_from(size).unwrap_or(u32::MAX)) => permit.ok(),
+        }
+    }
+
+    /// The body that other lanes are loading or sending, or else an empty one.
+    fn share(&self, key: &BodyKey) -> Arc<Slot> {
         let is_current = |slot: &Arc<Slot>| match slot.loaded.get() {
             Some(Some(loaded)) => loaded.at.elapsed() < SHARED_FOR || !loaded.memory.is_contended(),
             Some(None) => false,
@@ -62,25 +127,27 @@ impl Bodies {
         };
         let mut slots = self.slots.lock();
         if let Some(slot) = slots.get(key).and_then(Weak::upgrade).filter(is_current) {
-            return SharedBody(slot);
+            return slot;
         }
         slots.retain(|_, slot| slot.strong_count() > 0);
-        let slot = Arc::new(Slot { key: key.clone(), loaded: OnceCell::new(), lacks_memory: AtomicBool::new(false) });
+        let slot = Arc::new(Slot { loaded: OnceCell::new(), lacks_memory: AtomicBool::new(false) });
         slots.insert(key.clone(), Arc::downgrade(&slot));
-        SharedBody(slot)
+        slot
     }
 
-    /// Waits for memory and loads a body, unless another lane has done so. Cancel safe.
-    pub(super) async fn load(&self, database: &Database, body: &SharedBody) -> Result<(), DatabaseError> {
-        body.0.loaded.get_or_try_init(|| self.read(database, &body.0)).await.map(drop)
+    async fn size(&self, database: &Database, key: &BodyKey) -> Result<Option<usize>, DatabaseError> {
+        let _turn = self.connections.acquire().await;
+        key.size(&database.worker_session().await?).await
     }
 
-    async fn read(&self, database: &Database, slot: &Slot) -> Result<Option<Loaded>, DatabaseError> {
-        let Slot { key, lacks_memory, .. } = slot;
-        let size = {
-            let _turn = self.connections.acquire().await;
-            key.size(&database.worker_session().await?).await?
-        };
+    async fn read(
+        &self,
+        database: &Database,
+        key: &BodyKey,
+        known_size: Option<usize>,
+        lacks_memory: &AtomicBool,
+    ) -> Result<Option<Loaded>, DatabaseError> {
+        let size = if known_size.is_some() { known_size } else { self.size(database, key).await? };
         let Some(size) = size else { return Ok(None) };
         lacks_memory.store(true, Ordering::Relaxed);
         let mut memory = Share::for_delivery(size).reserve(size.saturating_mul(COPIES_WHILE_LOADING)).await;
@@ -95,11 +162,13 @@ impl Bodies {
 impl SharedBody {
     /// `None` if the body is no longer stored.
     pub(super) fn bytes(&self) -> Option<Bytes> {
-        Some(self.0.loaded.get()?.as_ref()?.bytes.clone())
+        Some(self.slot.loaded.get()?.as_ref()?.bytes.clone())
     }
+}
 
-    /// Whether its load is waiting for the budget.
+impl LoadProgress {
+    /// Whether the load is waiting for its quota or for the budget.
     pub(super) fn lacks_memory(&self) -> bool {
-        self.0.lacks_memory.load(Ordering::Relaxed)
+        self.0.lock().upgrade().is_none_or(|slot| slot.lacks_memory.load(Ordering::Relaxed))
     }
 }

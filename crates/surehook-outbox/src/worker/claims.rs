@@ -254,12 +254,12 @@ impl Claimer<'_> {
         })
     }
 
-    /// Probes an endpoint with an owner with its newest untried delivery. Rejections open its circuit too, and a burst
-    /// of events that it rejects must not hold back the later ones that it accepts.
+    /// Probes an open circuit with the newest untried delivery. A receiver can hang or be busy for some events only, and
+    /// their retries must not take every probe.
     async fn aim_probes(&self, session: &Session, quotas: &mut [Quota]) -> Result<(), DatabaseError> {
         for quota in quotas {
             let known = self.workload.endpoints.get(&quota.endpoint_id);
-            if known.is_some_and(|known| known.due_since.is_some() && known.target.settings().owner.is_some())
+            if known.is_some_and(|known| known.due_since.is_some())
                 && self.shared.limiter.is_circuit_open(quota.endpoint_id)
                 && let Some(due_at) = endpoint_failures::newest_untried_lane(session, quota.endpoint_id).await?
             {

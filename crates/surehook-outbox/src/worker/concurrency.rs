@@ -8,16 +8,18 @@
 //! Failures among successes suggest a lossy network rather than overload. They reduce the limit no further than its
 //! initial value, and at most once per duration of the failed request.
 //!
-//! An endpoint with an owner is often dead for days. Rejections open its circuit too, and its probes become rarer.
+//! An endpoint with an owner is often dead for days, so its probes become rarer.
 
 use std::time::{Duration, Instant};
+
+use crate::model::waiting::FRESH_ATTEMPT_AFTER;
 
 /// This many consecutive failures, and no success for [`DEAD_FOR`], open the circuit.
 const FAILURES_MIN: u32 = 5;
 /// See [`FAILURES_MIN`].
 const DEAD_FOR: Duration = Duration::from_secs(15);
 /// This many consecutive failures open the circuit immediately, which even 50% loss does not cause. A busy response
-/// does not trigger it, because the receiver is reachable.
+/// triggers it only at an endpoint with an owner, because the receiver is reachable.
 const FAILURES_MAX: u32 = 50;
 /// The first and the longest delay between probes.
 const PROBE_WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -73,8 +75,8 @@ pub(super) struct Concurrency {
     consecutive_failures: u32,
     /// The longest delay between attempts, if the endpoint has an owner.
     owned_delay_max: Option<Duration>,
-    /// Failures of any kind since the last success.
-    failures_since_success: u32,
+    /// When the first of the consecutive failures began.
+    failing_since: Instant,
     /// When the circuit last closed.
     closed_at: Option<Instant>,
     last_success: Instant,
@@ -92,7 +94,7 @@ impl Concurrency {
             circuit: Circuit::Closed,
             consecutive_failures: 0,
             owned_delay_max: None,
-            failures_since_success: 0,
+            failing_since: now,
             closed_at: None,
             last_success: now,
             halved_at: None,
@@ -142,12 +144,8 @@ impl Concurrency {
 
     /// Adapts to the result of one request, which `in_flight` includes.
     pub(super) fn record(&mut self, feedback: Feedback, in_flight: usize, now: Instant) {
-        let is_success = matches!(feedback, Feedback::Success(_));
-        self.failures_since_success = if is_success { 0 } else { self.failures_since_success.saturating_add(1) };
-        let is_owned_and_dead = self.owned_delay_max.is_some() && self.failures_since_success >= FAILURES_MAX;
         match feedback {
-            Feedback::Busy(took) | Feedback::NoResponse(took) if is_owned_and_dead => self.record_failure(took, 1, now),
-            Feedback::Rejection if is_owned_and_dead => self.record_failure(Duration::ZERO, 1, now),
+            Feedback::Busy(took) if self.owned_delay_max.is_some() => self.record_failure(took, FAILURES_MAX, now),
             Feedback::Busy(took) => self.record_failure(took, u32::MAX, now),
             Feedback::NoResponse(took) => self.record_failure(took, FAILURES_MAX, now),
             Feedback::Rejection => {
@@ -179,12 +177,17 @@ impl Concurrency {
 
     /// `open_after` consecutive failures open the circuit immediately.
     fn record_failure(&mut self, took: Duration, open_after: u32, now: Instant) {
+        if self.consecutive_failures == 0 {
+            self.failing_since = now.checked_sub(took).unwrap_or(now);
+        }
         self.consecutive_failures = self.consecutive_failures.saturating_add(1);
         if let Circuit::Open { since, probe_at, wait } = self.circuit {
             // Only a probe extends the delay, not a request that was in flight when the circuit opened.
             if now.checked_sub(took).is_some_and(|began| began >= probe_at) {
                 let wait = (wait * 2).min(self.probe_wait_max(now.duration_since(since)));
-                self.circuit = Circuit::Open { since, probe_at: now + wait, wait };
+                let fresh_at = self.failing_since + FRESH_ATTEMPT_AFTER;
+                let probe_at = if now < fresh_at { fresh_at.min(now + wait) } else { now + wait };
+                self.circuit = Circuit::Open { since, probe_at, wait };
             }
             return;
         }

@@ -96,6 +96,13 @@ impl Unrecorded {
     }
 }
 
+impl LaneAccount {
+    /// Whether all of the lane's reports are recorded.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.load(Ordering::Relaxed) == 0
+    }
+}
+
 impl Drop for ResultCharge {
     fn drop(&mut self) {
         for account in &self.accounts {

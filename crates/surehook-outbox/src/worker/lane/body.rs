@@ -10,7 +10,7 @@ use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::store::bodies::BodyKey;
 use crate::store::record::Release;
-use crate::worker::bodies::SharedBody;
+use crate::worker::bodies::{LoadProgress, SharedBody};
 use crate::worker::reports::Report;
 
 /// How often a waiting lane renews its lease, and checks whether it must yield.
@@ -23,17 +23,21 @@ impl LaneRun {
     ///
     /// The claim has been committed, so it counts as a crash if loading the body kills the process.
     pub(super) async fn load_body(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step, SharedBody> {
-        let body = self.shared.bodies.share(&BodyKey::new(delivery, &self.target.format));
-        let Err(release) = self.wait_for_body(&body, delivery, head).await else { return ControlFlow::Continue(body) };
+        let release = match self.wait_for_body(delivery, head).await {
+            Ok(body) => return ControlFlow::Continue(body),
+            Err(release) => release,
+        };
         if !self.lease.is_lost() {
             self.report(delivery.seq - 1, head, None, Report::default(), Some(release));
         }
         ControlFlow::Break(Step::Released)
     }
 
-    async fn wait_for_body(&self, body: &SharedBody, delivery: &Delivery, head: Head) -> Result<(), Release> {
+    async fn wait_for_body(&self, delivery: &Delivery, head: Head) -> Result<SharedBody, Release> {
         let shared = &self.shared;
-        let mut loading = pin!(shared.bodies.load(&shared.database, body));
+        let key = BodyKey::new(delivery, &self.target.format);
+        let progress = LoadProgress::default();
+        let mut loading = pin!(shared.bodies.load(&shared.database, self.target.endpoint_id, &key, &progress));
         loop {
             tokio::select! {
                 loaded = &mut loading => return loaded.map_err(|error| {
@@ -50,7 +54,7 @@ impl LaneRun {
                 return Err(Release::Now);
             }
             // Another endpoint's receiver may be holding the memory, and must not keep this endpoint's pushes waiting.
-            if body.lacks_memory() && shared.limiter.should_yield(self.target.endpoint_id) {
+            if progress.lacks_memory() && shared.limiter.should_yield(self.target.endpoint_id) {
                 return Err(Release::After(RETRY_AFTER));
             }
             // The lane keeps its place in the queue for memory, which it would lose with its claim.

@@ -1,6 +1,7 @@
 //! The task of one claimed lane: sends its deliveries in order until one fails, and reports to the recorder.
 
 mod body;
+mod overtaking;
 mod report;
 mod withholding;
 
@@ -15,14 +16,14 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::assess::Assessment;
+use self::report::Attempted;
+use super::Shared;
 use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
 use super::reports::{Report, Reports};
 use super::unrecorded::LaneAccount;
-use super::{ObservedAttempt, Shared};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::http::{Details, Sent};
@@ -148,6 +149,12 @@ impl LaneRun {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
         let mut sent = 0;
+        if head.attempts > 0
+            && let Err(wait) = self.shared.limiter.take_retry_turn(&self.target, jitter())
+        {
+            self.report(done, head, None, Report::default(), Some(Release::After(wait)));
+            return;
+        }
         while self.wait_for_recorder().await && !self.should_release(sent) {
             let found = match self.next(done).await {
                 // The next claim has the current settings.
@@ -308,7 +315,7 @@ impl LaneRun {
                 "its row is missing",
             ));
         };
-        if !delivery.replay && self.target.settings().send_mode().withholds(&delivery.event_type) {
+        if self.may_withhold(&delivery) {
             if let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await {
                 return Some(step);
             }
@@ -340,28 +347,19 @@ impl LaneRun {
             }
         }
         point("send.ready");
-        let (mut sent, details) = self.attempt(&delivery, head).await?;
+        let (sent, details) = self.attempt(&delivery, head).await?;
         if loaded.take().is_some() {
             // The body must not outlive its reservation. A dead letter copies it inside the database.
             delivery.body = None;
         }
         point("send.answered");
-        let assessment = Assessment {
-            shared: &self.shared,
-            target: &self.target,
-            lane_id: self.lane.lane_id,
-            delivery: &delivery,
-            previous_was_new: self.previous_was_new,
-        };
-        let verdict = assessment.evaluate(*head, &mut sent, &details, jitter).await;
-        assessment.update_limiter(&verdict, &sent);
-        self.shared.results.note(&self.shared.clock, &self.target, verdict.outcome, &sent, &details);
-        self.previous_was_new = verdict.outcome == AttemptOutcome::Success;
-        log(&self.target.name, &delivery, &verdict, &sent);
-        if let Some(observer) = &self.shared.settings.observer {
-            observer(&ObservedAttempt { outcome: verdict.outcome, duration: sent.duration });
+        let attempted = self.assess(&delivery, *head, sent, details).await;
+        self.previous_was_new = attempted.verdict.outcome == AttemptOutcome::Success;
+        log(&self.target.name, &delivery, &attempted.verdict, &attempted.sent);
+        if attempted.may_be_overtaken {
+            return Some(Box::pin(self.conclude_or_overtake(delivery, attempted)).await);
         }
-        Some(self.conclude(delivery, &verdict, sent, details))
+        Some(self.conclude(delivery, attempted))
     }
 
     /// Makes one request. Returns `None` after a hard stop, in which case the request may have arrived.

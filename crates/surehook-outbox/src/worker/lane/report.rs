@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LaneRun, Step};
+use super::{LaneRun, Step, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
 use crate::model::failure::FailureCause;
@@ -10,11 +10,52 @@ use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::claim;
 use crate::store::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
+use crate::worker::ObservedAttempt;
+use crate::worker::assess::Assessment;
 use crate::worker::reports::Report;
 
+/// A request, and the verdict on it.
+pub(super) struct Attempted {
+    pub(super) verdict: Verdict,
+    pub(super) sent: Sent,
+    details: Details,
+    /// A later delivery of the lane should be tried.
+    pub(super) may_be_overtaken: bool,
+}
+
 impl LaneRun {
+    pub(super) fn assessment<'a>(&'a self, delivery: &'a Delivery) -> Assessment<'a> {
+        Assessment {
+            shared: &self.shared,
+            target: &self.target,
+            lane_id: self.lane.lane_id,
+            delivery,
+            previous_was_new: self.previous_was_new,
+        }
+    }
+
+    /// Judges a request, and adds it to the endpoint's limits and to the metrics.
+    pub(super) async fn assess(&self, delivery: &Delivery, head: Head, mut sent: Sent, details: Details) -> Attempted {
+        let assessment = self.assessment(delivery);
+        let mut verdict = assessment.evaluate(head, &mut sent, &details, jitter).await;
+        assessment.update_limiter(&verdict, &sent);
+        self.shared.results.note(&self.shared.clock, &self.target, verdict.outcome, &sent, &details);
+        if let Some(observer) = &self.shared.settings.observer {
+            observer(&ObservedAttempt { outcome: verdict.outcome, duration: sent.duration });
+        }
+        let mut may_be_overtaken = false;
+        if head.attempts > 0
+            && let Some(failed) = Box::pin(assessment.failed_retry(head, &verdict, &sent)).await
+        {
+            verdict = failed.revise(verdict, jitter());
+            may_be_overtaken = failed.may_be_overtaken(&verdict);
+        }
+        Attempted { verdict, sent, details, may_be_overtaken }
+    }
+
     /// Reports an attempt and returns whether the lane continues.
-    pub(super) fn conclude(&self, delivery: Delivery, verdict: &Verdict, sent: Sent, details: Details) -> Step {
+    pub(super) fn conclude(&self, delivery: Delivery, attempted: Attempted) -> Step {
+        let Attempted { verdict, sent, details, .. } = attempted;
         let seq = delivery.seq;
         let (ends, stays) = match verdict.next {
             Next::Published => (Some(Ends::Published), None),

@@ -15,6 +15,10 @@ use crate::worker::reports::Report;
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 impl LaneRun {
+    pub(super) fn may_withhold(&self, delivery: &Delivery) -> bool {
+        !delivery.replay && self.target.settings().send_mode().withholds(&delivery.event_type)
+    }
+
     /// Withholds a delivery that is not a replay, unless it is a redelivery under a new id. The released [`Delivery`]
     /// cannot gain a field for that, so it is read here.
     pub(super) async fn withhold_unless_requested(&self, delivery: &Delivery, head: Head) -> ControlFlow<Step> {

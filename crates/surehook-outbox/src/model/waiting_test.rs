@@ -1,0 +1,78 @@
+//! Plays the retries of a delivery that always fails.
+
+use super::*;
+use crate::model::retry::Conflict;
+
+const POLICY: Policy = Policy {
+    max_attempts: 5,
+    max_unanswered: 20,
+    count_every_silence: false,
+    max_age: Duration::from_secs(3 * 86400),
+    retry_max_delay: Duration::from_secs(300),
+    conflict: Conflict::Success,
+};
+
+fn status(code: u16) -> AttemptResponse {
+    AttemptResponse::Status(code, None)
+}
+
+/// The second of each attempt with the most jitter, up to the dead letter or the ninth.
+fn attempt_times(policy: Policy, answer: AttemptResponse) -> Vec<u64> {
+    let mut times = vec![0];
+    let mut failing_for = Duration::ZERO;
+    let mut verdict = retry::evaluate(&policy, Head::default(), answer, || 1.0);
+    while let Next::Retry(since_previous) = verdict.next
+        && times.len() < 9
+    {
+        failing_for += since_previous;
+        times.push(failing_for.as_secs());
+        let was_rejected = verdict.outcome == AttemptOutcome::Strike;
+        let history = FailureHistory { failing_for, since_previous, was_rejected, is_overtaken: false };
+        let failed = FailedRetry { policy, schedule: Schedule::GENERAL, before: verdict.head, answer, history };
+        verdict = failed.revise(retry::evaluate(&policy, verdict.head, answer, || 1.0), 1.0);
+    }
+    times
+}
+
+#[test]
+fn a_fresh_attempt_comes_after_a_minute_and_is_not_counted() {
+    for code in [301, 400, 403, 404, 500] {
+        assert_eq!(attempt_times(POLICY, status(code)), [0, 5, 35, 60, 180, 480]);
+    }
+    assert_eq!(attempt_times(Policy { max_attempts: 4, ..POLICY }, status(403)), [0, 5, 35, 60, 180]);
+    assert_eq!(attempt_times(Policy { max_attempts: 3, ..POLICY }, status(403)), [0, 5, 35]);
+    assert_eq!(attempt_times(POLICY, status(503)), [0, 1, 4, 8, 16, 32, 60, 120, 180]);
+}
+
+#[test]
+fn retry_after_is_not_shortened() {
+    let asking_for = |seconds| AttemptResponse::Status(403, Some(Duration::from_secs(seconds)));
+    assert_eq!(attempt_times(POLICY, asking_for(40)), [0, 44, 88, 208, 508]);
+    assert_eq!(attempt_times(POLICY, asking_for(1)), [0, 5, 35, 60, 180, 480]);
+}
+
+#[test]
+fn a_404_is_overtaken_when_its_attempts_are_used_up_and_only_then_becomes_a_dead_letter() {
+    let not_now = AttemptResponse::Status(404, Some(Duration::from_secs(5)));
+    // (schedule, response, earlier attempts, seconds failing, overtaken, [may be overtaken, dead letter])
+    let table = [
+        (Schedule::GENERAL, status(404), 5, 45, false, [false, false]),
+        (Schedule::GENERAL, status(404), 6, 60, false, [true, false]),
+        (Schedule::GENERAL, status(404), 2, 600, false, [false, false]),
+        (Schedule::GENERAL, status(404), 9_000, 900_000, false, [true, false]),
+        (Schedule::GENERAL, status(404), 7, 65, true, [false, true]),
+        (Schedule::GENERAL, status(404), 1, 1, true, [true, false]),
+        (Schedule::GENERAL, status(503), 7, 65, true, [false, false]),
+        (Schedule::GENERAL, not_now, 7, 65, false, [false, false]),
+        (Schedule::OWNED, status(404), 7, 65, false, [false, false]),
+        (Schedule::OWNED, status(404), 9, 400, false, [true, false]),
+    ];
+    for (row, (schedule, answer, attempts, seconds, is_overtaken, expected)) in table.into_iter().enumerate() {
+        let failing_for = Duration::from_secs(seconds);
+        let history = FailureHistory { failing_for, since_previous: failing_for, was_rejected: false, is_overtaken };
+        let before = Head { attempts, ..Head::default() };
+        let failed = FailedRetry { policy: POLICY, schedule, before, answer, history };
+        let verdict = failed.revise(retry::evaluate(&POLICY, before, status(503), || 0.0), 0.0);
+        assert_eq!([failed.may_be_overtaken(&verdict), matches!(verdict.next, Next::Dead(_))], expected, "row {row}");
+    }
+}

@@ -1,0 +1,112 @@
+//! The statements for a lane whose head keeps failing: its history, and the deliveries that may overtake it.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+use super::claim::ClaimedLane;
+use super::{DatabaseError, Session, read_row};
+use crate::model::waiting::FailureHistory;
+
+/// How many pending deliveries of a lane are searched for one that may overtake.
+const SEARCHED_MAX: i64 = 1_000;
+
+/// A delivery that can be sent first without reordering the events of its subject.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Overtaker {
+    pub(crate) seq: i64,
+    /// The receiver has recently accepted a delivery with the same subject.
+    pub(crate) has_worked: bool,
+}
+
+/// The attempts of a blocking dead letter are numbered from one again when it is retried.
+const HISTORY: &str = "
+    SELECT extract(epoch FROM clock_timestamp() - earliest.started_at)::float8 AS failing_s,
+           extract(epoch FROM clock_timestamp() - previous.started_at)::float8 AS since_previous_s,
+           previous.outcome = 'strike' AS was_rejected,
+           (SELECT overtaken_seq >= $2 FROM outbox_lanes WHERE lane_id = $1 ORDER BY turn DESC LIMIT 1) IS TRUE AS is_overtaken
+      FROM (SELECT started_at FROM outbox_attempts WHERE lane_id = $1 AND seq = $2
+             ORDER BY attempt, created_at DESC LIMIT 1) AS earliest,
+           (SELECT started_at, outcome FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND attempt = $3::bigint
+             ORDER BY created_at DESC LIMIT 1) AS previous";
+
+/// The subject of a push is its ref, and that of an application's event its type. All other events share one, because
+/// several types can concern one pull request. Nothing overtakes a delivery whose subject is unknown.
+const OVERTAKERS: &str = "
+    WITH nearby AS MATERIALIZED (
+        SELECT d.seq, d.event_id,
+               (SELECT CASE WHEN e.event_type = 'RepositoryPushed' THEN outbox_push_ref(e.payload)
+                            WHEN starts_with(e.event_type, 'surehook.') THEN 'surehook.' ELSE e.event_type END
+                  FROM outbox_events AS e WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at LIMIT 1) AS subject
+          FROM outbox_deliveries AS d WHERE d.lane_id = $1 AND d.seq BETWEEN $2::bigint - 20 AND $3
+    ), accepted AS MATERIALIZED (
+        SELECT subject FROM nearby AS n
+         WHERE seq < $2 AND (SELECT true FROM outbox_attempts WHERE lane_id = $1 AND seq = n.seq AND ends = 'published' LIMIT 1)
+    )
+    SELECT seq, (subject IN (SELECT subject FROM accepted)) IS TRUE AS has_worked
+      FROM (SELECT seq, subject, bool_and(subject IS NOT NULL) OVER (ORDER BY seq) AS is_known,
+                   min(event_id::text) OVER so_far = max(event_id::text) OVER so_far AS is_first_event
+              FROM nearby WHERE seq >= $2 WINDOW so_far AS (PARTITION BY subject ORDER BY seq)) AS pending
+     WHERE seq > $2 AND is_known AND is_first_event ORDER BY seq";
+
+/// The worker keeps the counts of the former head, and records them with its attempt.
+const RESET_HEAD: &str = "
+    UPDATE outbox_lanes
+       SET attempts = 0, strikes = 0, unanswered = 0, overtaken_seq = greatest(overtaken_seq, $5),
+           uncertain_seq = uncertain_seq + (uncertain_seq > done_seq AND uncertain_seq < $5)::integer
+     WHERE lane_id = $1 AND epoch = $2 AND owner = $3 AND done_seq = $4";
+
+/// A unique key is checked for each row, so the deliveries first move to numbers that no lane reaches.
+const RENUMBER: [&str; 3] = [
+    "UPDATE outbox_deliveries SET seq = (1::bigint << 62) + CASE seq WHEN $3::bigint THEN $2::bigint ELSE seq + 1 END
+      WHERE lane_id = $1 AND seq BETWEEN $2 AND $3",
+    "UPDATE outbox_deliveries SET seq = seq - (1::bigint << 62)
+      WHERE lane_id = $1 AND seq BETWEEN (1::bigint << 62) + $2::bigint AND (1::bigint << 62) + $3::bigint",
+    "UPDATE outbox_attempts SET seq = CASE seq WHEN $3::bigint THEN $2::bigint ELSE seq + 1 END
+      WHERE lane_id = $1 AND seq BETWEEN $2 AND $3",
+];
+
+/// The history of a delivery with this many recorded attempts, whose current one `took` this long. `None` if they have
+/// expired.
+pub(crate) async fn history(
+    session: &Session,
+    lane_id: i64,
+    seq: i64,
+    attempts: u32,
+    took: Duration,
+) -> Result<Option<FailureHistory>, DatabaseError> {
+    let Some(row) = session.query_opt(HISTORY, &[&lane_id, &seq, &i64::from(attempts)]).await? else { return Ok(None) };
+    // The clock may have been set back.
+    let duration = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
+    Ok(Some(read_row!(row => FailureHistory {
+        was_rejected, is_overtaken;
+        failing_for: duration(row.try_get("failing_s")?),
+        since_previous: duration(row.try_get("since_previous_s")?).saturating_sub(took),
+    })))
+}
+
+/// The deliveries that may overtake the head with which the lane was claimed, in order.
+pub(crate) async fn overtakers(session: &Session, lane: &ClaimedLane) -> Result<Vec<Overtaker>, DatabaseError> {
+    let until_seq = lane.last_seq.min(lane.done_seq + SEARCHED_MAX);
+    let rows = session.query(OVERTAKERS, &[&lane.lane_id, &(lane.done_seq + 1), &until_seq]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => Overtaker { seq, has_worked }))).collect()
+}
+
+/// Makes delivery `seq` the lane's head, and moves those before it back by one. Atomic, and must not be repeated.
+/// Returns false if the worker has lost the lane.
+pub(crate) async fn move_to_head(
+    session: &mut Session,
+    worker: Uuid,
+    lane: &ClaimedLane,
+    seq: i64,
+) -> Result<bool, DatabaseError> {
+    let transaction = session.transaction().await?;
+    if transaction.execute(RESET_HEAD, &[&lane.lane_id, &lane.epoch, &worker, &lane.done_seq, &seq]).await? == 0 {
+        return Ok(false);
+    }
+    for statement in RENUMBER {
+        transaction.execute(statement, &[&lane.lane_id, &(lane.done_seq + 1), &seq]).await?;
+    }
+    transaction.commit().await?;
+    Ok(true)
+}

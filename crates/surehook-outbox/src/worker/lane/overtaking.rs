@@ -1,0 +1,109 @@
+//! Sends a later delivery of a lane whose head keeps getting 404, to tell a rejection from an outage.
+//!
+//! If that fails too, nothing changes. If it is accepted, it becomes the lane's head and is recorded like any other
+//! delivery. The former head is then tried again, because the receiver may have recovered between the two requests.
+
+use std::time::Duration;
+
+use super::{Attempted, LaneRun, Step};
+use crate::error::error_chain;
+use crate::model::delivery::Delivery;
+use crate::model::retry::{Head, Next};
+use crate::model::target::route::rendering_error;
+use crate::store::bodies::BodyKey;
+use crate::store::claim::Range;
+use crate::store::failing_lanes::{self, Overtaker};
+use crate::worker::assess::annotate;
+use crate::worker::bodies::LoadProgress;
+
+/// The longest wait of an overtaken head. A receiver that is starting gets this long to respond consistently.
+const CONFIRM_AFTER: Duration = Duration::from_secs(5);
+
+impl LaneRun {
+    /// Reports the failed attempt of the lane's head, after trying later deliveries.
+    pub(super) async fn conclude_or_overtake(&mut self, mut delivery: Delivery, mut failed: Attempted) -> Step {
+        for seq in self.choose_overtakers(&delivery, failed.verdict.head.attempts).await {
+            let Some((mut later, attempted)) = self.send_out_of_turn(seq).await else { continue };
+            if attempted.verdict.next != Next::Published {
+                annotate(&mut failed.sent, "a later delivery also failed");
+                continue;
+            }
+            if !self.move_to_head(&delivery, seq).await {
+                return Step::Released;
+            }
+            later.seq = delivery.seq;
+            delivery.seq += 1;
+            self.conclude(later, attempted);
+            annotate(&mut failed.sent, "a later delivery was accepted");
+            if let Next::Retry(delay) = &mut failed.verdict.next {
+                *delay = CONFIRM_AFTER.min(*delay);
+            }
+            break;
+        }
+        self.conclude(delivery, failed)
+    }
+
+    /// One delivery whose subject has worked, and one other. Each group takes turns.
+    async fn choose_overtakers(&self, head: &Delivery, attempts: u32) -> Vec<i64> {
+        // An unrecorded report would refer to the numbers before the move.
+        if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
+            return Vec::new();
+        }
+        let assessment = self.assessment(head);
+        let query = async { failing_lanes::overtakers(&assessment.session().await?, &self.lane).await };
+        let all = assessment.bounded("find a later delivery to try", query).await.unwrap_or_default();
+        let (likely, others): (Vec<Overtaker>, Vec<Overtaker>) = all.into_iter().partition(|found| found.has_worked);
+        let groups = [likely, others].into_iter().filter(|group| !group.is_empty());
+        groups.map(|group| group[attempts as usize % group.len()].seq).collect()
+    }
+
+    /// Returns `None` if the delivery cannot be sent now.
+    async fn send_out_of_turn(&mut self, seq: i64) -> Option<(Delivery, Attempted)> {
+        // The feed drops the reply to an earlier request of this lane, which is released after this step.
+        let format = self.target.format.clone();
+        let range = Range { lane_id: self.lane.lane_id, after_seq: seq - 1, until_seq: seq, format };
+        let mut read = self.feed.request(range).await.ok()?;
+        let mut delivery = read.deliveries.pop()?;
+        if self.may_withhold(&delivery) || rendering_error(&delivery).is_some() || self.target.is_older_than(&delivery)
+        {
+            return None;
+        }
+        let mut loaded = None;
+        if delivery.body.is_none() {
+            let key = BodyKey::new(&delivery, &self.target.format);
+            let progress = LoadProgress::default();
+            let loading = self.shared.bodies.load(&self.shared.database, self.target.endpoint_id, &key, &progress);
+            let body = self.assessment(&delivery).bounded("read the body of a later delivery", loading).await?;
+            delivery.body = Some(loaded.insert(body).bytes()?);
+        }
+        if self.should_release(0) || !self.may_send().await {
+            return None;
+        }
+        let (sent, details) = self.attempt(&delivery, &mut Head::default()).await?;
+        delivery.body = None;
+        drop(loaded);
+        // A lost worker may have sent it out of turn too.
+        let head = Head { may_have_arrived: self.lane.crashes > 0, ..Head::default() };
+        let attempted = self.assess(&delivery, head, sent, details).await;
+        tracing::info!(
+            endpoint = %self.target.name, delivery_id = %delivery.delivery_id, status = attempted.sent.status_code,
+            "tried a later delivery, because the first of its lane keeps getting 404"
+        );
+        Some((delivery, attempted))
+    }
+
+    /// After a failure the lane's numbers are unknown, so the claim ends as it would in a crash.
+    async fn move_to_head(&self, head: &Delivery, seq: i64) -> bool {
+        let assessment = self.assessment(head);
+        let query = async {
+            failing_lanes::move_to_head(&mut assessment.session().await?, self.shared.id, &self.lane, seq).await
+        };
+        if assessment.bounded("record that a later delivery was accepted", query).await == Some(true) {
+            return true;
+        }
+        if let Err(error) = self.shared.end_claim(self.lane.lane_id, self.lane.epoch).await {
+            tracing::debug!(error = %error_chain(&error), "cannot release the lane; waiting for its lease to expire");
+        }
+        false
+    }
+}
