@@ -13,8 +13,8 @@ use uuid::Uuid;
 
 use crate::delivery_text::{NAME_CHARS_MAX, describe};
 
-/// Shorter failures are left to the retries.
-pub const FAILING_MAX_S: f64 = 60.0;
+/// A delivery gets a fresh attempt after a minute. This leaves time for its result.
+pub const FAILING_MAX_S: f64 = 65.0;
 /// Begins the name of a member that is an application's event type.
 pub(crate) const EVENT_TYPE_PREFIX: &str = "events of type ";
 const GONE: Cause = Cause::Http(410);
@@ -123,19 +123,9 @@ fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
             1 => format!("endpoint {} {failure}; the failing delivery is", problem.name),
             count => format!("endpoint {} {failure}; the latest of {count} failing deliveries is", problem.name),
         };
-        Member { is_tentative: !has_lasted(group, groups), ..member(group, &state) }
+        Member { is_tentative: group.failing_s < FAILING_MAX_S, ..member(group, &state) }
     };
     groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect()
-}
-
-/// A receiver can respond with 404 or 500 while it is redeployed, and be back long before the next attempt. Such a
-/// failure counts only up to the endpoint's latest attempt that had it.
-fn has_lasted(group: &FailureGroup, groups: &[FailureGroup]) -> bool {
-    if !matches!(cause(group).class(), Cause::Http(404 | 500..=599)) {
-        return group.failing_s >= FAILING_MAX_S;
-    }
-    let attempts = groups.iter().filter(|other| other.cause == group.cause).filter_map(|other| other.tried_at);
-    attempts.max().is_some_and(|at| at.duration_since(group.first_failed_at).as_secs_f64() >= FAILING_MAX_S)
 }
 
 /// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog, unless its

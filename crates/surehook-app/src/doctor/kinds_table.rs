@@ -68,9 +68,9 @@ impl Waits {
         match kind {
             Kind::DeadLetters => (RECEIVER, alert, "the last attempt"),
             Kind::EndpointGone => (RECEIVER, alert, "the response"),
-            Kind::EndpointFailing => (RECEIVER, failing, "the first attempt; for a 404 or 500, 20 s after the fourth"),
+            Kind::EndpointFailing => (RECEIVER, failing, "the first attempt"),
             Kind::AlertEndpointFailing => (RECEIVER, failing, "the first attempt"),
-            Kind::CircuitOpen => (RECEIVER, MINUTE_S + alert, "the circuit opens"),
+            Kind::CircuitOpen => (RECEIVER, failing - health + alert, "the first attempt"),
             Kind::OldestPending => (RECEIVER, u64::from(config.alerts.oldest_pending_s) + alert, "the push"),
             Kind::EndpointUnmatched | Kind::ClientCertificateExpiring | Kind::EndpointInvalid | Kind::JobFailed => {
                 (RECEIVER, health, "")

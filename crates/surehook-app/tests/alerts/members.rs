@@ -242,3 +242,48 @@ async fn a_failure_lasts_from_its_first_attempt() {
         .await;
     site.page("endpoint_failing", "http_413", &["api"]).await;
 }
+
+#[tokio::test]
+async fn a_new_failure_after_a_recovery_is_sent_among_the_events_of_another_endpoint() {
+    let site = Site::new(json!({ "max_attempts": 1 })).await;
+    let other = Receiver::accepting().await;
+    site.test.add_endpoint("other", &other.url("/"), json!({ "repository": "other/*" })).await;
+    crate::operations::set_endpoint(&site.test, "ci", json!({ "repository": "own/*" })).await;
+    let _worker = site.test.start_worker();
+    let publish = async |event_type: &str, aggregate: &str, count: u32, status: u16| {
+        site.ci.respond_to_all(MockResponse::status(status));
+        let sql = format!("SELECT outbox_enqueue('{event_type}', '{aggregate}', '1') FROM generate_series(1, {count})");
+        site.test.execute(&sql).await;
+        site.test.drained().await;
+    };
+    publish("paid", "own/1", 1, 413).await;
+    let first = site.messages().await;
+    publish("paid", "other/1", 1, 200).await;
+    publish("paid", "own/2", 1, 413).await;
+    site.assert_silent().await;
+
+    publish("paid", "own/3", 1, 200).await;
+    publish("paid", "other/1", 50, 200).await;
+    publish("sent", "own/4", 1, 200).await;
+    publish("paid", "own/5", 1, 413).await;
+    assert_eq!([first.len(), site.messages().await.len()], [1, 1]);
+}
+
+#[tokio::test]
+async fn a_backlog_that_grows_through_short_failures_is_sent() {
+    let site = Site::new(json!({ "max_attempts": 1000, "retry_max_delay_ms": 100 })).await;
+    let mut statuses = [413, 200, 413, 200].into_iter();
+    site.ci.set_script(move |_| MockResponse::status(statuses.next().unwrap_or(413)));
+    for _ in 0..3 {
+        site.enqueue("api").await;
+    }
+    let _worker = site.test.start_worker();
+    site.test.until("EXISTS (SELECT FROM outbox_lanes WHERE done_seq = 2 AND attempts > 0)").await;
+    site.test.execute("UPDATE outbox_deliveries SET created_at = created_at - interval '2 minutes'").await;
+    site.assert_silent().await;
+
+    let slow_retries =
+        "UPDATE outbox_attempts SET started_at = started_at - interval '35 seconds' WHERE seq < 3 AND attempt = 1";
+    site.test.execute(slow_retries).await;
+    site.page("endpoint_failing", "http_413", &["api"]).await;
+}

@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use super::failures::waited_for_retries;
 use super::{DatabaseError, Sql, read_row};
 use crate::model::send_mode::SendMode;
 
@@ -30,7 +31,7 @@ pub struct FailingEndpoint {
 
 /// A lane's `first_tried_at` measures `max_age`, and moves forward over the waits in which the endpoint has no success.
 /// Only the first attempt shows when the failures began.
-const FAILING: &str = "
+const FAILING: &str = concat!("
     SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts, e.state = 'paused' AS is_paused,
            EXISTS (SELECT FROM outbox_windows AS o WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
            extract(epoch FROM clock_timestamp() - lane.failing_since)::float8 AS failing_s, dead.failed_at IS NOT NULL AS is_dead,
@@ -42,7 +43,8 @@ const FAILING: &str = "
                SELECT lane_id, done_seq,
                       least(first_tried_at, (SELECT a.started_at FROM outbox_attempts AS a
                                               WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1
-                                              ORDER BY a.attempt LIMIT 1)) AS failing_since
+                                              ORDER BY a.attempt LIMIT 1))
+                      - CASE WHEN e.owner IS NULL THEN ", waited_for_retries!(), " ELSE interval '0' END AS failing_since
                  FROM (SELECT first_tried_at, last_error, lane_id, done_seq FROM outbox_lanes
                         WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
                 WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY failing_since LIMIT 1) AS lane ON true
@@ -55,7 +57,7 @@ const FAILING: &str = "
                 ORDER BY failed_at DESC LIMIT 1) AS dead ON dead.failed_at > coalesce(s.last_success_at, '-infinity')
      WHERE e.state = 'active' AND (lane.failing_since IS NOT NULL OR dead.failed_at IS NOT NULL)
         OR e.state = 'paused' AND x.is_for_alerts
-     ORDER BY e.name";
+     ORDER BY e.name");
 
 /// Lists the active endpoints that are failing, and the paused alert endpoints, by name.
 pub async fn failing(client: &impl Sql) -> Result<Vec<FailingEndpoint>, DatabaseError> {

@@ -60,13 +60,11 @@ pub struct FailureGroup {
     pub reason: Option<String>,
     /// When it began to fail.
     pub failed_at: Timestamp,
-    /// When the first of them began to fail, or became a dead letter.
-    pub first_failed_at: Timestamp,
     /// When it was last tried.
     pub tried_at: Option<Timestamp>,
     /// When a delivery from the same source last succeeded before that.
     pub worked_at: Option<Timestamp>,
-    /// The longest time that one of them has been failing, in seconds.
+    /// The longest time that one of them has been failing or waiting for retries, in seconds.
     pub failing_s: f64,
     /// The age of the oldest, in seconds.
     pub age_s: f64,
@@ -78,15 +76,33 @@ pub struct FailureGroup {
     pub is_partial: bool,
 }
 
+/// SQL for the time that the head of lane `l` has waited for the retries of the deliveries before it. A backlog can grow
+/// through failures although each delivery succeeds within a minute.
+macro_rules! waited_for_retries {
+    () => {
+        "(SELECT coalesce(sum(earlier.waited), interval '0')
+            FROM (SELECT created_at FROM outbox_deliveries
+                   WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 AND created_at < l.first_tried_at LIMIT 1) AS head,
+                 LATERAL (SELECT max(started_at) - greatest(min(started_at), head.created_at) AS waited FROM outbox_attempts
+                           WHERE lane_id = l.lane_id AND seq BETWEEN l.done_seq - 99 AND l.done_seq
+                           GROUP BY seq HAVING max(started_at) > head.created_at) AS earlier
+           -- A longer failure has had its own page.
+           WHERE earlier.waited < interval '65 seconds')"
+    };
+}
+
+pub(super) use waited_for_retries;
+
 /// The lanes that are due last are blocked or backing off. `first_tried_at` can be later than the first attempt,
 /// because it measures `max_age`.
-const PENDING: &str = "
+const PENDING: &str = concat!("
     SELECT p.id AS endpoint_id, l.lane_id, l.done_seq + 1 AS seq, d.event_id, e.event_type, d.aggregate_id, e.aggregate_name,
            a.cause, NULL::text AS reason, a.started_at AS tried_at,
            coalesce(least(l.first_tried_at, (SELECT x.started_at FROM outbox_attempts AS x
                                               WHERE x.lane_id = l.lane_id AND x.seq = l.done_seq + 1 AND l.first_tried_at IS NOT NULL
                                               ORDER BY x.attempt LIMIT 1)), d.created_at) AS failed_at,
-           d.created_at AS queued_at, l.last_seq > l.done_seq + 1 AS has_later, false AS is_replaying
+           d.created_at AS queued_at, l.last_seq > l.done_seq + 1 AS has_later, false AS is_replaying,
+           ", waited_for_retries!(), " AS waited
       FROM unnest($1::uuid[]) AS p (id)
      CROSS JOIN LATERAL (SELECT lane_id, done_seq, last_seq, first_tried_at, last_error FROM outbox_lanes
                           WHERE endpoint_id = p.id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT $2) AS l
@@ -99,14 +115,14 @@ const PENDING: &str = "
                       x.started_at
                  FROM outbox_attempts AS x
                 WHERE x.lane_id = l.lane_id AND x.seq = l.done_seq + 1 AND l.last_error IS NOT NULL
-                ORDER BY x.attempt DESC LIMIT 1) AS a ON true";
+                ORDER BY x.attempt DESC LIMIT 1) AS a ON true");
 
 const DEAD_LETTERS: &str = "
     SELECT p.id AS endpoint_id, q.lane_id, q.seq, q.event_id, q.event_type, q.aggregate_id, q.aggregate_name,
            coalesce(q.cause_code, q.cause) AS cause, q.reason, q.failed_at, q.failed_at AS tried_at,
            coalesce(q.queued_at, q.failed_at) AS queued_at,
            coalesce((SELECT l.done_seq < q.seq AND l.last_seq > q.seq FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id LIMIT 1), false) AS has_later,
-           q.state = 'replaying' AS is_replaying
+           q.state = 'replaying' AS is_replaying, interval '0' AS waited
       FROM unnest($1::uuid[]) AS p (id)
      CROSS JOIN LATERAL (
                (SELECT lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, cause_code, reason, failed_at, queued_at, state
@@ -124,48 +140,57 @@ const SOURCE: &str = "
     LATERAL (SELECT CASE WHEN is_repository THEN aggregate_id ELSE 'type:' || event_type END AS source) AS s";
 
 /// The last success before the failure of group `g`. Unless its source has one lane, this searches the source's earlier
-/// events, a few more than have failed.
+/// events, from the endpoint's last success backwards. Most can belong to other endpoints, so all groups share a budget
+/// of 5,000 deliveries. A lane that is behind because of failures has not recovered between them.
 const WORKED_AT: &str = r#"
-    CASE WHEN cause IS NULL THEN NULL
+    CASE WHEN cause IS NULL OR waited > interval '0' THEN NULL
          WHEN is_repository AND seq > 1 THEN (
              SELECT started_at FROM outbox_attempts
               WHERE lane_id = g.lane_id AND seq BETWEEN g.seq - 100 AND g.seq - 1 AND ends = 'published' ORDER BY seq DESC LIMIT 1)
          ELSE (
-             SELECT max(a.started_at)
-               FROM ((SELECT event_id FROM outbox_events
-                       WHERE g.is_repository AND aggregate_id = g.aggregate_id AND created_at <= g.queued_at
-                       ORDER BY created_at DESC LIMIT 10)
-                     UNION ALL
-                     (SELECT event_id FROM outbox_events
-                       WHERE NOT g.is_repository AND event_type COLLATE "C" = g.event_type AND octet_length(event_type) > 0
-                         AND created_at <= g.queued_at
-                       ORDER BY created_at DESC LIMIT least(g.deliveries, $3 * 4) + 10)) AS e
-              CROSS JOIN LATERAL (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = e.event_id LIMIT 20) AS d
-              CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
-              CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
-                                   WHERE lane_id = d.lane_id AND seq = d.seq AND ends = 'published' LIMIT 1) AS a
-              WHERE l.endpoint_id = g.endpoint_id AND a.started_at < began.at) END"#;
+             SELECT max(started_at) FROM (
+                 SELECT a.started_at
+                   FROM (SELECT d.lane_id, d.seq
+                           FROM (SELECT least(g.queued_at, last_success_at + interval '2 seconds') AS at
+                                   FROM endpoint_successes WHERE endpoint_id = g.endpoint_id) AS newest
+                          CROSS JOIN LATERAL (
+                                    (SELECT event_id FROM outbox_events
+                                      WHERE g.is_repository AND aggregate_id = g.aggregate_id AND created_at <= newest.at
+                                      ORDER BY created_at DESC LIMIT 100)
+                                    UNION ALL
+                                    (SELECT event_id FROM outbox_events
+                                      WHERE NOT g.is_repository AND event_type COLLATE "C" = g.event_type
+                                        AND octet_length(event_type) > 0 AND created_at <= newest.at
+                                      ORDER BY created_at DESC LIMIT 5000)) AS e
+                           LEFT JOIN LATERAL (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = e.event_id OFFSET 0) AS d ON true
+                          LIMIT greatest(5000 / (SELECT count(*) FROM latest), 50)) AS d
+                  CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id ORDER BY turn DESC LIMIT 1) AS l
+                  CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
+                                       WHERE l.endpoint_id = g.endpoint_id AND lane_id = d.lane_id AND seq = d.seq
+                                         AND ends = 'published' LIMIT 1) AS a
+                  WHERE a.started_at < began.at LIMIT 3) AS successes) END"#;
 
 fn groups_sql(sample: &str) -> String {
     format!(
         "WITH sourced AS (
             SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at, tried_at,
-                   queued_at, has_later, is_replaying, count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
+                   queued_at, waited, has_later, is_replaying, count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
                    source, is_repository, CASE WHEN is_repository AND cause IS NOT NULL THEN {REF_CLASS} END AS ref_class
               FROM ({sample}) AS failed, {SOURCE}
         ), latest AS (
             SELECT DISTINCT ON (endpoint_id, source, ref_class, cause)
                    endpoint_id, source, ref_class, cause, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, reason,
                    failed_at, queued_at, is_repository, is_replaying, is_partial, count(*) OVER same AS deliveries,
-                   max(tried_at) OVER same AS tried_at, min(failed_at) OVER same AS first_failed_at,
-                   min(queued_at) OVER same AS first_queued_at, bool_or(has_later) OVER same AS has_later
+                   max(tried_at) OVER same AS tried_at,
+                   min(queued_at) OVER same AS first_queued_at, bool_or(has_later) OVER same AS has_later,
+                   waited, min(failed_at - waited) OVER same AS failing_since
               FROM sourced
             WINDOW same AS (PARTITION BY endpoint_id, source, ref_class, cause)
              ORDER BY endpoint_id, source, ref_class, cause, is_replaying, failed_at DESC
         )
         SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_name, reason, began.at AS failed_at,
-               first_failed_at, tried_at, has_later, is_repository, is_replaying, is_partial,
-               extract(epoch FROM clock_timestamp() - first_failed_at)::float8 AS failing_s,
+               tried_at, has_later, is_repository, is_replaying, is_partial,
+               extract(epoch FROM clock_timestamp() - failing_since)::float8 AS failing_s,
                extract(epoch FROM clock_timestamp() - first_queued_at)::float8 AS age_s,
                CASE WHEN row_number() OVER (PARTITION BY endpoint_id ORDER BY cause IS NULL, g.failed_at DESC) <= $3
                       OR row_number() OVER (PARTITION BY endpoint_id ORDER BY first_queued_at) = 1
@@ -202,7 +227,6 @@ pub async fn groups(
         Ok(read_row!(row => FailureGroup {
             endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
             worked_at, failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
-            first_failed_at,
         }))
     };
     client.query(&sql, &[&endpoint_ids, &limit, &payloads, &PAYLOAD_START_BYTES]).await?.iter().map(read).collect()

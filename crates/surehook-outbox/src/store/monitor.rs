@@ -135,7 +135,8 @@ macro_rules! endpoints_with {
 /// Runs every few seconds, so it skips idle endpoints and reads a bounded sample of the others: 1,000 dead letters, the
 /// 100 lanes due first, and the 100 due last, which are blocked or backing off.
 ///
-/// An open circuit is ignored if another worker has succeeded since it
+/// An open circuit counts from the failures that led to it, and waits for their fresh attempt. A delivery that had been
+/// failing for longer has its own page. The circuit is ignored if another worker has succeeded since it
 /// opened, either recently or after the circuit's own worker last sent a request.
 const PROBLEMS: &str = concat!(
     "WITH RECURSIVE ",
@@ -196,7 +197,14 @@ const PROBLEMS: &str = concat!(
              WHERE opened_at IS NOT NULL OFFSET 0) AS o
       JOIN watched AS w ON w.endpoint_id = o.endpoint_id AND w.state = 'active'
       JOIN outbox_workers AS k ON k.worker_id = o.worker_id
-     WHERE o.opened_at < clock_timestamp() - interval '60 seconds'
+     WHERE least(o.opened_at, (
+               SELECT min(a.started_at)
+                 FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE endpoint_id = o.endpoint_id AND ready_at IS NOT NULL
+                        ORDER BY ready_at LIMIT 100) AS l
+                CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
+                                     WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 AND attempt = 1 AND outcome <> 'gone'
+                                       AND started_at > o.opened_at - interval '90 seconds' LIMIT 1) AS a
+           )) < clock_timestamp() - interval '65 seconds'
        AND NOT EXISTS (SELECT FROM endpoint_successes AS s WHERE s.endpoint_id = o.endpoint_id AND s.last_success_at > o.opened_at
                         AND s.last_success_at > least(o.updated_at, clock_timestamp() - interval '2 minutes'))
      GROUP BY w.endpoint_id, w.name
