@@ -23,7 +23,7 @@ pub use crate::store::macros::{migrations, read_row};
 pub use crate::store::operate::causes::{Failure, attempt_causes, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
-pub use crate::store::operate::head::retry_endpoint;
+pub use crate::store::operate::head::{retry_endpoint, retry_recovered};
 pub use crate::store::operate::outdated::marking::mark_outdated_letters;
 pub use crate::store::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};
 pub use crate::store::unmatched::unmatched_events;

@@ -76,11 +76,7 @@ pub(super) async fn check(database: &Database, health: &Health) -> Result<Vec<Fi
     // These become notices, which need no members.
     problems.extend(owned.iter().map(failing));
     for name in &health.endpoints_paused {
-        let details = match survey.disabled_at.get(name) {
-            Some(at) => format!("{name} was disabled at {at:.0}, and needs --catch-up when it is resumed"),
-            None => format!("{name} is paused"),
-        };
-        problems.push(Problem::new(Kind::EndpointPaused, name, name, details));
+        findings.push(paused(name, survey.disabled_at.get(name)));
     }
     if !endpoints::has_alert_endpoint(&session).await? {
         problems.push(Problem::new(Kind::NoAlertEndpoint, "alerts", "", "no endpoint receives alerts"));
@@ -284,6 +280,14 @@ fn excludes_pushes(endpoint: &StoredEndpoint) -> Option<String> {
     let aggregate = settings.aggregate_id.as_ref().filter(|id| id.parse::<Uuid>().is_err());
     let option = types.map(|types| format!("--event-type {}", types.join(" --event-type ")));
     option.or(aggregate.map(|id| format!("--aggregate {id}"))).filter(|_| !is_for_alerts(endpoint))
+}
+
+fn paused(name: &str, disabled_at: Option<&Timestamp>) -> Finding {
+    let finding = |details: String| Finding::problem(Problem::new(Kind::EndpointPaused, name, name, details));
+    let Some(at) = disabled_at else { return finding(format!("{name} is paused")) };
+    finding(format!("{name} was disabled at {at:.0}, and needs --catch-up when it is resumed")).with_advice(format!(
+        "See why: surehook endpoint show {name}\nResume it: surehook endpoint resume {name} --catch-up"
+    ))
 }
 
 fn failing(endpoint: &FailingEndpoint) -> Problem {

@@ -121,7 +121,9 @@ pub(crate) fn accept_redirect_advice(endpoint: &StoredEndpoint, status: i32) -> 
     ))
 }
 
-fn paused_notice(StoredEndpoint { name, state, .. }: &StoredEndpoint) -> Option<String> {
-    (*state == EndpointState::Paused)
-        .then(|| format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}"))
+fn paused_notice(StoredEndpoint { name, state, disabled_at, .. }: &StoredEndpoint) -> Option<String> {
+    let option = if disabled_at.is_some() { " --catch-up" } else { "" };
+    (*state == EndpointState::Paused).then(|| {
+        format!("Endpoint {name} is paused. Deliveries wait until you run: surehook endpoint resume {name}{option}")
+    })
 }

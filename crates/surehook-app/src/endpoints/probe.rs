@@ -9,9 +9,9 @@ use surehook_capture::routing::preview;
 use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
-use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::{admission, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
@@ -115,6 +115,7 @@ impl TestReport {
 }
 
 /// Renders the subject for the endpoint and sends each resulting webhook once. A rejection is a report, not an error.
+/// If the test is accepted, the endpoint's failed deliveries are retried at once.
 pub async fn send(app: &App, name: &str, subject: TestSubject) -> Result<TestReport, AppError> {
     let endpoint = find(app, name).await?;
     app.audited("endpoint.test", &endpoint.name, json!({ "subject": subject }), send_to(app, &endpoint, subject)).await
@@ -162,6 +163,10 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
         attempts.push(TestAttempt { error: render_error.or(attempt.error), ..attempt });
     }
     let failed = attempts.iter().find(|attempt| !attempt.accepted);
+    if failed.is_none() {
+        retry_recovered(database, endpoint.endpoint_id).await?;
+        app.wake_workers().await;
+    }
     Ok(TestReport {
         event_id,
         accepted: failed.is_none(),

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use surehook_app::deliveries;
+use surehook_app::endpoints::probe;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
@@ -101,5 +102,20 @@ async fn attempts_and_dead_letters_record_the_cause_of_a_failure() {
         // The cause of the dead letter must not depend on the wording of its error.
         let sql = "UPDATE outbox_dlq SET last_error = 'certificate' WHERE endpoint_name = $1 RETURNING cause";
         assert_eq!(app.sql.query_one(sql, &[&name]).await.unwrap().get::<_, &str>(0), letter_cause);
+    }
+}
+
+#[tokio::test]
+async fn only_an_accepted_test_retries_waiting_deliveries() {
+    let app = TestApp::new().await;
+    let receiver = Receiver::accepting().await;
+    add(&app, "ci", &receiver.url("/"), json!({})).await;
+    enqueue(&app, "ci", "{}").await;
+    let in_an_hour = "now() + interval '1 hour'";
+    for (status, ready_at, due) in [(403, in_an_hour, 0), (200, "'infinity'", 0), (200, in_an_hour, 1)] {
+        app.execute(&format!("UPDATE outbox_lanes SET attempts = 1, ready_at = {ready_at}")).await;
+        receiver.respond_to_all(MockResponse::status(status));
+        probe::send(&app.app, "ci", probe::TestSubject::Ping).await.unwrap();
+        assert_eq!(app.count("SELECT count(*) FROM outbox_lanes WHERE ready_at <= now()").await, due, "{status}");
     }
 }

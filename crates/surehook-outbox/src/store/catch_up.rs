@@ -130,6 +130,7 @@ pub async fn catch_up(
 
     let mut caught_up = CaughtUp { endpoint, replayed, backfill: None, expired_before: None };
     if let Some(since) = missed_since {
+        transaction.execute("UPDATE endpoints SET missed_since = NULL WHERE endpoint_id = $1", &[&endpoint_id]).await?;
         if caught_up.endpoint.settings.ordered {
             transaction.execute(HOLD_ALL_LANES, &[&endpoint_id]).await?;
         }
@@ -147,12 +148,12 @@ pub async fn catch_up(
     Ok(caught_up)
 }
 
-/// Locks the endpoint. If it is disabled, ends its running backfill and returns the time from which it lacks deliveries.
+/// Locks the endpoint. If it has missed events, ends its running backfill and returns the time from which it lacks deliveries.
 async fn take_missed_range(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
 ) -> Result<Option<Timestamp>, DatabaseError> {
-    let lock = "SELECT disabled_at, now() FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE";
+    let lock = "SELECT least(disabled_at, missed_since), now() FROM endpoints WHERE endpoint_id = $1 FOR NO KEY UPDATE";
     let endpoint = transaction.query_one(lock, &[&endpoint_id]).await?;
     let Some(disabled_at) = endpoint.try_get::<_, Option<Timestamp>>(0)? else { return Ok(None) };
     // The clock may have been set back.

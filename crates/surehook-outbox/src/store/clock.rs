@@ -111,6 +111,7 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
             ("url_changed_at", TimeRule::Past),
             ("resumed_at", TimeRule::Past),
             ("disabled_at", TimeRule::Past),
+            ("missed_since", TimeRule::Past),
         ],
     },
     TimeColumns {

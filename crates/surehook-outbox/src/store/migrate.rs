@@ -88,6 +88,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0127_withheld",
     "m0129_expect_builds",
     "m0135_overtaking",
+    "m0136_missed_events",
     "m0141_oldest_head",
 ];
 

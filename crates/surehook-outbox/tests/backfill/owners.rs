@@ -102,3 +102,20 @@ async fn a_backfill_reads_only_the_events_under_its_scopes() {
         assert!((events..3 * events).contains(&(after - before)), "{name} read {} events", after - before);
     }
 }
+
+#[tokio::test]
+async fn a_catch_up_after_a_plain_resume_sends_the_missed_events_once() {
+    let outbox = Outbox::for_backfills().await;
+    let receiver = Receiver::accepting().await;
+    let settings = "owner = 'acme', aggregate_group = 'acme', state = 'paused', disabled_at = now()";
+    let endpoint_id = outbox.endpoint("acme", &receiver.url("/"), settings).await;
+    outbox.record_numbered(&["acme/1"], 0, 2).await;
+    endpoints::resume(&outbox.database, "acme").await.unwrap();
+    outbox.record_numbered(&["acme/2"], 0, 2).await;
+
+    let job = catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.unwrap();
+    outbox.run_to_completion(&job).await;
+    let enqueued = outbox.enqueued(endpoint_id).await;
+    assert!(enqueued["acme/1"] == [0, 1] && enqueued["acme/2"] == [0, 1], "{enqueued:?}");
+    assert!(catch_up(&outbox.database, endpoint_id, |_| None, RATE).await.unwrap().backfill.is_none());
+}

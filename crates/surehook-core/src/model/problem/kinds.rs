@@ -114,7 +114,7 @@ kinds! {
     /// An endpoint is paused because it responded with 410, or was disabled.
     EndpointGone = "endpoint_gone", Some(Error), explained_by: [], remedy: [
         "The receiver is gone. Check the URL with its owner: surehook endpoint show {name}",
-        "If it is still in use: surehook endpoint resume {name}",
+        "If it is still in use: surehook endpoint resume {name} --catch-up",
         "Otherwise: surehook endpoint remove {name}",
     ];
     /// A delivery to an endpoint has failed for a minute, and its circuit is closed, or many owners have begun to fail together.

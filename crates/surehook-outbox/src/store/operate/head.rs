@@ -70,14 +70,31 @@ pub async fn retry_endpoint(database: &Database, endpoint_id: Uuid) -> Result<u6
     let sql = "SELECT d.delivery_id FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
                 WHERE l.endpoint_id = $1 AND l.ready_at = 'infinity'";
     let blocking = database.session().await?.query(sql, &[&endpoint_id]).await?;
-    // Workers take a change of the endpoint as the signal to probe an open circuit.
-    let touch = "UPDATE endpoints SET updated_at = clock_timestamp() WHERE endpoint_id = $1";
-    database.session().await?.execute(touch, &[&endpoint_id]).await?;
-    let mut retried = undelivered::retry_now(&database.session().await?, endpoint_id).await?;
+    let mut retried = end_waits(database, endpoint_id).await?;
     for row in blocking {
         retried += u64::from(retry_now(database, row.try_get(0)?).await? == HeadOutcome::Done);
     }
     Ok(retried)
+}
+
+/// Retries the failed deliveries of an endpoint that is known to work again. Blocking dead letters stay.
+pub async fn retry_recovered(database: &Database, endpoint_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "SELECT FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at < 'infinity' AND attempts > 0 LIMIT 1";
+    let failing = database.session().await?.query_opt(sql, &[&endpoint_id]).await?;
+    if failing.is_some() {
+        end_waits(database, endpoint_id).await?;
+    }
+    Ok(())
+}
+
+/// Ends the waits of an endpoint's circuit and lanes. Returns the number of those lanes.
+async fn end_waits(database: &Database, endpoint_id: Uuid) -> Result<u64, DatabaseError> {
+    let session = database.session().await?;
+    // Workers take a change of the endpoint as the signal to probe an open circuit.
+    session
+        .execute("UPDATE endpoints SET updated_at = clock_timestamp() WHERE endpoint_id = $1", &[&endpoint_id])
+        .await?;
+    undelivered::retry_now(&session, endpoint_id).await
 }
 
 /// Atomically records the head of a lane as `skipped`, in an attempt row, and advances the lane. A delivery in flight
