@@ -62,14 +62,15 @@ pub async fn latest_built_commits(
     endpoint_id: Uuid,
     count: usize,
 ) -> Result<Vec<BuiltCommit>, DatabaseError> {
+    // The condition on `after_sha` matches a partial index.
     let sql = format!(
         "SELECT r.name AS repository, bool_or(b.is_sent) AS was_rescued
-           FROM (SELECT repository_id, commit_sha, decided_by, pushed_at, rescued_at, is_sent, was_missed
+           FROM (SELECT repository_id, commit_sha, decided_by, pushed_at, started_at, rescued_at, is_sent, was_missed
                    FROM expected_builds
-                  WHERE endpoint_id = $1 AND started_at IS NOT NULL
-                  ORDER BY pushed_at DESC LIMIT {count}) AS b
+                  WHERE endpoint_id = $1 AND after_sha <> ''
+                  ORDER BY delivered_at DESC LIMIT {count}) AS b
            JOIN repositories AS r USING (repository_id)
-          WHERE NOT b.was_missed AND r.state <> 'deleted'
+          WHERE b.started_at IS NOT NULL AND NOT b.was_missed AND r.state <> 'deleted'
             AND CASE WHEN b.is_sent THEN b.rescued_at IS NOT NULL ELSE b.decided_by = b.commit_sha END
           GROUP BY r.name, b.commit_sha
           ORDER BY min(b.pushed_at) DESC"

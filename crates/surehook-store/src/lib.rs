@@ -143,7 +143,6 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0134_push_lists",
     "m0137_waiting_pushes",
     "m0138_process_starts",
-    "m0144_recent_builds",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.
