@@ -46,6 +46,7 @@ def forms(project, forge, origin, receiver_url):
     wrong_token = [("Can push to", "a b"), ("Can only read", "a b"), ("Expires", "never"), ("Expires", "2001-01-01")]
     wrong_remote = [("Clone URL", "nonsense"), ("Seconds between polls", "0"), ("SSH private key", "key")]
     wrong_forge = [("URL", "ftp://127.0.0.1"), ("Organization", "a b"), ("Name", "forms"), ("Access token", "wrong")]
+    wrong_forge.append(("Only these repositories", "!a"))
     return {
         "form.rs": [
             ("add-endpoint", "Add endpoint", endpoint | {"Repository": "*"}, wrong_endpoint),

@@ -22,6 +22,12 @@ pub(crate) fn dropped_exclusion(glob: &str) -> Warning {
     Warning { code: WarningCode::DroppedEntry, message }
 }
 
+/// Warns that a connection's new selection lacks a glob of the stored one.
+pub(crate) fn dropped_inclusion(glob: &str) -> Warning {
+    let message = message![format!("{glob} is no longer included: "), Setting::Includes, " replaces the whole list"];
+    Warning { code: WarningCode::DroppedEntry, message }
+}
+
 /// Warns that a new list of headers lacks a stored one, whose value is lost.
 pub(crate) fn dropped_header(name: &str) -> Warning {
     let message = message![

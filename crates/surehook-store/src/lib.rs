@@ -140,6 +140,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0130_outdated_reports",
     "m0131_forge_bodies",
     "m0132_build_precedents",
+    "m0133_forge_selection",
     "m0134_push_lists",
     "m0137_waiting_pushes",
     "m0138_process_starts",

@@ -46,7 +46,7 @@ pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedF
 use super::remotes::hook::generate_secret;
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
-use crate::warnings::dropped_exclusion;
+use crate::warnings::{dropped_exclusion, dropped_inclusion};
 
 /// The first fetches that a command runs at a time.
 const FETCHES_MAX: usize = 4;
@@ -154,13 +154,13 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
     details["token_changed"] = new_credential.is_some().into();
     details["hook_rotated"] = hook_secret.is_some().into();
     let visibility = app.audited("forge.update", name, details, save).await?;
-    let changes_coverage = !settings.paused && (changes_access || settings.excludes != current.excludes);
+    let changes_globs = settings.includes != current.includes || settings.excludes != current.excludes;
+    let changes_coverage = !settings.paused && (changes_access || changes_globs);
     let mut saved = saved(app, id, name, changes_coverage, hook_secret).await?;
     saved.warnings.extend(visibility);
     saved.warnings.extend(new_credential.and(exposure(&settings)));
-    let dropped =
-        current.excludes.iter().filter(|glob| !settings.excludes.is_empty() && !settings.excludes.contains(glob));
-    saved.warnings.extend(dropped.map(|glob| dropped_exclusion(glob)));
+    saved.warnings.extend(dropped(&current.includes, &settings.includes).into_iter().map(dropped_inclusion));
+    saved.warnings.extend(dropped(&current.excludes, &settings.excludes).into_iter().map(dropped_exclusion));
     Ok(saved)
 }
 
@@ -317,6 +317,9 @@ async fn saved(
         let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
         warnings.extend(expiry_notice(forge.token_expires_at, forge.as_of).map(Warning::from));
+        if forge.repositories == 0 && !forge.includes.is_empty() {
+            warnings.push(format!("no repository of {} matches {}", forge.org, forge.includes.join(" or ")).into());
+        }
     }
     warnings.extend(forge.app_problems.iter().cloned().map(Warning::from));
     warnings.extend(forge.budget.warning(forge.kind));
@@ -350,8 +353,13 @@ fn audit_details(settings: &ForgeSettings, app_id: Option<i64>) -> serde_json::V
     json!({
         "kind": kind, "url": url.as_str(), "org": org, "interval_s": interval_s, "excludes": excludes,
         "allow_private": allow_private, "clone_url_from": clone_url_from, "paused": paused, "app_id": app_id,
-        "push_body_from": settings.push_body_from,
+        "push_body_from": settings.push_body_from, "includes": settings.includes,
     })
+}
+
+/// The globs that a new list lacks. A list is only emptied on purpose.
+fn dropped<'a>(old: &'a [String], new: &[String]) -> Vec<&'a str> {
+    old.iter().filter(|glob| !new.is_empty() && !new.contains(glob)).map(String::as_str).collect()
 }
 
 fn exposure(settings: &ForgeSettings) -> Option<Warning> {

@@ -15,7 +15,7 @@ use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged_ce
 use crate::{App, AppError};
 
 const NAME_BYTES_MAX: usize = 100;
-const EXCLUDES_MAX: usize = 1000;
+const GLOBS_MAX: usize = 1000;
 
 /// An organization, group or user whose repositories to follow.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
@@ -39,6 +39,10 @@ pub struct AddForge {
     pub app_key: Option<String>,
     /// The time between polls of each repository. The default is 0, which leaves it to the request budget.
     pub interval_s: Option<i32>,
+    /// Globs of the only repositories to follow, with or without the organization. The default is all.
+    // An older server rejects a field that it does not know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub includes: Vec<String>,
     /// Globs of the repositories to leave out, with or without the organization.
     #[serde(default)]
     pub excludes: Vec<String>,
@@ -75,6 +79,10 @@ pub struct UpdateForge {
     pub app_key: Option<String>,
     /// The time between polls of each repository. 0 leaves it to the request budget.
     pub interval_s: Option<i32>,
+    /// Replaces the globs of the only repositories to follow. An empty list selects all.
+    // An older server rejects a field that it does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub includes: Option<Vec<String>>,
     /// Replaces all globs.
     pub excludes: Option<Vec<String>>,
     pub allow_private: Option<bool>,
@@ -132,6 +140,7 @@ impl AddForge {
                 .map_err(|reason| AppError::invalid(format!("Invalid forge URL: {reason}.")).about(Setting::Url))?,
             org: String::new(),
             interval_s: DEFAULT_INTERVAL_S,
+            includes: self.includes.clone(),
             excludes: Vec::new(),
             // As for a remote, only a command on the server itself reaches private addresses by default.
             allow_private: matches!(app.actor().channel, Channel::Cli),
@@ -178,7 +187,8 @@ impl UpdateForge {
                 Some(AUTOMATIC_INTERVAL) => DEFAULT_INTERVAL_S,
                 given => check_interval(given.unwrap_or(current.interval_s))?,
             },
-            excludes: parse_excludes(self.excludes.as_ref().unwrap_or(&current.excludes))?,
+            includes: parse_globs(Setting::Includes, self.includes.as_ref().unwrap_or(&current.includes))?,
+            excludes: parse_globs(Setting::Excludes, self.excludes.as_ref().unwrap_or(&current.excludes))?,
             allow_private: self.allow_private.unwrap_or(current.allow_private),
             ca_certificates: merged_certificates(self.ca_certificates.as_deref(), current.ca_certificates.clone()),
             clone_url_from: self.clone_url_from.unwrap_or(current.clone_url_from),
@@ -189,19 +199,21 @@ impl UpdateForge {
     }
 }
 
-fn parse_excludes(globs: &[String]) -> Result<Vec<String>, AppError> {
-    if globs.len() > EXCLUDES_MAX {
-        return Err(
-            AppError::invalid(format!("At most {EXCLUDES_MAX} globs can be excluded.")).about(Setting::Excludes)
-        );
+fn parse_globs(setting: Setting, globs: &[String]) -> Result<Vec<String>, AppError> {
+    let (noun, verb) = if setting == Setting::Includes { ("inclusion", "included") } else { ("exclusion", "excluded") };
+    if globs.len() > GLOBS_MAX {
+        return Err(AppError::invalid(format!("At most {GLOBS_MAX} globs can be {verb}.")).about(setting));
     }
     let parse = |text: &str| {
         let glob = text.strip_suffix(".git").unwrap_or(text);
-        let parsed =
-            if glob.starts_with('!') { Err("an exclusion cannot be negated".into()) } else { Pattern::path(glob) };
-        parsed.map(|_| glob.to_owned()).map_err(|reason| {
-            AppError::invalid(format!("Invalid exclusion {text:?}: {reason}.")).about(Setting::Excludes)
-        })
+        let parsed = if glob.starts_with('!') {
+            Err(format!("an {noun} cannot be negated").into())
+        } else {
+            Pattern::path(glob)
+        };
+        parsed
+            .map(|_| glob.to_owned())
+            .map_err(|reason| AppError::invalid(format!("Invalid {noun} {text:?}: {reason}.")).about(setting))
     };
     globs.iter().map(|glob| glob.trim()).filter(|glob| !glob.is_empty()).map(parse).collect()
 }

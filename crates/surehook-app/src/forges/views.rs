@@ -61,6 +61,9 @@ pub struct ForgeView {
     pub interval_s: i32,
     #[serde(default)]
     pub budget: ForgeBudget,
+    /// Globs of the only repositories that are followed. Empty for all.
+    #[serde(default)]
+    pub includes: Vec<String>,
     /// Globs of the repositories that are left out.
     pub excludes: Vec<String>,
     pub paused: bool,
@@ -81,7 +84,7 @@ pub struct ForgeView {
     pub pending_names: Vec<String>,
     /// How many of them the last listing lacked, if that needs confirmation.
     pub missing: i32,
-    /// The number of repositories that are left out: by an exclusion, as the fork of a security advisory, or for lack of code.
+    /// The number of repositories that are left out: by the globs, as the fork of a security advisory, or for lack of code.
     pub excluded: usize,
     /// The number of repositories that the forge is still importing.
     pub importing: usize,
@@ -222,6 +225,7 @@ impl ForgeView {
             status: status.into(),
             interval_s: settings.interval_s,
             budget: ForgeBudget::default(),
+            includes: settings.includes,
             excludes: settings.excludes,
             paused: settings.paused,
             allow_private: settings.allow_private,

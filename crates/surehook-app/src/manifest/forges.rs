@@ -22,7 +22,7 @@ pub(super) const NAME: &str = "name";
 pub(super) fn defaults() -> Values {
     members(json!({
         "kind": null, "url": null, "org": null, "token": null, "app_id": null, "app_key": null,
-        "interval_s": AUTOMATIC_INTERVAL, "excludes": [], "allow_private": false, "ca_certificates": "",
+        "interval_s": AUTOMATIC_INTERVAL, "includes": [], "excludes": [], "allow_private": false, "ca_certificates": "",
         "clone_url_from": CloneUrlFrom::default(),
         "push_body_from": PushBodyFrom::default(),
     }))
@@ -34,6 +34,7 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
         url,
         org,
         interval_s,
+        includes,
         excludes,
         allow_private,
         ca_certificates,
@@ -48,6 +49,7 @@ fn describe(settings: &ForgeSettings, credential: Option<&Credential>, is_interv
     members(json!({
         "kind": kind, "url": url.as_str(), "org": org, "token": token, "app_id": app_id, "app_key": app_key,
         "interval_s": interval_s, "excludes": excludes, "allow_private": allow_private, "ca_certificates": ca_certificates,
+        "includes": includes,
         "clone_url_from": clone_url_from,
         "push_body_from": push_body_from,
     }))

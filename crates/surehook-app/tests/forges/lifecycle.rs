@@ -180,3 +180,24 @@ async fn mirrors_are_taken_over_guarded_and_kept() {
     assert_eq!(remove(&site, json!({ "delete_mirrors": true })).await["mirrors_deleted"], 1);
     assert_eq!(site.test.count("SELECT count(*) FROM forge_secrets").await, 0);
 }
+
+#[tokio::test]
+async fn a_selection_follows_only_its_repositories_and_a_wider_one_sends_no_history() {
+    let site = super::new_site(surehook_testkit::forge::Dialect::Gitea).await;
+    for name in ["acme/app", "acme/app-old", "acme/web"] {
+        site.create(name, &["v1"]);
+    }
+    let added = site.connect(json!({ "includes": ["Acme/app*"], "excludes": ["*-old"] })).await;
+    assert_eq!([&added["repositories"], &added["excluded"]], [1, 2], "{added}");
+    assert_eq!(added["excludes"], json!(["*-old"]));
+    // Release 0.6.0 would follow everything after this statement.
+    assert!(site.test.sql.execute("UPDATE forges SET excludes = '{}'", &[]).await.is_err());
+
+    assert_eq!(site.update(json!({ "includes": ["web"] })).await["repositories"], 1);
+    site.mock.commit("acme/app", "main");
+    assert_eq!(site.update(json!({ "includes": [] })).await["repositories"], 2);
+    site.fetch("acme/app").await;
+    site.assert_no_events().await;
+    site.push("acme/web").await;
+    assert_eq!(site.events().await, ["acme/web updated main"]);
+}

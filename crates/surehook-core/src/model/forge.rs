@@ -169,6 +169,8 @@ pub struct ForgeSettings {
     /// An organization, group or user, as [`parse_owner`] returns it.
     pub org: String,
     pub interval_s: i32,
+    /// Globs of the only repositories to follow. Empty for all.
+    pub includes: Vec<String>,
     pub excludes: Vec<String>,
     pub allow_private: bool,
     pub ca_certificates: Option<String>,

@@ -49,7 +49,7 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
                 ORDER BY next_listing_at
                 LIMIT 1
                   FOR NO KEY UPDATE SKIP LOCKED)
-        RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+        RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.push_body_from,
                f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
                f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,

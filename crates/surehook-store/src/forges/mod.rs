@@ -40,6 +40,9 @@ use super::remotes::HOOKS_REJECTED_MAX;
 pub use super::remotes::secrets::SecretKind;
 use super::remotes::secrets::Table;
 
+/// Stored after the exclusions of a connection that selects repositories. See the migration `m0133_forge_selection`.
+const EXCLUDES_FOR_0_6: [&str; 2] = ["*", "../needs surehook 0.7"];
+
 /// A forge connection.
 #[derive(Clone, Debug)]
 pub struct Forge {
@@ -117,7 +120,7 @@ impl Forge {
 
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.push_body_from,
                f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
@@ -133,7 +136,7 @@ pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, Database
 
 pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
     let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.push_body_from,
                f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
@@ -156,7 +159,7 @@ pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forg
 /// All connections, by name, without their CA certificates. Use [`find`] before contacting a forge.
 pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
     let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
                NULL::text AS ca_certificates,
                f.clone_url_from, f.push_body_from,
                f.paused, f.signals, f.failures, f.failure_persists, f.problem,
@@ -195,14 +198,16 @@ pub async fn insert(
 ) -> Result<bool, DatabaseError> {
     let sql =
         "INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
-                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from)
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14) ON CONFLICT DO NOTHING";
+                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from, includes)
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14, $15)
+                   ON CONFLICT DO NOTHING";
     let ForgeSettings {
         kind,
         url,
         org,
         interval_s,
-        excludes,
+        includes,
+        excludes: _,
         allow_private,
         ca_certificates,
         clone_url_from,
@@ -224,7 +229,7 @@ pub async fn insert(
                 &url,
                 org,
                 interval_s,
-                excludes,
+                &stored_excludes(settings),
                 allow_private,
                 ca_certificates,
                 paused,
@@ -232,6 +237,7 @@ pub async fn insert(
                 &existing,
                 &clone_url_from,
                 &push_body_from,
+                includes,
             ],
         )
         .await?;
@@ -241,17 +247,28 @@ pub async fn insert(
 /// Saves the settings that can change, also in the connection's remotes. Makes a listing due, and forgets failures.
 pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSettings) -> Result<(), DatabaseError> {
     let sql = "UPDATE forges SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
-                      clone_url_from = $8, push_body_from = $9,
+                      clone_url_from = $8, push_body_from = $9, includes = $10,
                       next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
                       failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
                 WHERE connection_id = $1";
-    let ForgeSettings { org, interval_s, excludes, allow_private, ca_certificates, paused, .. } = settings;
+    let ForgeSettings { org, interval_s, includes, allow_private, ca_certificates, paused, .. } = settings;
     let clone_url_from = settings.clone_url_from.as_str();
     let push_body_from = settings.push_body_from.as_str();
     transaction
         .execute(
             sql,
-            &[&id, org, interval_s, excludes, allow_private, ca_certificates, paused, &clone_url_from, &push_body_from],
+            &[
+                &id,
+                org,
+                interval_s,
+                &stored_excludes(settings),
+                allow_private,
+                ca_certificates,
+                paused,
+                &clone_url_from,
+                &push_body_from,
+                includes,
+            ],
         )
         .await?;
     comparisons::restart(transaction, id).await?;
@@ -317,7 +334,7 @@ pub async fn repository_of(
 /// The connection that follows a repository, and the repository's id in the forge.
 pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
     let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.excludes, f.allow_private,
+        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
                f.ca_certificates, f.clone_url_from, f.push_body_from,
                f.paused, f.signals, f.failures, f.failure_persists, f.problem,
                f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
@@ -356,6 +373,19 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
     client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
+fn stored_excludes(settings: &ForgeSettings) -> Vec<String> {
+    let mut excludes = settings.excludes.clone();
+    if !settings.includes.is_empty() {
+        excludes.extend(EXCLUDES_FOR_0_6.map(String::from));
+    }
+    excludes
+}
+
+fn chosen_excludes(row: &Row) -> Result<Vec<String>, DatabaseError> {
+    let excludes: Vec<String> = row.try_get("excludes")?;
+    Ok(excludes.strip_suffix(&EXCLUDES_FOR_0_6.map(String::from)).unwrap_or(&excludes).to_vec())
+}
+
 /// Reads a row of [`find`], [`find_by_name`], [`list`], [`of_repository`] or [`listings::claim`].
 fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
     let invalid = |column: &str| DatabaseError::Unsuitable(format!("invalid {column} in the table forges"));
@@ -366,7 +396,8 @@ fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
         connection_id, name, signals, failures, failure_persists, first_listed_at, listed_at, missing, hooks_rejected,
         last_hook_at, last_listing_at, last_success_at, next_listing_at, created_at, as_of;
         settings: read_row!(row => ForgeSettings {
-            org, interval_s, excludes, allow_private, ca_certificates, paused;
+            org, interval_s, includes, allow_private, ca_certificates, paused;
+            excludes: chosen_excludes(row)?,
             kind: row.try_get::<_, &str>("kind")?.parse().map_err(|_| invalid("kind"))?,
             url: ForgeUrl::parse(row.try_get("url")?).map_err(|_| invalid("url"))?,
             clone_url_from: row.try_get::<_, &str>("clone_url_from")?.parse().map_err(|_| invalid("clone_url_from"))?,

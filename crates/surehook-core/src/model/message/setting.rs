@@ -95,6 +95,7 @@ settings! {
     Org: "--org", None;
     AppId: "--app-id", None;
     AppKey: "--app-key-file", None;
+    Includes: "--include", None;
     Excludes: "--exclude", None;
     CloneUrlFrom: "--clone-url-from", None;
     PushBodyFrom: "--push-body-from", None;

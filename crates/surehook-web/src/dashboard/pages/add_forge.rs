@@ -17,6 +17,8 @@ pub(super) async fn form(visit: Visit) -> PageResult {
     let token = Field::new("token", "Access token").hint(&token_hint);
     let private = Field::new("allow_private", "Allow private addresses")
         .hint("For a forge on this machine or on your own network.");
+    let includes =
+        Field::new("includes", "Only these repositories").hint("One name or glob per line. Leave empty for all.");
     let kinds = steps::kinds();
     let fields = html! {
         div.fields {
@@ -25,6 +27,7 @@ pub(super) async fn form(visit: Visit) -> PageResult {
             (org.example("acme").required().input(""))
             (Field::new("name", "Name").hint("A name for this connection. Default: the organization.").input(""))
         }
+        (includes.textarea(""))
         (token.password())
         (ui::collapsed("Use a GitHub App instead of a token", app_fields(None)))
         (private.checkbox(false))
@@ -53,6 +56,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
         app_id: app_id(form)?,
         app_key: form.optional("app_key"),
         interval_s: None,
+        includes: form.lines("includes"),
         excludes: form.lines("excludes"),
         allow_private: Some(form.has("allow_private")),
         ca_certificates: form.optional("ca_certificates"),

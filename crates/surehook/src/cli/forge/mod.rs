@@ -39,7 +39,7 @@ pub enum ForgeCommand {
         /// Connection name
         name: String,
     },
-    /// Change the credential, exclusions or interval of a connection, or pause it
+    /// Change the credential, repositories or interval of a connection, or pause it
     #[command(after_help = "Examples:\n  \
         surehook forge set acme --token-file token.txt\n  \
         surehook forge set acme --exclude 'old-*' --exclude sandbox\n  \
@@ -128,6 +128,9 @@ struct SettingsArgs {
     /// organization]
     #[arg(long, value_name = "DURATION", value_parser = parse_interval)]
     interval: Option<i32>,
+    /// Follow only the repositories that match; can be repeated. Replaces the earlier list, and '' selects all
+    #[arg(long, value_name = "GLOB")]
+    include: Option<Vec<String>>,
     /// Leave out the repositories that match; can be repeated. Replaces the earlier list, and '' empties it
     #[arg(long, value_name = "GLOB")]
     exclude: Option<Vec<String>>,
@@ -153,6 +156,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 app_id,
                 app_key,
                 interval_s,
+                includes,
                 excludes,
                 allow_private,
                 ca_certificates,
@@ -160,6 +164,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 push_body_from,
                 ..
             } = settings.read(token_file).await?;
+            let includes = includes.unwrap_or_default();
             let excludes = excludes.unwrap_or_default();
             let request = AddForge {
                 name,
@@ -170,6 +175,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 app_id,
                 app_key,
                 interval_s,
+                includes,
                 excludes,
                 allow_private,
                 ca_certificates,
@@ -210,6 +216,7 @@ impl SettingsArgs {
             app_id: self.app_id,
             app_key: read_credential(self.app_key_file).await?,
             interval_s: self.interval,
+            includes: self.include,
             excludes: self.exclude,
             allow_private: self.allow_private,
             ca_certificates: read_file(self.ca_file).await?,

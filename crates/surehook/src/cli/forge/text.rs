@@ -93,6 +93,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         ("organization", forge.org.clone()),
         ("credential", forge.app_id.map_or_else(|| "token".into(), |id| format!("GitHub App {id}"))),
         ("repositories", format!("{} followed{}", forge.repositories, String::from_iter(others))),
+        ("includes", if forge.includes.is_empty() { "all".into() } else { forge.includes.join(" ") }),
         ("excludes", if forge.excludes.is_empty() { "-".into() } else { forge.excludes.join(" ") }),
         ("private addresses", if forge.allow_private { "allowed" } else { "blocked" }.into()),
         ("clone URL from", forge.clone_url_from.as_str().into()),

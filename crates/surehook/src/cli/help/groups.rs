@@ -66,6 +66,14 @@ pub(super) const COMMON_OPTIONS: &[(&str, &[&str])] = &[
         &["repo", "event-type", "alerts", "url", "secret-file", "format", "allow-private", "branch", "expect-status"],
     ),
     ("surehook endpoint set", &["repo", "url", "secret-file", "allow-private", "timeout", "branch", "expect-status"]),
+    (
+        "surehook forge add",
+        &["kind", "url", "org", "token-file", "app-id", "app-key-file", "include", "exclude", "ca-file", "no-wait"],
+    ),
+    (
+        "surehook forge set",
+        &["token-file", "app-id", "app-key-file", "include", "exclude", "interval", "paused", "rotate-hook-secret"],
+    ),
     ("surehook receive", &["listen", "secret-file", "exec", "jobs", "timeout", "branch"]),
 ];
 

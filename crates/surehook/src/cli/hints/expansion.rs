@@ -7,7 +7,7 @@ use clap::ArgMatches;
 use super::line::Line;
 
 /// The options that take patterns, by field name and flag.
-pub(super) const PATTERN_OPTIONS: [(&str, &str); 10] = [
+pub(super) const PATTERN_OPTIONS: [(&str, &str); 11] = [
     ("repo", "repo"),
     ("push", "push"),
     ("read", "read"),
@@ -16,6 +16,7 @@ pub(super) const PATTERN_OPTIONS: [(&str, &str); 10] = [
     ("tags", "tag"),
     ("refs", "ref"),
     ("event_types", "event-type"),
+    ("include", "include"),
     ("exclude", "exclude"),
     ("protect", "protect"),
 ];
