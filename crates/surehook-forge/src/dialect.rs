@@ -46,6 +46,8 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     fn user_routes(&self, user: &str) -> Vec<String>;
     fn repository_route(&self, id: i64) -> String;
     fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
+    /// Lists the history of an escaped branch or commit, newest first. It has a query.
+    fn commits_route(&self, id: i64, full_name: &str, start: &str) -> String;
     /// `None` if a required field is missing or invalid.
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
     /// `None` if it is not a report of a build.

@@ -8,6 +8,7 @@
 
 mod api;
 mod cache;
+mod commits;
 mod credential;
 mod dialect;
 mod gitea;
@@ -113,6 +114,11 @@ impl Client {
     /// See [`Credential::noun`].
     pub fn credential_noun(&self) -> &'static str {
         self.api.credential.noun()
+    }
+
+    /// See [`Profile::results_permission`].
+    pub fn results_permission(&self) -> &'static str {
+        self.dialect().profile().results_permission
     }
 
     /// The present by the forge's clock, from its last response. It is up to a second behind.

@@ -30,6 +30,8 @@ pub struct Profile {
     pub token_scopes: &'static str,
     /// What a token needs to see private repositories.
     pub visibility_advice: &'static str,
+    /// What a credential needs to read builds and pull requests, in whole sentences.
+    pub results_permission: &'static str,
     /// Its webhooks.
     pub hooks: HookProfile,
 }

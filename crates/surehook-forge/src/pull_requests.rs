@@ -3,9 +3,11 @@
 use jiff::Timestamp;
 use serde_json::Value;
 use surehook_core::model::comparison::{PullAction, PullState};
+use surehook_core::model::filter::PullRequestFacts;
 use surehook_core::model::forge::ForgeError;
 
 use super::api::{Paging, escaped};
+use super::hooks::builds::is_marked;
 use super::{Client, Dialect, line, time};
 
 /// GitHub's search returns no more than ten pages.
@@ -29,6 +31,8 @@ pub struct ListedPull {
     pub branch: Option<String>,
     /// By the forge's clock.
     pub created_at: Option<Timestamp>,
+    /// As far as the list shows them.
+    pub facts: PullRequestFacts,
 }
 
 /// One page of a repository's open and closed pull requests.
@@ -218,6 +222,13 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         state: state_of(dialect, fields),
         branch: line(&fields["head"]["ref"]).or_else(|| line(&fields["source_branch"])),
         created_at: time(&fields["created_at"]),
+        facts: PullRequestFacts {
+            is_from_fork: fields["head"]["repo"]["id"] != fields["base"]["repo"]["id"]
+                || fields["source_project_id"] != fields["target_project_id"],
+            base_branch: line(&fields["base"]["ref"]).or_else(|| line(&fields["target_branch"])),
+            has_skip_marker: is_marked(&fields["title"]),
+            paths: None,
+        },
     })
 }
 

@@ -21,6 +21,7 @@ pub mod build_precedents;
 pub mod build_queues;
 pub mod build_reports;
 pub mod build_rescues;
+pub mod build_samples;
 pub mod build_times;
 pub mod capacity;
 pub mod clock;

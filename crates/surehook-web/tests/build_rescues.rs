@@ -238,10 +238,11 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     let other = Receiver::accepting().await;
     let options = json!({ "repository": "*", "format": "github", "event_types": ["push"] });
     test.add_endpoint("other", &other.url("/"), options).await;
-    let saved = set(&test, json!({ "expect_status": "success" })).await.unwrap();
-    assert!(saved["warnings"].to_string().contains("not its state"), "{saved}");
+    set(&test, json!({ "expect_status": "success" })).await.unwrap();
     let sha = deliver_commit(&test, &checkout, "main", "1").await;
     StatusClient::new(&test, json!({ "status": ["*"] })).await.report(APP, &sha, "success", "ci/test").await;
+    let checked = Box::pin(surehook_app::expectations::check(&test.app, "ci")).await.unwrap();
+    assert_eq!(checked.findings.suggested_glob.as_deref(), Some("ci/*"));
     // A forge's status can be older than the poll that finds its push.
     test.execute("UPDATE commit_statuses SET created_at = created_at - interval '1 minute'").await;
     test.execute("UPDATE outbox_attempts SET response_body = 'unknown project'").await;

@@ -113,6 +113,17 @@ macro_rules! define_patch {
 endpoint_options!(define_patch);
 
 impl EndpointPatch {
+    /// Whether it sets which builds are expected, or what follows if one is missing. Other changes need no new check.
+    pub fn affects_expectation(&self) -> bool {
+        let texts =
+            [&self.expect_status, &self.expect_builds, &self.expect_pull_requests, &self.send, &self.repository];
+        let lists = [&self.repositories, &self.branches, &self.refs, &self.paths];
+        texts.into_iter().any(Option::is_some)
+            || lists.into_iter().any(Option::is_some)
+            || self.expect_within_s.is_some()
+            || self.clear_filters
+    }
+
     /// The change to the row of an endpoint with this format. The outbox checks names, URLs and ranges when it is saved.
     pub(super) async fn change(&self, app: &App, format: &str) -> Result<SettingsChange, AppError> {
         self.check_exclusions()?;

@@ -4,7 +4,7 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint};
 
-use super::{CreateEndpoint, owned, sending};
+use super::{CreateEndpoint, owned};
 use crate::{App, AppError};
 
 /// The endpoint as [`super::create`] would store it, with its routing and warnings.
@@ -23,7 +23,6 @@ pub(crate) async fn preview(
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint));
     warnings.extend(owned::missing_builds_warning(&endpoint));
-    warnings.extend(sending::context_warning(&endpoint));
     transaction.rollback().await?;
     Ok((endpoint, routing, warnings))
 }

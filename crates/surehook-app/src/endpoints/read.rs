@@ -266,7 +266,6 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     let mut patterns = routing.filter.warnings();
     patterns.extend(missing_branches(session, &[(&endpoint, &routing)]).await?.into_iter().map(Warning::from));
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
-    patterns.extend(super::sending::context_warning(&endpoint));
     patterns.extend(super::owned::missing_builds_warning(&endpoint));
     let builds = match endpoint.settings.expect_status {
         Some(_) => Some(build_rescues::counts(session, id).await?),

@@ -1,4 +1,4 @@
-//! The errors and warnings for the options `send` and `expect_status`.
+//! The errors and warnings for the option `send`.
 
 use surehook_core::message;
 use surehook_core::model::forge::ForgeKind;
@@ -9,9 +9,6 @@ use surehook_outbox::model::target::NATIVE;
 use surehook_store::relay;
 
 use crate::AppError;
-
-/// States of a build, which are easily mistaken for the value of `expect_status`.
-const STATE_WORDS: [&str; 7] = ["success", "pending", "failure", "error", "passed", "failed", "ok"];
 
 /// The error for a request that would send to an endpoint without a URL.
 pub(crate) fn lacks_url(name: &str) -> AppError {
@@ -38,17 +35,4 @@ pub(super) async fn format_warning(client: &impl Sql, endpoint: &StoredEndpoint)
         }
     }
     Ok(None)
-}
-
-/// Warns if the expected context looks like a state. It is not refused, because a job can have such a name.
-pub(super) fn context_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
-    let context = endpoint.settings.expect_status.as_deref()?;
-    if !STATE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(context)) {
-        return None;
-    }
-    let advice = format!(
-        " takes the name of a status (its context), not its state. Unless a job is named {context}, every build will be \
-         missing. Use * for any status."
-    );
-    Some(message![Setting::ExpectStatus, advice].into())
 }

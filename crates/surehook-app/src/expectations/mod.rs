@@ -1,5 +1,6 @@
 //! The builds that endpoints expect: lists them, and dismisses missing ones.
 
+mod check;
 mod checker;
 mod declines;
 mod evidence;
@@ -28,6 +29,7 @@ use surehook_store::{alerts, build_precedents, build_reports};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+pub use self::check::{BuildCheck, check};
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
 pub(crate) use self::forge::refresh;

@@ -22,7 +22,7 @@ use super::heads::read_repository;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 
 /// The existing heads that are read for one class.
-const SAMPLED_HEADS_MAX: usize = 8;
+pub(super) const SAMPLED_HEADS_MAX: usize = 8;
 
 /// One survey of one repository.
 struct Survey<'a> {
@@ -205,6 +205,6 @@ fn assign_previous_head(refs: &mut [RefHeads], update: &Update) {
     }
 }
 
-fn head_of(pull: &ListedPull) -> Option<&str> {
+pub(super) fn head_of(pull: &ListedPull) -> Option<&str> {
     pull.state.as_ref().map(|state| state.head.as_str()).filter(|head| !head.is_empty())
 }

@@ -1,6 +1,7 @@
 //! Forge connections, against the mock of each forge.
 
 mod absences;
+mod build_checks;
 mod catching_up;
 mod first_pushes;
 mod identities;

@@ -5,11 +5,15 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use gix::ObjectId;
+use jiff::Timestamp;
 use surehook_core::model::build::UpdateClass;
+use surehook_core::model::build::sample::BranchCommit;
+use surehook_core::model::filter::has_skip_marker;
 use surehook_core::text::text;
 use uuid::Uuid;
 
 use crate::capture::directory;
+use crate::payload::object;
 use crate::payload::objects::Objects;
 
 /// The most branches that are read, and the most tags.
@@ -64,6 +68,26 @@ pub fn ancestors(git_dir: &Path, repository_id: Uuid, commit: &str, count: usize
     let mut objects = Objects::new(&repository);
     let commit = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
     Some(first_parents(&mut objects, commit).take(count).map(|id| id.to_string()).collect())
+}
+
+/// The name of the default branch, and up to `count` commits: its head, and the first parents. `None` if the repository
+/// cannot be read.
+pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Option<(String, Vec<BranchCommit>)> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let mut objects = Objects::new(&repository);
+    let ref_name = text(repository.head_name().ok()??.as_bstr());
+    let ids = match repository.head().ok()?.id() {
+        Some(head) => Vec::from_iter(first_parents(&mut objects, head.detach()).take(count)),
+        None => Vec::new(),
+    };
+    let mut commits = Vec::new();
+    for id in ids {
+        let committed_at = Timestamp::from_second(objects.link(id).ok()?.seconds).unwrap_or_default();
+        let bytes = objects.commit(id).ok()?;
+        let message = text(object::commit(&bytes)?.message);
+        commits.push(BranchCommit { id: id.to_string(), committed_at, has_skip_marker: has_skip_marker(&message) });
+    }
+    Some((ref_name.strip_prefix("refs/heads/")?.to_owned(), commits))
 }
 
 fn first_parents(objects: &mut Objects<'_>, head: ObjectId) -> impl Iterator<Item = ObjectId> {

@@ -14,6 +14,7 @@ pub mod pull_request;
 mod queue;
 pub mod rescue;
 mod rivals;
+pub mod sample;
 #[cfg(test)]
 mod tests;
 mod update;

@@ -23,6 +23,8 @@ const PROFILE: Profile = Profile {
     compared_repositories_per_interval: 50,
     token_scopes: "read:organization, read:repository, read:issue and read:user",
     visibility_advice: "the token must not be limited to public ones, and its account must be able to read them",
+    results_permission: "The token needs the scope read:repository, and its account must be able to read the code \
+        and the pull requests.",
     hooks: hooks::PROFILE,
 };
 
@@ -56,6 +58,10 @@ impl Dialect for Gitea {
     /// By index, because the default order has ties. Despite its name, `leastindex` lists the newest first.
     fn statuses_route(&self, _id: i64, full_name: &str, sha: &str) -> String {
         format!("/repos/{full_name}/commits/{sha}/statuses?sort=leastindex")
+    }
+
+    fn commits_route(&self, _id: i64, full_name: &str, start: &str) -> String {
+        format!("/repos/{full_name}/commits?sha={start}&stat=false&verification=false&files=false")
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

@@ -32,6 +32,8 @@ const PROFILE: Profile = Profile {
     token_scopes: "repo",
     visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
         a classic one the scope repo",
+    results_permission: "Grant read access to Commit statuses, Actions and Pull requests. The check runs of another \
+        CI need a classic token with the scope repo, or an app with read access to Checks.",
     hooks: hooks::PROFILE,
 };
 
@@ -77,6 +79,10 @@ impl Dialect for Github {
 
     fn statuses_route(&self, _id: i64, full_name: &str, sha: &str) -> String {
         format!("/repos/{full_name}/commits/{sha}/statuses")
+    }
+
+    fn commits_route(&self, _id: i64, full_name: &str, start: &str) -> String {
+        format!("/repos/{full_name}/commits?sha={start}")
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

@@ -26,6 +26,7 @@ const PROFILE: Profile = Profile {
     compared_repositories_per_interval: 15,
     token_scopes: "read_api and read_repository",
     visibility_advice: "the token's account needs the role Reporter",
+    results_permission: "The token needs the scope read_api, and its account the role Reporter.",
     hooks: hooks::PROFILE,
 };
 
@@ -60,6 +61,10 @@ impl Dialect for Gitlab {
     /// Versions before 17.8 ignore `sort`, and list the oldest first.
     fn statuses_route(&self, id: i64, _full_name: &str, sha: &str) -> String {
         format!("/projects/{id}/repository/commits/{sha}/statuses?sort=desc")
+    }
+
+    fn commits_route(&self, id: i64, _full_name: &str, start: &str) -> String {
+        format!("/projects/{id}/repository/commits?ref_name={start}&first_parent=true")
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

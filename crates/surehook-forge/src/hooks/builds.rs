@@ -43,7 +43,7 @@ pub(crate) fn time(value: &Value) -> Option<Timestamp> {
 }
 
 /// A full commit id, in lowercase.
-fn commit(value: &Value) -> Option<String> {
+pub(crate) fn commit(value: &Value) -> Option<String> {
     let is_id = |id: &&str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     value.as_str().filter(is_id).map(str::to_ascii_lowercase)
 }

@@ -188,6 +188,8 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         (Gitlab, "GET", &["projects", id, "repository", "commits", sha, "statuses"]) => {
             page(state, call, bodies::reports(state, by_id(id)?, sha, false), Value::clone)
         }
+        (Github | Gitea, "GET", &["repos", owner, name, "commits"]) => commits(state, call, by_name(owner, name)?)?,
+        (Gitlab, "GET", &["projects", id, "repository", "commits"]) => commits(state, call, by_id(id)?)?,
         (Github, "GET", &["repos", owner, name, "commits", sha, "check-runs"]) => {
             let runs = bodies::reports(state, by_name(owner, name)?, sha, true);
             let (total, reply) = (runs.len(), page(state, call, runs, Value::clone));
@@ -216,6 +218,26 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         (_, "GET", segments) => pull_requests(state, call, segments)?,
         _ => return None,
     })
+}
+
+fn commits(state: &State, call: &Call<'_>, repository: &Repository) -> Option<Reply> {
+    let start = call.parameter(if state.dialect == Gitlab { "ref_name" } else { "sha" })?;
+    let log = repositories::git(&repository.path, ["log", "--ignore-missing", "--format=%H|%P|%cI|%s", start, "--"]);
+    if log.is_empty() && state.dialect != Gitlab {
+        return Some(Reply::error(409, "Git Repository is empty."));
+    }
+    let mut listed = Vec::new();
+    for line in log.lines() {
+        let [id, parents, date, message] = Vec::from_iter(line.splitn(4, '|'))[..] else { return None };
+        let parents = Vec::from_iter(parents.split_whitespace());
+        listed.push(if state.dialect == Gitlab {
+            json!({ "id": id, "parent_ids": parents, "committed_date": date, "message": message })
+        } else {
+            let parents = Vec::from_iter(parents.iter().map(|parent| json!({ "sha": parent })));
+            json!({ "sha": id, "parents": parents, "commit": { "committer": { "date": date }, "message": message } })
+        });
+    }
+    Some(page(state, call, listed, Value::clone))
 }
 
 fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Reply> {

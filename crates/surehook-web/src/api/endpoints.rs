@@ -9,6 +9,7 @@ use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
     EndpointView, RemoveEndpoint, RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
+use surehook_app::expectations::{self, BuildCheck};
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -26,6 +27,7 @@ define_routes!(
     retry,
     rotate_secret,
     send_test,
+    check_builds,
     start_backfill,
     preview_backfill
 );
@@ -156,6 +158,15 @@ async fn send_test(
     Body(request): Body<TestEndpoint>,
 ) -> Reply<TestReport> {
     ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping)).await?.masked(mask()))
+}
+
+/// Compare the expected status with existing builds
+///
+/// Reads a sample of default branches and open pull requests, for up to eight seconds. It sends no webhook and opens no alert.
+#[utoipa::path(post, path = "/endpoints/{name}/check-builds", params(("name" = String, Path)),
+    responses((status = 200, body = BuildCheck)))]
+async fn check_builds(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<BuildCheck> {
+    ok(expectations::check(&app, &name).await?)
 }
 
 /// Start a job that delivers the past events that an endpoint has not received

@@ -147,6 +147,8 @@ operations! {
         = endpoints::retry, POST["endpoints", name, "retry"];
     fn rotate_secret(name: &str) -> SavedEndpoint
         = endpoints::rotate_secret, POST["endpoints", name, "rotate-secret"];
+    fn check_builds(name: &str) -> expectations::BuildCheck
+        = expectations::check, POST["endpoints", name, "check-builds"];
     fn test_endpoint(name: &str, subject: TestSubject) -> TestReport
         = probe::send, POST["endpoints", name, "test"].body(json!({ "subject": subject }));
     fn start_backfill(name: &str, request: BackfillRequest) -> StartedBackfill

@@ -4,16 +4,18 @@ use surehook_app::endpoints::{EndpointPatch, EndpointView, standard_form_advice}
 use surehook_app::mask::Mask;
 
 use super::SetArgs;
+use super::check::print_with_check;
 use super::show::{Rows, print_warnings, setting_rows, with_consequences};
-use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::output::{Out, cell, properties};
+use crate::cli::{CliError, suggestions};
 
 const NOT_SET: &str = "(not set)";
 
 pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out) -> Result<(), CliError> {
     let name = args.name.clone();
     let patch = args.into_patch().await?;
+    let affects_expectation = patch.affects_expectation();
     let new_secret = patch.secret_next.clone().or_else(|| patch.secret.clone());
     // The update may repair an endpoint that cannot be read, and reports any other failure itself.
     let before = if out.is_json() { None } else { client.show_endpoint(&name).await.ok() };
@@ -21,23 +23,23 @@ pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out)
     let secret_rows = secret_rows(&patch, before.is_some_and(|endpoint| endpoint.record.rotating_secret));
     let saved = client.update_endpoint(&name, patch).await?;
     print_warnings(&saved.detail);
-    out.one(&saved, || {
-        let after = &saved.detail.endpoint;
-        let name = &after.record.name;
-        let mut rows = [changed_rows(before, after, mask), secret_rows].concat();
-        if let Some(before) = before {
-            rows.extend(removed_rows(before, after));
-        }
-        let mut parts = vec![format!("Updated endpoint {name}.")];
-        if !rows.is_empty() {
-            parts.push(properties(&rows));
-        }
-        parts.push(format!("For all its settings, run: surehook endpoint show {name}"));
-        if let Some(secret) = &new_secret {
-            parts.extend(standard_form_advice(&after.record.format, secret).map(String::from));
-        }
-        with_consequences(parts, &saved)
-    })
+    let after = &saved.detail.endpoint;
+    let name = &after.record.name;
+    let mut rows = [changed_rows(before, after, mask), secret_rows].concat();
+    if let Some(before) = before {
+        rows.extend(removed_rows(before, after));
+    }
+    let mut parts = vec![format!("Updated endpoint {name}.")];
+    if !rows.is_empty() {
+        parts.push(properties(&rows));
+    }
+    parts.push(format!("For all its settings, run: surehook endpoint show {name}"));
+    if let Some(secret) = &new_secret {
+        parts.extend(standard_form_advice(&after.record.format, secret).map(String::from));
+    }
+    let text = suggestions::complete(&with_consequences(parts, &saved));
+    let needs_check = affects_expectation && after.record.options.expect_status.is_some();
+    print_with_check(client, needs_check.then_some(name.as_str()), &saved, &text, out).await
 }
 
 /// An endpoint's view has no secrets, so their changes come from the request.

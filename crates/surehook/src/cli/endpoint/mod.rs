@@ -1,6 +1,7 @@
 //! `surehook endpoint`: manages webhook endpoints.
 
 mod changes;
+mod check;
 mod options;
 mod probe;
 mod purge;
@@ -130,7 +131,8 @@ pub enum EndpointCommand {
         surehook endpoint test ci\n  \
         surehook endpoint test ci --latest\n\n\
         The request is sent once, from this machine or from --server. Exits with 1 if it is not accepted.\n\
-        Read the response body: some receivers return 2xx for a request that they ignore.")]
+        Read the response body: some receivers return 2xx for a request that they ignore.\n\
+        An expected status is also compared with existing builds. Without a URL, that is the whole test.")]
     Test(TestArgs),
     /// Generate a new signing secret, and keep the old one until --finish
     #[command(after_help = "Examples:\n  \
@@ -159,7 +161,8 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             let secret_source = args.secret_source(globals);
             let request = args.into_request().await?;
             let supplied_secret = request.settings.secret.clone();
-            show::added(&client.create_endpoint(request).await?, secret_source, supplied_secret.as_deref(), mask, out)
+            let saved = client.create_endpoint(request).await?;
+            show::added(client, &saved, secret_source, supplied_secret.as_deref(), mask, out).await
         }
         EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,
         EndpointCommand::List { removed, owner } => {

@@ -5,6 +5,7 @@ use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
 use surehook_app::mask::Mask;
 use uuid::Uuid;
 
+use super::check::print_with_check;
 use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::output::{Out, warn};
@@ -29,13 +30,20 @@ pub struct TestArgs {
 pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out) -> Result<(), CliError> {
     let subject =
         args.event.map_or(if args.latest { TestSubject::Latest } else { TestSubject::Ping }, TestSubject::Event);
+    // The test itself reports an endpoint that cannot be read.
+    let record = client.show_endpoint(&args.name).await.ok().map(|detail| detail.endpoint.record);
+    let expecting = record.filter(|record| record.options.expect_status.is_some());
+    let checked = expecting.is_some().then_some(args.name.as_str());
+    let asks_to_send = args.ping || args.latest || args.event.is_some();
+    if !asks_to_send && expecting.is_some_and(|record| record.url.is_empty()) {
+        let text = format!("Endpoint {} has no URL, so nothing was sent.", args.name);
+        return print_with_check(client, checked, &serde_json::Map::new(), &text, out).await;
+    }
     let report = client.test_endpoint(&args.name, subject).await?;
     let masked = report.clone().masked(mask);
-    out.verbatim(&report, || {
-        let mut parts = Vec::from_iter(masked.attempts.iter().map(transcript));
-        parts.extend(report.caveat.clone());
-        parts.join("\n\n")
-    })?;
+    let mut parts = Vec::from_iter(masked.attempts.iter().map(transcript));
+    parts.extend(report.caveat.clone());
+    print_with_check(client, checked, &report, &parts.join("\n\n"), out).await?;
     report.paused_notice.as_deref().into_iter().for_each(warn);
     let Some(failed) = masked.attempts.iter().find(|attempt| !attempt.accepted) else { return Ok(()) };
     let reason = failed.error.as_deref().unwrap_or("not accepted");

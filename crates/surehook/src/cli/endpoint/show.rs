@@ -10,10 +10,12 @@ use surehook_app::mask::Mask;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::configure::default_event_types;
 
+use super::check::print_with_check;
 use super::{SecretSource, options};
-use crate::cli::CliError;
+use crate::cli::client::Client;
 use crate::cli::job::detached_text;
 use crate::cli::output::{Out, cell, count, properties, tabulate, warn, when, when_or};
+use crate::cli::{CliError, suggestions};
 
 /// Names and values. Rows with an empty value are not printed.
 pub(super) type Rows = Vec<(&'static str, String)>;
@@ -56,7 +58,8 @@ pub(super) fn detail(detail: &EndpointDetail, mask: Mask, out: Out) -> Result<()
     out.one(detail, || describe(detail, mask))
 }
 
-pub(super) fn added(
+pub(super) async fn added(
+    client: Client<'_>,
     saved: &SavedEndpoint,
     secret_source: SecretSource,
     supplied_secret: Option<&str>,
@@ -70,19 +73,19 @@ pub(super) fn added(
         secret_source: SecretSource,
     }
     print_warnings(&saved.detail);
-    out.one(&AddedEndpoint { saved, secret_source }, || {
-        let endpoint = saved.detail.endpoint.clone().masked(mask);
-        let format = &endpoint.record.format;
-        let mut parts = vec![describe_new(&endpoint)];
-        if let Some(secret) = supplied_secret {
-            parts.push(secret_source.sentence().into());
-            parts.extend(standard_form_advice(format, secret).map(String::from));
-        } else if receiver_needs_secret(format) && !endpoint.record.url.is_empty() {
-            parts.push(secret_source.sentence().into());
-            parts.extend(generated_secret(saved));
-        }
-        with_consequences(parts, saved)
-    })
+    let endpoint = saved.detail.endpoint.clone().masked(mask);
+    let format = &endpoint.record.format;
+    let mut parts = vec![describe_new(&endpoint)];
+    if let Some(secret) = supplied_secret {
+        parts.push(secret_source.sentence().into());
+        parts.extend(standard_form_advice(format, secret).map(String::from));
+    } else if receiver_needs_secret(format) && !endpoint.record.url.is_empty() {
+        parts.push(secret_source.sentence().into());
+        parts.extend(generated_secret(saved));
+    }
+    let text = suggestions::complete(&with_consequences(parts, saved));
+    let checked = endpoint.record.options.expect_status.is_some().then_some(endpoint.record.name.as_str());
+    print_with_check(client, checked, &AddedEndpoint { saved, secret_source }, &text, out).await
 }
 
 pub(super) fn rotated(saved: &SavedEndpoint, out: Out) -> Result<(), CliError> {

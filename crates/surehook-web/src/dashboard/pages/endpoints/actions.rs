@@ -7,7 +7,7 @@ use surehook_app::mask::Mask;
 use surehook_app::wording::count;
 use surehook_core::model::message::WarningCode;
 
-use super::fields;
+use super::{check, fields};
 use crate::dashboard::pages::{PageResult, Reply, Screen, Visit, links};
 use crate::dashboard::ui::{self, Tone};
 
@@ -30,13 +30,16 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     if record.url.is_empty() || !endpoints::receiver_needs_secret(&record.format) {
         saved.secret = None;
     }
-    Ok(with_secret(saved, "Endpoint added", "Enter it as the webhook secret in the receiver."))
+    let report = check::report(app, &saved.detail.endpoint.record).await;
+    Ok(result(saved, "Endpoint added", "Enter it as the webhook secret in the receiver.", report))
 }
 
 pub(super) async fn update(visit: Visit) -> PageResult {
     let app = visit.admin()?;
     let id = visit.params().text("id");
-    let mut saved = endpoints::update(app, id, fields::changes(visit.params())?).await?;
+    let changes = fields::changes(visit.params())?;
+    let affects_expectation = changes.affects_expectation();
+    let mut saved = endpoints::update(app, id, changes).await?;
     // The form shows the whole list.
     saved.detail.warnings.retain(|warning| warning.code != WarningCode::DroppedEntry);
     let mut message = format!("Saved endpoint {}.", saved.detail.endpoint.record.name);
@@ -45,6 +48,12 @@ pub(super) async fn update(visit: Visit) -> PageResult {
     }
     if saved.detail.endpoint.dead_letters > 0 {
         message += " Its dead letters are sent only when you replay them.";
+    }
+    let record = &saved.detail.endpoint.record;
+    if affects_expectation && record.options.expect_status.is_some() {
+        let report = check::report(app, record).await;
+        let warnings = ui::warnings(&ui::spelled(&saved.detail.warnings));
+        return Ok(Screen::new("Endpoint saved").subtitle(message).show(html! { (warnings) (report) }));
     }
     Ok(Reply::done(visit.back(), message, saved.detail.warnings))
 }
@@ -72,7 +81,7 @@ pub(super) async fn rotate(visit: Visit) -> PageResult {
     let saved = endpoints::rotate_secret(visit.admin()?, visit.params().text("id")).await?;
     let instructions = "Add it to the receiver beside the old one, then finish the rotation. If the receiver takes \
                         only one secret, pause the endpoint until you have done both.";
-    Ok(with_secret(saved, "Rotation started", instructions))
+    Ok(result(saved, "Rotation started", instructions, html! {}))
 }
 
 pub(super) async fn end_rotation(visit: Visit) -> PageResult {
@@ -128,11 +137,19 @@ fn exchange(attempt: &TestAttempt) -> Markup {
 }
 
 /// A generated secret is shown in the response itself, because the notices of a redirect are stored.
-fn with_secret(SavedEndpoint { detail, secret, .. }: SavedEndpoint, title: &str, instructions: &str) -> Reply {
+fn result(
+    SavedEndpoint { detail, secret, .. }: SavedEndpoint,
+    title: &str,
+    instructions: &str,
+    report: Markup,
+) -> Reply {
     let path = links::endpoint(detail.endpoint.record.endpoint_id);
-    let Some(secret) = secret else { return Reply::done(path, format!("{title}."), detail.warnings) };
+    if secret.is_none() && report.0.is_empty() {
+        return Reply::done(path, format!("{title}."), detail.warnings);
+    }
     Screen::new(title).show(html! {
         (ui::warnings(&ui::spelled(&detail.warnings)))
-        (ui::secret("Signing secret", &secret, instructions, &path))
+        @if let Some(secret) = &secret { (ui::secret("Signing secret", secret, instructions, &path)) }
+        (report)
     })
 }

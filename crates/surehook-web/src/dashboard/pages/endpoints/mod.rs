@@ -1,6 +1,7 @@
 //! Lists and shows endpoints.
 
 mod actions;
+mod check;
 mod event_types;
 mod fields;
 mod form;
@@ -29,6 +30,7 @@ pub(super) fn routes() -> Routes {
         .route("/-/endpoints/{id}", page(show))
         .route("/-/endpoints/{id}/edit", page(form::edit).merge(action(actions::update)))
         .route("/-/endpoints/{id}/test", action(actions::test))
+        .route("/-/endpoints/{id}/check-builds", action(check::show))
         .route("/-/endpoints/{id}/pause", action(actions::pause))
         .route("/-/endpoints/{id}/resume", action(actions::resume))
         .route("/-/endpoints/{id}/catch-up", action(actions::catch_up))
@@ -211,6 +213,9 @@ fn controls(visit: &Visit, endpoint: &EndpointView) -> Markup {
     html! {
         @if endpoint.pending > 0 && !is_paused { (visit.button(&format!("{path}/retry"), "Retry all now")) }
         @if !endpoint.record.url.is_empty() { (visit.button(&format!("{path}/test"), "Send test")) }
+        @if endpoint.record.options.expect_status.is_some() {
+            (visit.button(&format!("{path}/check-builds"), "Check builds"))
+        }
         @if endpoint.record.disabled_at.is_some() { (visit.button(&format!("{path}/catch-up"), "Catch up")) }
         (visit.button(&format!("{path}/{verb}"), &ui::label(verb)))
         a.button.primary href=(links::with_query(&format!("{path}/edit"), [("back", path.as_str())])) { "Edit" }

@@ -1,0 +1,138 @@
+//! The words of a check's report, for the command line and the dashboard. Pure.
+
+use std::collections::BTreeMap;
+
+use surehook_core::message;
+use surehook_core::model::build::sample::{SampleFindings, UnbuiltHead};
+use surehook_core::model::message::{Message, Part, Setting, Warning};
+use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
+
+use super::BuildCheck;
+use super::sampler::Gap;
+use crate::wording::count;
+
+const NAMES_MAX: usize = 6;
+const HEADS_MAX: usize = 10;
+
+impl BuildCheck {
+    /// What was read, and the main result.
+    pub fn summary(&self) -> String {
+        let all = count(self.repositories, "repository", "repositories");
+        let extent = match self.checked_repositories {
+            _ if self.repositories == 0 => return "The endpoint has no repository whose builds can be checked.".into(),
+            0 => return format!("None of {all} could be read in time, so the expected status is unchecked."),
+            checked if checked < self.repositories => {
+                format!("only {checked} of {all}, the most recently active first")
+            }
+            _ => all,
+        };
+        let SampleFindings { matching_contexts, other_contexts, unbuilt, .. } = &self.findings;
+        let result = if matching_contexts.is_empty() && other_contexts.is_empty() {
+            "Found no status. The CI server must report to a connected forge, or to surehook.".to_owned()
+        } else if unbuilt.is_empty() {
+            "Found no head that lacks its usual build.".to_owned()
+        } else {
+            format!("{} usual build.", count(unbuilt.len(), "head lacks its", "heads lack their"))
+        };
+        format!("Checked the default branches and open pull requests of {extent}.\n{result}")
+    }
+
+    /// The findings, each with a label and at least one line.
+    pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
+        let findings = &self.findings;
+        let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![names(all)] };
+        let heads = |all: &[UnbuiltHead]| shortened(&Vec::from_iter(all.iter().map(describe)), HEADS_MAX);
+        let mut rows = vec![
+            ("no build", heads(&findings.unbuilt)),
+            ("too recent to tell", heads(&findings.too_recent)),
+            ("matching contexts", line(&findings.matching_contexts)),
+            ("other contexts", line(&findings.other_contexts)),
+            ("only other contexts", line(&findings.with_other_ci)),
+            ("no CI", line(&findings.without_ci)),
+        ];
+        rows.retain(|(_, lines)| !lines.is_empty());
+        rows
+    }
+}
+
+/// One warning for the repositories that need the same step. `gaps` has their names.
+pub(super) fn gap_warnings(gaps: &[(String, Gap)]) -> Vec<Warning> {
+    let mut by_step: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
+    for (repository, gap) in gaps {
+        let (reason, step) = match gap {
+            Gap::NoConnection => (
+                "only a forge connection reads statuses, so even a build that has passed does not count",
+                "Let the CI server report to surehook, or connect the forge, and select repositories with: \
+                 surehook forge add NAME --kind KIND --url URL --org ORG --token-file FILE --include REPO",
+            ),
+            Gap::Paused => ("the connection or the installation is paused", "Resume it, and check again."),
+            Gap::NoFiles => ("this process cannot read the repository's files", "Check again on its server."),
+            Gap::Refused { reason, permission } => (reason.as_str(), *permission),
+            Gap::Failed(reason) => (reason.as_str(), "Check the connection with: surehook forge list"),
+        };
+        by_step.entry(step).or_insert((reason, Vec::new())).1.push(repository.clone());
+    }
+    let mut warnings = Vec::new();
+    for (step, (reason, repositories)) in by_step {
+        warnings.push(format!("Cannot read all builds of {}: {reason}. {step}", names(&repositories)).into());
+    }
+    warnings
+}
+
+/// The settings that do not suit the findings.
+pub(super) fn setting_warnings(findings: &SampleFindings, deadline: &BuildDeadline) -> Vec<Warning> {
+    let glob = &deadline.context;
+    let effect = match deadline.send {
+        _ if deadline.expects_only_usual => "stay unconfirmed, and a lost build will open no alert",
+        SendMode::IfMissing => "count as missing, and may be sent again",
+        _ => "count as missing",
+    };
+    let correction = match &findings.suggested_glob {
+        Some(better) => change(deadline, Setting::ExpectStatus, better),
+        None => message!["Name the CI server's contexts in ", Setting::ExpectStatus, "."],
+    };
+    let mut warnings: Vec<Warning> = Vec::new();
+    let has_match = !findings.matching_contexts.is_empty();
+    if !has_match && !findings.other_contexts.is_empty() {
+        let problem = format!("'{glob}' matches none of the contexts that were found, so pushes will {effect}. ");
+        warnings.push(message![problem, correction].into());
+    } else if !findings.masking_contexts.is_empty() {
+        let masking = names(&findings.masking_contexts);
+        let problem = format!("'{glob}' also matches {masking}, which can hide that the tests never ran. ");
+        warnings.push(message![problem, correction].into());
+    }
+    let unmatched = findings.without_ci.len() + findings.with_other_ci.len();
+    if has_match && unmatched > 0 && !deadline.expects_only_usual {
+        let repositories = count(unmatched, "repository", "repositories");
+        let problem = format!("Pushes to the {repositories} without a matching build will {effect}. ");
+        warnings.push(message![problem, change(deadline, Setting::ExpectBuilds, "usual")].into());
+    }
+    warnings
+}
+
+/// `value` has no single quote.
+fn change(deadline: &BuildDeadline, setting: Setting, value: &str) -> Message {
+    Message::either(
+        format!("Run: surehook endpoint set {} {} '{value}'", deadline.name, setting.flag()),
+        message!["Use ", Part::Value(setting, value.into()), "."],
+    )
+}
+
+fn describe(UnbuiltHead { repository, pull_request, branch, commit }: &UnbuiltHead) -> String {
+    match pull_request {
+        Some(number) => format!("{repository}, pull request {number}, {commit:.7}"),
+        None => format!("{repository}, {branch}, {commit:.7}"),
+    }
+}
+
+fn names(all: &[String]) -> String {
+    shortened(all, NAMES_MAX).join(", ")
+}
+
+fn shortened(all: &[String], count_max: usize) -> Vec<String> {
+    let mut shown = Vec::from_iter(all.iter().take(count_max).cloned());
+    if all.len() > count_max {
+        shown.push(format!("and {} more", all.len() - count_max));
+    }
+    shown
+}
