@@ -1,5 +1,6 @@
 //! `surehook endpoint set`: changes an endpoint, and prints the settings that have changed.
 
+use surehook_app::endpoints::backfill::BackfillRequest;
 use surehook_app::endpoints::{EndpointPatch, EndpointView, standard_form_advice};
 use surehook_app::mask::Mask;
 
@@ -7,13 +8,15 @@ use super::SetArgs;
 use super::check::print_with_check;
 use super::show::{Rows, print_warnings, setting_rows, with_consequences};
 use crate::cli::client::Client;
-use crate::cli::output::{Out, cell, properties};
+use crate::cli::output::{Out, cell, properties, warn};
 use crate::cli::{CliError, suggestions};
 
 const NOT_SET: &str = "(not set)";
 
-pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out) -> Result<(), CliError> {
+pub(super) async fn run(client: Client<'_>, mut args: SetArgs, mask: Mask, out: Out) -> Result<(), CliError> {
     let name = args.name.clone();
+    args.check_fixed_settings(client).await?;
+    let backfill_since = args.backfill.take();
     let patch = args.into_patch().await?;
     let affects_expectation = patch.affects_expectation();
     let new_secret = patch.secret_next.clone().or_else(|| patch.secret.clone());
@@ -21,8 +24,14 @@ pub(super) async fn run(client: Client<'_>, args: SetArgs, mask: Mask, out: Out)
     let before = if out.is_json() { None } else { client.show_endpoint(&name).await.ok() };
     let before = before.as_ref().map(|detail| &detail.endpoint);
     let secret_rows = secret_rows(&patch, before.is_some_and(|endpoint| endpoint.record.rotating_secret));
-    let saved = client.update_endpoint(&name, patch).await?;
+    let mut saved = client.update_endpoint(&name, patch).await?;
     print_warnings(&saved.detail);
+    if let Some(since) = backfill_since {
+        let request = BackfillRequest { since: since.into(), rate: None, force: false };
+        let backfill = client.start_backfill(&name, request).await.inspect_err(|_| warn("The settings were saved."))?;
+        backfill.warning.as_deref().into_iter().chain(backfill.order_warning.as_deref()).for_each(warn);
+        saved.backfill = Some(backfill.started);
+    }
     let after = &saved.detail.endpoint;
     let name = &after.record.name;
     let mut rows = [changed_rows(before, after, mask), secret_rows].concat();

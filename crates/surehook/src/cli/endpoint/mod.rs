@@ -77,7 +77,7 @@ pub enum EndpointCommand {
     /// Change an endpoint's settings; omitted options keep their values
     #[command(after_help = "Examples:\n  \
         surehook endpoint set ci --url https://ci2.example.com/hook --timeout 20s\n  \
-        surehook endpoint set ci --allow-private true\n  \
+        surehook endpoint set ci --url http://127.0.0.1:9000/ --allow-private\n  \
         surehook endpoint set ci --secret-next-file new.txt     sign with both secrets\n  \
         surehook endpoint set ci --end-rotation                 drop the old secret")]
     Set(Box<SetArgs>),

@@ -5,8 +5,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use surehook_app::endpoints::EndpointPatch;
+use surehook_capture::payload::formats::Format;
 
 use super::{OptionArgs, read_secret};
+use crate::cli::client::Client;
+use crate::cli::values::{Since, parse_since};
 use crate::cli::{CliError, SecretArgs};
 
 /// Options of `endpoint set`.
@@ -36,8 +39,20 @@ pub struct SetArgs {
     #[arg(long, conflicts_with_all = ["secret", "secret_file", "secret_next_file"])]
     end_rotation: bool,
     /// Whether the URL may resolve to a loopback or private address
-    #[arg(long, value_name = "BOOL")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     allow_private: Option<bool>,
+    /// Fail unless the endpoint has this format, which cannot be changed
+    #[arg(long, value_name = "FORMAT", ignore_case = true, value_parser = Format::ALL.map(Format::as_str))]
+    format: Option<String>,
+    /// Fail unless the endpoint is for alerts, which cannot be changed
+    #[arg(long, conflicts_with_all = ["repo", "aggregate", "event_types"])]
+    alerts: bool,
+    /// Then deliver the events since this time that it has not received: an age such as 7d, or a timestamp
+    #[arg(long, value_name = "TIME", value_parser = parse_since, conflicts_with = "alerts")]
+    pub(super) backfill: Option<Since>,
+    /// The same as --ordered false
+    #[arg(long, conflicts_with = "ordered", help_heading = "Retries and order")]
+    unordered: bool,
     /// Whether each repository's events are delivered in order. Pending and later deliveries may interleave after a
     /// change
     #[arg(long, value_name = "BOOL", help_heading = "Retries and order")]
@@ -45,6 +60,7 @@ pub struct SetArgs {
     /// Whether timeouts and connection failures count towards --max-transient-failures even while the whole endpoint is
     /// down
     #[arg(long, alias = "count-every-silence", value_name = "BOOL", help_heading = "Retries and order")]
+    #[arg(num_args = 0..=1, default_missing_value = "true")]
     count_all_failures: Option<bool>,
     /// Receive every event type again
     #[arg(long, conflicts_with = "event_types", help_heading = "Filters")]
@@ -60,6 +76,29 @@ pub struct SetArgs {
 }
 
 impl SetArgs {
+    /// Fails if an option differs from a setting that cannot be changed.
+    pub(super) async fn check_fixed_settings(&self, client: Client<'_>) -> Result<(), CliError> {
+        if self.format.is_none() && !self.alerts {
+            return Ok(());
+        }
+        let endpoint = client.show_endpoint(&self.name).await?.endpoint;
+        let name = &endpoint.record.name;
+        let stored = &endpoint.record.format;
+        let problem = if self.format.as_ref().is_some_and(|format| !format.eq_ignore_ascii_case(stored)) {
+            format!("has the format {stored}")
+        } else if self.alerts && !endpoint.is_for_alerts() {
+            "is not for alerts".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(CliError::new(
+            format!("Endpoint {name} {problem}, which cannot be changed."),
+            format!(
+                "Nothing was saved. Add another endpoint with these options, and then run: surehook endpoint remove {name}"
+            ),
+        ))
+    }
+
     pub(super) async fn into_patch(self) -> Result<EndpointPatch, CliError> {
         let options = self.options.into_patch()?.with_repositories(self.repo);
         Ok(EndpointPatch {
@@ -70,7 +109,7 @@ impl SetArgs {
             secret_next: read_secret(SecretArgs { secret: None, secret_file: self.secret_next_file }).await?,
             end_rotation: self.end_rotation,
             allow_private: self.allow_private,
-            ordered: self.ordered,
+            ordered: if self.unordered { Some(false) } else { self.ordered },
             count_every_silence: self.count_all_failures,
             event_types: self.all_event_types.then(Vec::new).or(options.event_types),
             headers: self.no_headers.then(BTreeMap::new).or(options.headers),
@@ -88,6 +127,31 @@ mod tests {
 
     use super::*;
     use crate::cli::endpoint_add::AddArgs;
+
+    #[test]
+    fn every_flag_of_add_is_written_alike_in_set() {
+        let mut add = AddArgs::augment_args(Command::new("add"));
+        let mut set = SetArgs::augment_args(Command::new("set"));
+        add.build();
+        set.build();
+        for added in add.get_arguments() {
+            let Some(flag) = added.get_long() else { continue };
+            let same = set.get_arguments().find(|other| other.get_long() == Some(flag)).expect(flag);
+            let [given, taken] = [added, same].map(|argument| argument.get_num_args().unwrap());
+            assert!(taken.min_values() <= given.min_values() && taken.max_values() >= given.max_values(), "--{flag}");
+            assert_eq!(added.get_all_aliases(), same.get_all_aliases(), "--{flag}");
+            if given.takes_values() {
+                let form = |argument: &clap::Arg| {
+                    (
+                        format!("{:?}", argument.get_action()),
+                        argument.get_possible_values(),
+                        argument.get_value_delimiter(),
+                    )
+                };
+                assert_eq!(form(added), form(same), "--{flag}");
+            }
+        }
+    }
 
     #[test]
     fn the_api_takes_every_flag_that_names_no_file() {

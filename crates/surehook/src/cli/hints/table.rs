@@ -121,14 +121,12 @@ pub(super) const ROWS: &[Row] = &[
     ),
     (&["endpoint add"], Invalid("--format", &["forgejo"]), "for Forgejo's webhooks, use --format gitea"),
     (&["endpoint add"], Flag(&["--ordered"]), "deliveries are in order unless you pass --unordered"),
-    (&["endpoint set"], Flag(&["--unordered"]), "use --ordered false"),
     (
         &["endpoint set"],
-        Flag(&["--format", "--name", "--alerts"]),
+        Flag(&["--name"]),
         "this cannot be changed; add another endpoint with `surehook endpoint add`, then remove this one with \
          `surehook endpoint remove`",
     ),
-    (&["endpoint set"], Flag(&["--backfill"]), "run `surehook endpoint backfill NAME --since TIME`"),
     (
         &["endpoint set"],
         Flag(&["--paused", "--pause", "--disable", "--enable"]),

@@ -132,7 +132,7 @@ const MISTAKES: &[(&str, &str)] = &[
     ("endpoint add ci --repo a b", "repeat --repo"),
     ("endpoint add ci --allow-private true", "--allow-private takes no value"),
     ("endpoint add ci --format discord --alerts", "--template"),
-    ("endpoint set ci --format slack", "cannot be changed"),
+    ("endpoint set ci --name other", "cannot be changed"),
     ("endpoint list --format json", "use --json"),
     ("endpoint show", "`surehook endpoint list`"),
     ("endpoint show ci --latest", "but of `surehook endpoint test`"),
