@@ -119,6 +119,7 @@ pub async fn update(app: &App, name: &str, mut settings: EndpointPatch) -> Resul
 async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> Result<SavedEndpoint, AppError> {
     let mut warnings = settings.dropped_headers(&stored);
     let before = stored.clone();
+    warnings.extend(sending::first_url_warnings(&stored, settings));
     let had_owner = stored.settings.owner.is_some();
     let StoredEndpoint { endpoint_id, format, name, .. } = stored;
     let change = settings.change(app, &format).await?;

@@ -2,12 +2,13 @@
 
 use surehook_core::message;
 use surehook_core::model::forge::ForgeKind;
-use surehook_core::model::message::{Part, Setting, Warning};
+use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
 use surehook_outbox::Sql;
-use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};
 use surehook_outbox::model::target::NATIVE;
 use surehook_store::relay;
 
+use super::{EndpointPatch, receiver_needs_secret};
 use crate::AppError;
 
 /// The error for a request that would send to an endpoint without a URL.
@@ -35,4 +36,26 @@ pub(super) async fn format_warning(client: &impl Sql, endpoint: &StoredEndpoint)
         }
     }
     Ok(None)
+}
+
+/// Warns about a change that gives an endpoint its first URL. The secret stays, because the receiver may have it.
+pub(super) fn first_url_warnings(stored: &StoredEndpoint, change: &EndpointPatch) -> Vec<Warning> {
+    let mut warnings = Vec::new();
+    if !stored.settings.url.is_empty() || change.url.as_deref().is_none_or(str::is_empty) {
+        return warnings;
+    }
+    if change.secret.is_none() && receiver_needs_secret(&stored.format) {
+        let message = message![
+            "Unless you gave this endpoint a secret, it signs with a generated one that the receiver does not know. \
+             Enter the secret of the CI server's webhook with ",
+            Setting::Secret,
+            "."
+        ];
+        warnings.push(Warning { code: WarningCode::UnshownSecret, message });
+    }
+    if change.send.is_none() {
+        let if_missing = Part::Value(Setting::Send, SendMode::IfMissing.as_str().into());
+        warnings.push(message!["The endpoint still only alerts. To send lost webhooks, use ", if_missing, "."].into());
+    }
+    warnings
 }

@@ -10,7 +10,7 @@ use surehook_capture::routing::{Routing, configure};
 use surehook_core::model::message::{Warning, WarningCode};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{
-    self as rows, EndpointBatch, EndpointColumns, Selector, Settings, StoredEndpoint, endpoint_options,
+    self as rows, EndpointBatch, EndpointColumns, Selector, SendMode, Settings, StoredEndpoint, endpoint_options,
 };
 use surehook_store::scopes;
 use uuid::Uuid;
@@ -28,6 +28,9 @@ const UNREADABLE_FILTER: &str = "unreadable_filter";
 
 /// Marks `repositories = ["OWNER/*"]` as the owner's default scope, which selects no pushes.
 pub(super) const DEFAULT_SCOPE: &str = "default_scope";
+
+const IMPLIED_ALWAYS: &str = "With a url and without send, it changes to sending every webhook. If the CI server keeps \
+    its own webhook, everything is built twice. Set send to \"if-missing\", \"never\" or \"always\".";
 
 /// A change to one of these replaces the others of its group.
 const GROUPS: [[&str; 2]; 3] =
@@ -258,12 +261,19 @@ pub(super) async fn check(
         ));
     }
     let mut wanted = describe_stored(&endpoint, routing, repositories).unwrap_or_default();
+    if trial.settings.send.is_none() && !withholds_webhooks(&wanted) && stored.is_some_and(withholds_webhooks) {
+        plan.omissions.push(format!("endpoint {name}: {IMPLIED_ALWAYS}"));
+    }
     if trial.settings.secret.is_none() {
         wanted.remove("secret");
         warnings.push("It has no secret, so one will be generated and shown once.".into());
     }
     plan.warnings.extend(warnings.iter().map(|warning| warning_text(Kind::Endpoint, name, warning)));
     Ok(wanted)
+}
+
+fn withholds_webhooks(values: &Values) -> bool {
+    values.get("send").and_then(Value::as_str).is_some_and(|send| send != SendMode::Always.as_str())
 }
 
 /// The warnings that saving the endpoint would give about its event types, its aggregate and, with `routing`, its branches.
@@ -348,6 +358,8 @@ pub(super) async fn save(
     warnings.extend(saved.detail.warnings);
     // A manifest always gives the whole list.
     warnings.retain(|warning| warning.code != WarningCode::DroppedEntry);
+    // A manifest has the secret, or its first apply has shown it.
+    warnings.retain(|warning| warning.code != WarningCode::UnshownSecret);
     // The plan has reported these, with their cause.
     warnings.retain(|warning| !matches!(&warning.code, WarningCode::UnmatchedScope(scope) if missing.contains(scope)));
     Ok(warnings)

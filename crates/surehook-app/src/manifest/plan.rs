@@ -43,7 +43,7 @@ pub(super) struct Plan {
     pub(super) kept: Vec<String>,
     /// Saving reports these again, and more.
     pub(super) warnings: Vec<String>,
-    /// Warnings about the parts of the manifest that will have no effect.
+    /// Warnings about the parts of the manifest that will have no effect, or an unintended one.
     pub(super) omissions: Vec<String>,
 }
 

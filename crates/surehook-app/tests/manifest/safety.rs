@@ -148,3 +148,17 @@ async fn offline_names_each_credential_that_goes_somewhere_new() {
     let settings = added["changes"][0]["settings"].as_array().unwrap();
     assert!(settings.iter().any(|setting| setting["reference"] == "file:forge"), "{added}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_url_that_implies_sending_everything_is_reported() {
+    let site = Site::new().await;
+    let alerting = "[endpoints.ci]\nrepositories = ['*']\nexpect_status = '*'\n";
+    site.apply(alerting, json!({})).await;
+    for (send, dry_run, warns) in
+        [("send = 'always'", true, false), ("", true, true), ("", false, true), ("", false, false)]
+    {
+        let manifest = format!("{alerting}url = 'http://127.0.0.1:9/'\nallow_private = true\n{send}");
+        let applied = site.apply(&manifest, json!({ "dry_run": dry_run })).await;
+        assert_eq!(applied["warnings"].to_string().contains("built twice"), warns, "{applied}");
+    }
+}

@@ -20,6 +20,8 @@ pub enum WarningCode {
     UnmatchedScope(String),
     /// A new list of exclusions or headers lacks one that was stored.
     DroppedEntry,
+    /// An endpoint has its first URL, and a secret that may never have been shown.
+    UnshownSecret,
     /// No caller acts on it, or it was read from JSON.
     Other,
 }
