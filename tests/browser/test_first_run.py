@@ -38,8 +38,10 @@ def expect_done(page, steps):
     expect(page.get_by_role("main").get_by_text("Done", exact=True)).to_have_count(steps)
 
 
-def add_endpoint(page, receiver_url):
+def add_endpoint(page, receiver_url, mode=None):
     follow(page, "Add endpoint")
+    if mode:
+        page.get_by_role("link", name=mode).click()
     fill(page, "Name", "first")
     fill(page, "URL", f"{receiver_url}/200")
     page.get_by_label("Allow private addresses").check()
@@ -82,7 +84,7 @@ def test_on_a_forge(page, surehook, receiver_url):
         check_page(page)
         assert mock.token not in page.content()
         expect_done(page, 1)
-        add_endpoint(page, receiver_url)
+        add_endpoint(page, receiver_url, "Send every webhook")
         expect_done(page, 2)
         surehook("repo", "fetch", "acme/app")
         mock("commit", "acme/app", "main")

@@ -49,7 +49,7 @@ def forms(project, forge, origin, receiver_url):
     wrong_forge.append(("Only these repositories", "!a"))
     return {
         "form.rs": [
-            ("add-endpoint", "Add endpoint", endpoint | {"Repository": "*"}, wrong_endpoint),
+            ("add-endpoint?send=always", "Add endpoint", endpoint | {"Repository": "*"}, wrong_endpoint),
             ("add-endpoint?events=on", "Add endpoint", endpoint, [("Scope", "!orders")]),
             ("add-endpoint?alerts=on", "Add endpoint", endpoint, [("URL", "")]),
             (f"endpoints/{project.name}/edit", "Save changes", {}, wrong_settings[:3]),

@@ -66,7 +66,8 @@ fn form(request: &Incoming, fields: Markup) -> Html<String> {
 }
 
 fn token_fields(error: Option<&AppError>) -> Markup {
-    let token = Field::new("token", "Access token").hint("An admin token, or the token that you push with.");
+    let token =
+        Field::new("token", "Access token").hint("A token that surehook has issued. A forge's token does not work.");
     html! {
         (token.required().error(error).password())
         button.primary { "Sign in" }

@@ -72,8 +72,7 @@ pub(super) async fn create(visit: Visit) -> PageResult {
     let secret = hook_secret.as_deref().unwrap_or_default();
     let hook = HookSetup { kind: forge.kind, url: &forge.hook_url, secret, is_for_app: forge.app_id.is_some() };
     let connect_ci = html! {
-        p { "To find the pushes that get no build, add an endpoint with an expected status and no URL. Your CI keeps its own webhook." }
-        p { "If the endpoint always sends, turn off the CI's own webhook in the forge, or every push is built twice." }
+        p { "Choose whether surehook only alerts or also sends webhooks. It then checks your existing builds." }
         div.row {
             a.button.primary href=(super::forges::add_endpoint_path(&forge)) { "Add endpoint" }
             a.button href=(links::forge(&forge.name)) { "Done" }

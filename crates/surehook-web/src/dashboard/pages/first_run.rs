@@ -128,7 +128,8 @@ fn forge_steps(setup: &Setup) -> Vec<Step> {
         is_done: setup.has_forge(),
     };
     let push = push_step("Push to the forge as usual. Without the forge's webhook, the next poll finds the push.");
-    vec![connect, setup.connect_ci(setup.forge_endpoint.clone()), push]
+    let text = "Choose whether surehook only alerts or also sends webhooks. It then checks your existing builds.";
+    vec![connect, Step { text, ..setup.connect_ci(setup.forge_endpoint.clone()) }, push]
 }
 
 fn machine_steps(setup: &Setup) -> Vec<Step> {

@@ -63,9 +63,23 @@ pub(super) const GROUPS: &[Group] = &[
 pub(super) const COMMON_OPTIONS: &[(&str, &[&str])] = &[
     (
         "surehook endpoint add",
-        &["repo", "event-type", "alerts", "url", "secret-file", "format", "allow-private", "branch", "expect-status"],
+        &[
+            "repo",
+            "event-type",
+            "alerts",
+            "url",
+            "secret-file",
+            "format",
+            "allow-private",
+            "branch",
+            "expect-status",
+            "send",
+        ],
     ),
-    ("surehook endpoint set", &["repo", "url", "secret-file", "allow-private", "timeout", "branch", "expect-status"]),
+    (
+        "surehook endpoint set",
+        &["repo", "url", "secret-file", "allow-private", "timeout", "branch", "expect-status", "send"],
+    ),
     (
         "surehook forge add",
         &["kind", "url", "org", "token-file", "app-id", "app-key-file", "include", "exclude", "ca-file", "no-wait"],

@@ -237,18 +237,29 @@ pub(super) fn filters(values: &Params) -> Markup {
 }
 
 pub(super) fn builds(values: &Params) -> Markup {
-    let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
-    let context = Field::new("expect_status", "Expected status")
-        .hint("A glob for the context; * matches any. An alert opens if a push gets no such commit status.");
-    let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let send = Field::new("send", "Send webhooks")
         .hint("With the last two, the CI server keeps the forge's webhook. A new endpoint without a URL only alerts.");
+    let fields = html! {
+        (expected_status(values.text("expect_status")))
+        (send.select(values.text("send"), SEND))
+        (build_rules(values))
+    };
+    if values.has("expect_status") { ui::card("Builds", fields) } else { ui::collapsed("Builds", fields) }
+}
+
+pub(super) fn expected_status(value: &str) -> Markup {
+    let context = Field::new("expect_status", "Expected status")
+        .hint("A glob for the name of the CI's commit status; * matches any. Saving compares it with existing builds.");
+    context.example("ci/*").input(value)
+}
+
+pub(super) fn build_rules(values: &Params) -> Markup {
+    let number = |name, label, hint| Field::new(name, label).hint(hint).number(values.text(name));
+    let pull_requests = Field::new("expect_pull_requests", "Pull requests that need a build");
     let expected = Field::new("expect_builds", "Updates that need a build")
         .hint("Other updates without a build are listed as unconfirmed, and open no alert.");
     let build_per = Field::new("expect_build_per", "Refs pushed together need");
-    let fields = html! {
-        (context.example("ci/*").input(values.text("expect_status")))
-        (send.select(values.text("send"), SEND))
+    html! {
         (expected.select(values.text("expect_builds"), EXPECTED_BUILDS))
         div.fields {
             (number("expect_within_s", "Seconds until the first status", "From the delivery. Leave empty for 300."))
@@ -256,8 +267,7 @@ pub(super) fn builds(values: &Params) -> Markup {
             (pull_requests.select(values.text("expect_pull_requests"), PULL_REQUESTS))
             (build_per.select(values.text("expect_build_per"), BUILD_PER))
         }
-    };
-    ui::collapsed("Builds", fields)
+    }
 }
 
 pub(super) fn request(values: &Params, has_template: bool) -> Markup {

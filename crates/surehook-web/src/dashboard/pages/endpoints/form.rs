@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use surehook_app::mask::Mask;
 use surehook_app::repositories::RepositoryQuery;
-use surehook_app::{AppError, PageRequest, endpoints, repositories};
+use surehook_app::{AppError, PageRequest, endpoints, forges, repositories};
 
 use super::fields::{self, application, builds, filters, owner, receiver, repository, request, retries};
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};
@@ -20,12 +20,23 @@ const PUSH_FORMATS: &[(&str, &str)] = &[
 ];
 const ALERT_FORMATS: &[(&str, &str)] =
     &[("", "surehook"), ("slack", "Slack"), ("pagerduty", "PagerDuty"), ("template", "Custom template")];
+/// The values of `send`, each with its title and its consequence.
+const MODES: [(&str, &str, &str); 3] = [
+    ("never", "Only alert", "The CI keeps its own webhook, and surehook alerts if a build is missing. Start here."),
+    ("if-missing", "Send lost webhooks", "The CI keeps its own webhook, and surehook sends one if no build starts."),
+    ("always", "Send every webhook", "Turn off the CI's own webhook in the forge, or everything is built twice."),
+];
 
 pub(super) async fn add(visit: Visit) -> PageResult {
     let scopes = scopes(&visit).await?;
     let is_for_alerts = visit.params().has("alerts");
     let is_for_events = visit.params().has("events") && !is_for_alerts;
     let is_for_pushes = !is_for_alerts && !is_for_events;
+    let tabs = html! { div.row { (purposes([is_for_pushes, is_for_events, is_for_alerts])) } };
+    let screen = Screen::new("Add an endpoint").parent("endpoints", "Endpoints");
+    if is_for_pushes && !forges::list(visit.admin()?).await?.is_empty() {
+        return Ok(screen.show(html! { (tabs) (beside_forge(&visit, &scopes)) }));
+    }
     let (formats, secret_hint) = if is_for_alerts {
         (ALERT_FORMATS, "Leave empty to generate one. For PagerDuty, enter the routing key and no URL.")
     } else {
@@ -52,10 +63,54 @@ pub(super) async fn add(visit: Visit) -> PageResult {
         div.row { button.primary { "Add endpoint" } a.button.quiet href="endpoints" { "Cancel" } }
     };
     let path = if is_for_alerts { "add-endpoint?alerts=on" } else { "add-endpoint" };
-    Ok(Screen::new("Add an endpoint").parent("endpoints", "Endpoints").show(html! {
-        div.row { (purposes([is_for_pushes, is_for_events, is_for_alerts])) }
-        div.narrow { (visit.form(path, fields)) }
-    }))
+    Ok(screen.show(html! { (tabs) div.narrow { (visit.form(path, fields)) } }))
+}
+
+/// A forge has webhooks of its own, so the mode has no default, and the form appears only after it is chosen.
+fn beside_forge(visit: &Visit, scopes: &[String]) -> Markup {
+    let given = visit.params();
+    let chosen = MODES.into_iter().map(|(mode, ..)| mode).find(|mode| *mode == given.text("send"));
+    let choices = html! {
+        nav.sources.modes aria-label="Mode" {
+            @for (mode, title, text) in MODES {
+                @let query = [("repository", given.text("repository")), ("format", given.text("format")), ("send", mode)];
+                @let current = (chosen == Some(mode)).then_some("true");
+                a href=(links::with_query("add-endpoint", query)) aria-current=[current] {
+                    strong { (title) } " " small { (text) }
+                }
+            }
+        }
+    };
+    html! {
+        div.stack.narrow {
+            (ui::card("What should surehook do?", choices))
+            @if let Some(mode) = chosen { (visit.form("add-endpoint", fields_of_mode(mode, given, scopes))) }
+        }
+    }
+}
+
+fn fields_of_mode(mode: &str, given: &Params, scopes: &[String]) -> Markup {
+    let blank = Params::default();
+    let sends = mode != "never";
+    // A receiver of every webhook may be a chat or a deployment, which reports no status.
+    let expected_status = if mode == "always" { "" } else { "*" };
+    let format = Field::new("format", "Payload format").hint("That of the CI's own webhook. It cannot be changed.");
+    html! {
+        input type="hidden" name="send" value=(mode);
+        (ui::card("Endpoint", html! {
+            div.fields {
+                (Field::new("name", "Name").example("ci").required().input(""))
+                (format.select(given.text("format"), PUSH_FORMATS))
+            }
+            (repository(given, scopes))
+            (fields::expected_status(expected_status))
+            @if sends { (receiver(&blank, "That of the CI's own webhook. Leave empty to generate one.", true)) }
+        }))
+        (filters(&blank))
+        (ui::collapsed("Builds", fields::build_rules(&blank)))
+        @if sends { (request(&blank, true)) (retries(&blank)) (ui::collapsed("Customer", owner(&blank))) }
+        div.row { button.primary { "Add endpoint" } a.button.quiet href="endpoints" { "Cancel" } }
+    }
 }
 
 /// Links to the variants of the form. `chosen` has one value for each.
