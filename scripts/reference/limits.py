@@ -211,7 +211,7 @@ def names_and_settings() -> Rows:
         ("Build deadline", f"{seconds(deadline)} ({deadline // 86_400} days)"),
         ("Remote token", size("app/remotes/requests.rs:TOKEN_BYTES_MAX")),
         ("Remote key, known hosts or CA certificates", size("app/remotes/requests.rs:FILE_BYTES_MAX")),
-        ("Exclusions of a forge connection", count("app/forges/requests.rs:EXCLUDES_MAX")),
+        ("Inclusions or exclusions of a forge connection", count("app/forges/requests.rs:GLOBS_MAX")),
         ("Private key of a GitHub App", f"{key} of PEM: RSA with 2,048 to 4,096 bits"),
     ]
 

@@ -147,7 +147,7 @@ def test_a_forge_format_has_checkboxes_for_its_events(
     page: Page, project: Project, surehook: Surehook, receiver_url: str
 ) -> None:
     push, pull_request = (page.get_by_role("checkbox", name=name, exact=True) for name in ["push", "pull_request"])
-    page.goto("add-endpoint")
+    page.goto("add-endpoint?send=always")
     receiver = {"URL": f"{receiver_url}/200", "Allow private addresses": True}
     enter(page, {"Name": project.name, "Repository": project.full_name, **receiver})
     expect(page.get_by_label("Owner", exact=True)).to_be_hidden()

@@ -121,20 +121,16 @@ class Host:
 
 
 def try_the_quick_start(trial: Trial, acme: Organization) -> None:
-    commit = acme.commit("Retry failed payments")
-    # The team's ordinary work: a push, and the status of its CI. The reader has only the read-only token.
-    work = f"""
-git -C {acme.clone.directory} push --quiet {acme.remote} main
-curl -fsS -o /dev/null -H 'Authorization: token {acme.forge.token}' -H 'Content-Type: application/json' \\
-  -d '{{"state": "success", "context": "ci/test"}}' {acme.url}/api/v1/repos/acme/app/statuses/{commit}
-"""
-    trial.replacements["surehook repo fetch"] = f"{work}surehook repo fetch"
+    built = acme.clone.git("rev-parse", "HEAD")
+    acme.forge.post(f"repos/acme/app/statuses/{built}", {"state": "success", "context": "ci/test"})
+    commit = acme.push("Retry failed payments")
     trial.replacements["https://git.example.com"] = acme.url
-    trial.replacements["--expect-within 30s"] = "--expect-within 1s"
+    # The push must be older than the deadline.
+    trial.replacements["surehook endpoint add ci"] = "sleep 1; surehook endpoint add ci --expect-within 1s"
     output = trial.follow("On a forge", before=f"echo {acme.token} > token.txt\n")
     assert acme.clone.git("ls-remote", "--refs", acme.remote).split() == [commit, "refs/heads/main"]
-    [warning] = [line for line in complaints(output) if "unencrypted" not in line]
-    assert "a build is missing" in warning and commit in warning
+    assert f"acme/app, main, {commit[:7]}" in output
+    assert [line for line in complaints(output) if "unencrypted" not in line] == []
 
 
 @contextmanager

@@ -49,6 +49,10 @@ def blocks(text, language):
     return "".join(found)
 
 
+def starts_its_own_server(text):
+    return "surehook serve --listen 127.0.0.1:8080" in blocks(text, "sh")
+
+
 def comparable_lines(text):
     """The lines of an output, without commit ids, ages and column widths."""
     text = re.sub(r"\b[0-9a-f]{7}\b", "COMMIT", text)
@@ -76,8 +80,9 @@ class Trial:
 
     def follow(self, title, before="", after=""):
         """Runs a quick start between the test's own commands, checks its result, and returns the output."""
-        shared, text = readme_section("Quick start"), quick_start(title)
-        script = self.localize(blocks(shared, "sh")) + before + self.localize(blocks(text, "sh"))
+        text = quick_start(title)
+        shared = "" if starts_its_own_server(text) else blocks(readme_section("Quick start"), "sh")
+        script = self.localize(shared) + before + self.localize(blocks(text, "sh"))
         command = ["bash", "-eu", "-c", STOP_AT_EXIT + script + NO_EXPORTED_SECRET + after]
         binaries = Path(os.environ["SUREHOOK_BINARY"]).absolute().parent
         variables = environment(PATH=f"{binaries}:{os.environ['PATH']}", HOME=self.home, GIT_TERMINAL_PROMPT="0")
@@ -106,7 +111,8 @@ def test_the_table_offers_every_quick_start():
     assert dict(links) == QUICK_STARTS
     for page in (ROOT / "docs/quick-starts").glob("*.md"):
         assert f"docs/quick-starts/{page.name}" in QUICK_STARTS.values()
-        assert "](../../README.md#quick-start)" in page.read_text(encoding="utf-8")
+        text = page.read_text(encoding="utf-8")
+        assert starts_its_own_server(text) or "](../../README.md#quick-start)" in text
 
 
 @pytest.mark.readme

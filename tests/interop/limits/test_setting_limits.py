@@ -129,7 +129,7 @@ def test_app_key(api, limit):
         assert response.status == 422 and (f"up to {limit} bytes" in response.text) == (size > limit), response.text
 
 
-@covers("Exclusions of a forge connection")
+@covers("Inclusions or exclusions of a forge connection")
 def test_forge_exclusions(api, limit):
     for count in (limit, limit + 1):
         # A short enough list is tried, and this server is no forge.

@@ -14,6 +14,7 @@ pub struct AddArgs {
     /// A name of letters, digits, dots, underscores and hyphens
     name: String,
     /// Subscribe to a repository, a group (GROUP/*), a glob (team/svc-*) or all (*); a leading ! excludes. May be repeated
+    ///
     /// [default with --owner: OWNER/*, without pushes]
     #[arg(long, value_name = "REPO", required_unless_present_any = ["aggregate", "alerts", "owner"])]
     repo: Vec<String>,
@@ -29,7 +30,9 @@ pub struct AddArgs {
     url: Option<String>,
     #[command(flatten)]
     secret: SecretArgs,
-    /// The kind of request to send. pagerduty is for --alerts, with the routing key as its secret [default: native, or template if one is given]
+    /// The kind of request to send [default: native, or template if one is given]
+    ///
+    /// pagerduty is for --alerts, with the routing key as its secret
     #[arg(long, value_name = "FORMAT", ignore_case = true, value_parser = Format::ALL.map(Format::as_str))]
     format: Option<String>,
     /// Allow a loopback or private address
