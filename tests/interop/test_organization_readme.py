@@ -1,4 +1,4 @@
-"""The quick start's commands connect an organization on a real Gitea to a CI, by polling and then with its hook."""
+"""The quick start's connection sends the pushes of a real Gitea to a CI, by polling and then with its hook."""
 
 import hmac
 import re
@@ -49,7 +49,8 @@ def test_pushes_to_gitea_arrive_as_webhooks(tmp_path, monkeypatch):
         Path("token.txt").write_text(forge.token)
         forge_add = documented_command("docs/quick-starts/forge.md", "forge add", f"http://127.0.0.1:{forge.port}")
         connection = surehook(*forge_add, "--interval=1s")
-        secret = surehook(*documented_command("README.md", "endpoint add ci", url), "--allow-private")["secret"]
+        endpoint = ["ci", "--repo=acme/*", "--format=gitea", "--url", url, "--allow-private"]
+        secret = surehook("endpoint", "add", *endpoint)["secret"]
 
         def push_and_wait(clone):
             commit = push(clone)

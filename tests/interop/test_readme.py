@@ -1,4 +1,4 @@
-"""Each quick start runs as written after the README's shared block, and prints what its page says that it prints."""
+"""Each quick start runs as written, and prints what its page says that it prints."""
 
 import os
 import re
@@ -14,7 +14,7 @@ README = (ROOT / "README.md").read_text(encoding="utf-8")
 QUICK_STARTS = {
     "On a forge": "docs/quick-starts/forge.md",
     "On this machine": "docs/quick-starts/watch.md",
-    "Hosted by surehook": "#hosted-by-surehook",
+    "Hosted by surehook": "docs/quick-starts/hosted.md",
     "From your own transactions": "docs/quick-starts/outbox.md",
 }
 
@@ -22,6 +22,8 @@ QUICK_STARTS = {
 STOP_AT_EXIT = "trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n"
 # An endpoint that the reader adds later in this shell must not inherit the trial's secret.
 NO_EXPORTED_SECRET = 'test -z "$(printenv SUREHOOK_SECRET)"\n'
+# The clean-up leaves the shell in a directory that exists, and later commands do not create the trial again.
+USABLE_SHELL = 'test -d "$PWD"\ntest -z "$(printenv SUREHOOK_DATA)"\n'
 # The receiver starts the build after it has responded.
 WAIT_FOR_BUILD = """
 until surehook receive log 1 2>/dev/null | grep -x "building $(git rev-parse HEAD)"; do sleep 0.1; done
@@ -36,21 +38,13 @@ def readme_section(heading):
 
 
 def quick_start(title):
-    """The text of a quick start, which is a page or a section of the README."""
-    link = QUICK_STARTS[title]
-    if link.startswith("#"):
-        return readme_section(title)
-    return (ROOT / link).read_text(encoding="utf-8")
+    return (ROOT / QUICK_STARTS[title]).read_text(encoding="utf-8")
 
 
 def blocks(text, language):
     found = re.findall(rf"^```{language}\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
     assert found, f"no {language} block in {text}"
     return "".join(found)
-
-
-def starts_its_own_server(text):
-    return "surehook serve --listen 127.0.0.1:8080" in blocks(text, "sh")
 
 
 def comparable_lines(text):
@@ -61,7 +55,7 @@ def comparable_lines(text):
 
 
 class Trial:
-    """A reader who pastes the shared block, and then the blocks of one quick start, into one shell."""
+    """A reader who pastes the blocks of one quick start into one shell."""
 
     def __init__(self, home, log):
         self.home = home
@@ -79,17 +73,22 @@ class Trial:
         return script
 
     def follow(self, title, before="", after=""):
-        """Runs a quick start between the test's own commands, checks its result, and returns the output."""
+        """Runs a quick start, checks its result, and returns the output.
+
+        The test's own commands run `before` and `after` the sections between the server's start and the clean-up.
+        """
         text = quick_start(title)
-        shared = "" if starts_its_own_server(text) else blocks(readme_section("Quick start"), "sh")
-        script = self.localize(shared) + before + self.localize(blocks(text, "sh"))
-        command = ["bash", "-eu", "-c", STOP_AT_EXIT + script + NO_EXPORTED_SECRET + after]
+        [sections] = re.findall(r"## Start the server\n(.*?)(\n## .*)## Clean up\n(.*)", text, re.DOTALL)
+        start, steps, clean_up = (self.localize(blocks(section, "sh")) for section in sections)
+        script = STOP_AT_EXIT + start + before + steps + NO_EXPORTED_SECRET + after + clean_up + USABLE_SHELL
+        command = ["bash", "-eu", "-c", script]
         binaries = Path(os.environ["SUREHOOK_BINARY"]).absolute().parent
         variables = environment(PATH=f"{binaries}:{os.environ['PATH']}", HOME=self.home, GIT_TERMINAL_PROMPT="0")
         with server(command, None, self.log, cwd=self.home, env=variables) as shell:
             status = shell.wait(2 * TIMEOUT_S)
         output = self.log.read_text()
         assert status == 0, output
+        assert not Path(self.home, "trial").exists()
         for line in comparable_lines(blocks(text, "text")):
             assert line in comparable_lines(output), output
         return output
@@ -107,12 +106,16 @@ def trial(tmp_path):
 
 @pytest.mark.readme
 def test_the_table_offers_every_quick_start():
-    links = re.findall(r"^\| [^|[]*\[([^]]+)\]\(([^)]+)\)", readme_section("Modes"), re.MULTILINE)
+    links = re.findall(r"^\| [^|[]*\[([^]]+)\]\(([^)]+)\)", readme_section("Choose a mode"), re.MULTILINE)
     assert dict(links) == QUICK_STARTS
     for page in (ROOT / "docs/quick-starts").glob("*.md"):
         assert f"docs/quick-starts/{page.name}" in QUICK_STARTS.values()
-        text = page.read_text(encoding="utf-8")
-        assert starts_its_own_server(text) or "](../../README.md#quick-start)" in text
+
+
+@pytest.mark.readme
+def test_the_commands_for_a_forge_are_those_of_its_quick_start():
+    for command in blocks(readme_section("See what became of each push"), "sh").splitlines():
+        assert command in blocks(quick_start("On a forge"), "sh").splitlines()
 
 
 @pytest.mark.readme
