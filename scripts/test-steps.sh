@@ -5,7 +5,7 @@
 build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
-remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme schema reference lint-scripts doc-tests dependencies format licences units'
+remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
 long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 
 # The main steps need none of these.
@@ -60,7 +60,7 @@ step_clippy() {
 step_lint_scripts() {
     if have shellcheck; then
         shellcheck --external-sources test run .ci/run scripts/rust-tests.sh scripts/rustdoc-json.sh scripts/test-steps.sh scripts/tools.sh \
-            crates/surehook-git/src/protection.sh docs/guides/*.sh \
+            crates/surehook-git/src/protection.sh docs/guides/*.sh scripts/site/build \
             packaging/build packaging/check-units packaging/debian/post* tests/container/run tests/install/run \
             tests/browser/run tests/failover/run tests/interop/run tests/upgrade/rolling benches/run fuzz/run
     else
@@ -72,9 +72,11 @@ step_lint_scripts() {
     else
         skip ruff "Python with venv and pip"
     fi
-    if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261217 "$(cat examples/python/requirements.txt)"); then
-        "$bin/mypy" --strict examples/python scripts/schema benches/*.py deploy/*.py packaging/*.py
+    if bin=$(python_tools mypy mypy==2.5.0 types-psutil==7.2.2.20261217 "$(cat examples/python/requirements.txt)" \
+        "$(cat examples/verify/python/requirements.txt)"); then
+        "$bin/mypy" --strict examples/python examples/verify/python scripts/schema benches/*.py deploy/*.py packaging/*.py
         "$bin/mypy" --strict scripts/reference
+        "$bin/mypy" --strict scripts/site
         "$bin/mypy" --strict tests/failover/drill.py
     else
         skip mypy "Python with venv and pip"
@@ -155,6 +157,15 @@ step_schema() {
 
 step_reference() {
     python3 scripts/reference --check
+}
+
+step_site() {
+    if have micromamba && have npm; then
+        binaries
+        scripts/site/build
+    else
+        skip site "micromamba and npm"
+    fi
 }
 
 # step_main_tests BINARY

@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Installs tools that only the tests need. Source scripts/prepare.sh first.
+# Installs tools that only the tests and the site need. Source scripts/prepare.sh first.
 
 require_linux
 
@@ -76,6 +76,19 @@ python_tools() (
         echo "$*" >"$prefix/.installed"
     fi
     echo "$prefix/bin"
+)
+
+# npm_package NAME@VERSION: unpacks one npm package once, without its dependencies, and prints its directory.
+npm_package() (
+    prefix=$tools/npm-$1
+    lock_tool "npm-$1"
+    if [ ! -e "$prefix/.installed" ]; then
+        mkdir -p "$prefix" && cd "$prefix" || exit 1
+        archive=$(npm pack --loglevel=error "$1") || exit 1
+        tar --extract --no-same-owner --file "$archive" || exit 1
+        touch .installed
+    fi
+    echo "$prefix/package"
 )
 
 # debian_system NAME RELEASE PACKAGE,...: creates a minimal system once, and prints its directory. Needs debootstrap.
