@@ -75,3 +75,10 @@ def test_a_schema_in_the_database_of_an_application(cluster):
         cluster.sql("shop", "shop", casts.replace(cast, ""), status=3)
     staged = cluster.sql("surehook", "shop", "SELECT aggregate_id FROM outbox_staged_events ORDER BY 1")
     assert staged.split() == ["17", "order-17"]
+
+    cluster.sql("admin", "shop", "CREATE ROLE backup LOGIN; GRANT SELECT ON orders TO backup")
+    dump = [installed("new_postgres") / "pg_dump", "-d", cluster.url("backup", "shop")]
+    run(dump, status=1)
+    assert "order-17" not in run([*dump, "-N", "surehook"])
+    cluster.sql("admin", "shop", "GRANT surehook TO backup")
+    assert "order-17" in run(dump)
