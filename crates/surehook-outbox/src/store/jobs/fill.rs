@@ -57,11 +57,12 @@ const FILL: &str = concat!(
         SELECT e.lane_id,
                e.last_seq + row_number() OVER (
                    PARTITION BY e.nth ORDER BY e.created_at, e.position_in_call, e.event_id, w.webhook_name),
-               outbox_delivery_id($1::uuid, e.event_id, w.webhook_name), e.event_id, e.created_at, e.place, w.webhook_name,
+               outbox_uuid_v8(hash), e.event_id, e.created_at, e.place, w.webhook_name,
                e.aggregate_id, (SELECT clock_timestamp())
           FROM chosen AS e CROSS JOIN LATERAL ",
     fragments::webhooks!(),
-    " AS w WHERE ",
+    // A native event has one webhook, which is already known to be missing.
+    " AS w CROSS JOIN outbox_delivery_hash($1::uuid, e.event_id, w.webhook_name) AS hash WHERE $2::text = 'native' OR ",
     fragments::lacks_delivery!(),
     " RETURNING lane_id
     )
