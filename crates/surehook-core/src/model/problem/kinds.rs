@@ -29,7 +29,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $severity),+ }
             }
 
-            /// The condition, as one sentence.
+            /// The condition, in whole sentences.
             pub fn cause(self) -> &'static str {
                 match self { $(Self::$kind => concat!($($cause),+).trim_start()),+ }
             }
@@ -117,7 +117,7 @@ kinds! {
         "If it is still in use: surehook endpoint resume {name} --catch-up",
         "Otherwise: surehook endpoint remove {name}",
     ];
-    /// A delivery to an endpoint has failed for a minute, and its circuit is closed, or many owners have begun to fail together.
+    /// A delivery has failed for a minute, although its endpoint's circuit is closed. The alert also opens if the endpoints of many owners begin to fail together.
     EndpointFailing = "endpoint_failing", Some(Error),
     explained_by: [DeadLetters, CircuitOpen, EndpointGone, OldestPending],
     remedy: [
@@ -362,14 +362,14 @@ kinds! {
 
     // Forge connections
 
-    /// A connection's token, organization, address or certificate has been refused for a minute, or the token cannot read the statuses of overdue builds, or expires within a week.
+    /// A connection's token, organization, address or certificate has been refused for a minute. The alert also opens if the token expires within a week, or cannot read the statuses of overdue builds.
     ForgeRejected = "forge_rejected", Some(Error), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If the token is rejected or expires, renew it: surehook forge set {name} --token-file FILE",
         "If the organization was renamed: surehook forge set {name} --org NAME",
         "For a GitHub App, replace a revoked key: surehook forge set {name} --app-key-file FILE",
     ];
-    /// The listings of a forge connection have failed for `follow.alert_after_s` or while a push has waited for a minute, or are five minutes overdue, or the statuses of overdue builds cannot be read.
+    /// Listing a forge's repositories has failed for `follow.alert_after_s`, or fails while a push has waited for a minute. The alert also opens if a listing is five minutes overdue, or if the statuses of overdue builds cannot be read.
     ForgeUnreachable = "forge_unreachable", Some(Error),
     explained_by: [DatabaseAway, DatabaseUnwritable, StorageUnavailable, StorageUnserved],
     remedy: [
@@ -385,7 +385,7 @@ kinds! {
         "If a repository that the connection no longer sees was deleted: surehook repo confirm REPOSITORY",
         "If all that it does not see were: surehook forge sync {name} --prune",
     ];
-    /// The last three inbound hooks of a forge connection were rejected, or three changes came without one, so pushes and pull requests are late, and other events are lost.
+    /// The last three inbound hooks of a forge connection were rejected, or the forge did not report three changes. Pushes and pull requests are therefore late, and other events are lost.
     ForgeHooksRejected = "forge_hooks_rejected", Some(Warning), explained_by: [], remedy: [
         "Show the cause: surehook forge show {name}",
         "If they have stopped, enable the webhook in the forge, and check its recent deliveries there.",
