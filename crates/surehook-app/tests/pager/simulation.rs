@@ -164,7 +164,7 @@ impl Simulation {
             Action::Forge(part, status) => self.forges.get_mut(source).unwrap().respond_with(part, status),
             Action::PushToForge => {
                 let forge = &self.forges[source];
-                let commit = forge.push().await;
+                let commit = forge.push(&self.test).await;
                 self.oracle.expect_fetch(delivery(&forge.connection, &forge.repository, MAIN), &commit, self.now);
                 self.arrivals.expect(delivery(DEPLOY, &forge.repository, MAIN), &commit, self.now);
             }
