@@ -64,6 +64,13 @@ pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>,
     row.map(|row| Ok(Claim { forge: from_row(&row)?, claim_id })).transpose()
 }
 
+/// Makes a failed listing due, unless it waits for a rate limit.
+pub(crate) async fn retry_failed(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "UPDATE forges SET signals = signals + 1
+                WHERE connection_id = $1 AND failures > 0 AND last_error_cause <> 'rate_limited'";
+    client.execute(sql, &[&id]).await.map(drop)
+}
+
 impl Claim {
     /// Returns false if another process has taken over, or the connection was removed.
     pub async fn renew(&self, database: &Database) -> Result<bool, DatabaseError> {

@@ -172,7 +172,7 @@ pub async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), Databas
 /// repository is in `storage_id`.
 ///
 /// An alert opens once a failure has lasted. A forge connection has one alert for all its repositories instead, and a
-/// first failure makes its listing due.
+/// first failure makes its listing due. A recovery retries the listing, and the other pushes that wait for the host.
 ///
 /// The `outcome` of a success is how long some updates still wait for the forge's webhook. The mirror does not match
 /// its upstream until then.
@@ -227,9 +227,14 @@ pub async fn record(
     }
     transaction.commit().await?;
     // Outside the transaction, because a connection is locked before its remotes.
-    match polled.connection_id.filter(|_| error.is_some() && polled.failures == 0 && !is_rate_limited) {
-        Some(connection_id) => forges::signal(&session, connection_id).await,
-        None => Ok(()),
+    match (polled.connection_id, error) {
+        (Some(connection_id), Some(_)) if polled.failures == 0 && !is_rate_limited => {
+            forges::signal(&session, connection_id).await
+        }
+        (Some(connection_id), None) if polled.failures > 0 => {
+            forges::listings::retry_failed(&session, connection_id).await
+        }
+        _ => Ok(()),
     }
 }
 
