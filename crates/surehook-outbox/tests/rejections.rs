@@ -4,14 +4,15 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::common::Outbox;
 
-/// A lane with these pushes, each a branch and a number, at a URL that has worked.
+/// A lane with these pushes, each a branch and a number or a tag, at a URL that has worked.
 async fn lane_of(pushes: &[&str], receiver: &Receiver, settings: &str) -> Outbox {
     let outbox = Outbox::new().await;
     outbox.endpoint("ci", &receiver.url("/"), &format!("not_found = 'auto', max_attempts = 2{settings}")).await;
     let mut sql = "INSERT INTO endpoint_successes SELECT endpoint_id, now() FROM endpoints;".to_owned();
     for push in pushes {
         let branch = push.trim_end_matches(char::is_numeric);
-        let payload = format!(r#"{{"name":"{push}","ref":"refs/heads/{branch}"}}"#);
+        let name = if branch == "v" { format!("tags/{push}") } else { format!("heads/{branch}") };
+        let payload = format!(r#"{{"name":"{push}","ref":"refs/{name}"}}"#);
         sql +=
             &format!("SELECT outbox_enqueue_many(ARRAY['RepositoryPushed'], ARRAY['app'], ARRAY['{payload}'::bytea]);");
     }
@@ -65,12 +66,14 @@ async fn an_outage_behind_a_404_loses_nothing_whenever_it_ends() {
 }
 
 #[tokio::test]
-async fn nothing_overtakes_in_a_blocking_lane() {
-    let receiver = accepting_only("main", 404).await;
-    let outbox = lane_of(&["docs1", "main1"], &receiver, ", on_dead = 'block'").await;
-    let _worker = outbox.worker();
-    receiver.wait_for(6).await;
-    assert_eq!(names(&receiver)[..6], ["docs1"; 6]);
+async fn nothing_overtakes_in_a_blocking_lane_or_among_tags() {
+    for (pushes, settings) in [(["docs1", "main1"], ", on_dead = 'block'"), (["v1", "v2"], "")] {
+        let receiver = accepting_only(pushes[1], 404).await;
+        let outbox = lane_of(&pushes, &receiver, settings).await;
+        let _worker = outbox.worker();
+        receiver.wait_for(6).await;
+        assert_eq!(names(&receiver)[..6], [pushes[0]; 6]);
+    }
 }
 
 /// A trigger ends the claim before or after the lane is renumbered, as a crash would.

@@ -30,12 +30,14 @@ const HISTORY: &str = "
            (SELECT started_at, outcome FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND attempt = $3::bigint
              ORDER BY created_at DESC LIMIT 1) AS previous";
 
-/// The subject of a push is its ref, and that of an application's event its type. All other events share one, because
-/// several types can concern one pull request. Nothing overtakes a delivery whose subject is unknown.
+/// The subject of a push is its ref, and that of an application's event its type. Tags share one, so that an older
+/// release is never deployed last. So do all other events, because several types can concern one pull request.
+/// Nothing overtakes a delivery whose subject is unknown.
 const OVERTAKERS: &str = "
     WITH nearby AS MATERIALIZED (
         SELECT d.seq, d.event_id,
-               (SELECT CASE WHEN e.event_type = 'RepositoryPushed' THEN outbox_push_ref(e.payload)
+               (SELECT CASE WHEN e.event_type = 'RepositoryPushed'
+                            THEN regexp_replace(outbox_push_ref(e.payload), '^refs/tags/.*', 'refs/tags/')
                             WHEN starts_with(e.event_type, 'surehook.') THEN 'surehook.' ELSE e.event_type END
                   FROM outbox_events AS e WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at LIMIT 1) AS subject
           FROM outbox_deliveries AS d WHERE d.lane_id = $1 AND d.seq BETWEEN $2::bigint - 20 AND $3
