@@ -73,3 +73,22 @@ async fn an_idle_worker_finds_work_that_nobody_notifies_it_of() {
     let (enqueued, staged) = tokio::join!(beats_until_delivery(enqueue), beats_until_delivery(stage));
     assert!(enqueued < 50 && staged < 50, "after {enqueued} and {staged} heartbeats");
 }
+
+#[tokio::test]
+#[ignore = "long: the worker must be idle for ten seconds"]
+async fn an_idle_worker_that_cannot_listen_finds_an_event_with_its_small_poll() {
+    let outbox = Outbox::new().await;
+    let receiver = Receiver::accepting().await;
+    outbox.endpoint("ci", &receiver.url("/"), "").await;
+    let worker = Worker::start(outbox.database.clone(), WorkerSettings::default(), Wake::polling_only());
+    let is_polling = "SELECT count(*) > 0 FROM pg_stat_activity
+                       WHERE datname = current_database() AND query LIKE 'SELECT FROM outbox_staged_events%'";
+    outbox.until(is_polling).await;
+    outbox.sql.batch_execute("SELECT outbox_publish('Happened', 'a', '{}')").await.unwrap();
+    let before = outbox.count(HEARTBEATS).await;
+    receiver.wait_for(1).await;
+    // Without the poll, the next batch follows after ten heartbeats.
+    let beats = outbox.count(HEARTBEATS).await - before;
+    assert!(beats < 8, "after {beats} heartbeats");
+    worker.stop().await;
+}
