@@ -6,7 +6,7 @@ use surehook_core::model::build::BuildTarget;
 use surehook_core::model::filter::{BuildRules, DeliveredChange, Demand};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
-use surehook_outbox::store::{Database, DatabaseError};
+use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 
 use super::build_reports::inspect_pushes;
@@ -87,11 +87,12 @@ async fn batches(
 ) -> Result<Vec<BuildFilterBatch>, DatabaseError> {
     let sql = "SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
                  FROM repositories WHERE repository_id = $1";
-    let session = database.session().await?;
-    let Some(row) = session.query_opt(sql, &[&repository_id, &event_ids]).await? else { return Ok(Vec::new()) };
+    let Some(row) = Plan::Indexed.query(database, sql, &[&repository_id, &event_ids]).await?.pop() else {
+        return Ok(Vec::new());
+    };
     let name: String = row.try_get(0)?;
     let expecting: Vec<Uuid> = row.try_get(1)?;
-    build_filter_batches(&session, &repository_id.to_string(), &name, &expecting).await
+    build_filter_batches(&database.session().await?, &repository_id.to_string(), &name, &expecting).await
 }
 
 async fn rules(database: &Database, batch: &BuildFilterBatch) -> Result<Vec<(Uuid, BuildRules)>, DatabaseError> {

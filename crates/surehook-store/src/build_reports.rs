@@ -268,7 +268,9 @@ pub(super) async fn sightings(
              WHERE e.event_type = 'RepositoryPushed' AND e.aggregate_id = $1::uuid::text AND c.sha = ANY ($2::text[])
             UNION ALL
             SELECT head_sha, event_id, created_at, NULL, true, CASE WHEN NOT is_from_fork THEN branch END
-              FROM pull_request_changes WHERE repository_id = $1 AND head_sha = ANY ($2)
+              FROM (SELECT head_sha, event_id, created_at, is_from_fork, branch, repository_id
+                      FROM pull_request_changes WHERE head_sha = ANY ($2) OFFSET 0) AS heads
+             WHERE repository_id = $1
             UNION ALL
             SELECT encode(value, 'hex'), NULL, to_timestamp(0), NULL, false, NULL
               FROM repository_refs

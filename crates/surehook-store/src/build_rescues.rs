@@ -98,7 +98,7 @@ pub async fn recent_counts(
 /// The event and endpoint of each build of these events that counts as rescued once it has a status.
 pub async fn rescued(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
     let sql = format!("SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {IS_RESCUED}");
-    let rows = database.session().await?.query(&sql, &[&event_ids]).await?;
+    let rows = Plan::Indexed.query(database, &sql, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 

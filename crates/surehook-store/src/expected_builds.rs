@@ -260,7 +260,7 @@ pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Ex
           FROM expected_builds AS b
           JOIN repositories AS r USING (repository_id)
          WHERE b.event_id = ANY ($1)";
-    database.session().await?.query(sql, &[&event_ids]).await?.iter().map(from_row).collect()
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(from_row).collect()
 }
 
 /// The build that one endpoint expects of a push.

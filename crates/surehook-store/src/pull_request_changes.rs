@@ -6,7 +6,7 @@ use surehook_core::model::build::{BuildTarget, Ending, Reports, SkipRequest, Upd
 use surehook_core::model::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
-use surehook_outbox::store::{Database, DatabaseError, Sql};
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
@@ -119,7 +119,7 @@ pub(super) async fn facts(
         let facts = read_row!(row => PullRequestFacts { is_from_fork, base_branch, has_skip_marker, paths });
         Ok((row.try_get("event_id")?, facts))
     };
-    database.session().await?.query(sql, &[&event_ids]).await?.iter().map(read).collect()
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
 }
 
 /// Those of these events that ask for a build.
@@ -140,7 +140,7 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
             ..Update::of_target(target(row)?)
         })
     };
-    database.session().await?.query(sql, &[&event_ids]).await?.iter().map(read).collect()
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
 }
 
 /// Adds the endings of a pull request, and returns its events that ask for a build, from `first` on.

@@ -166,7 +166,7 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
     let older = deliver_commit(&test, &checkout, "main", "1").await;
     let lost = deliver_commit(&test, &checkout, "main", "2").await;
     assert_eq!(check.states_after(2).await, "missing missing");
-    assert_status(&test, &lost, Failure, "ci missing the CI reported no status").await;
+    assert_status(&test, &lost, Failure, "ci missing the CI reported no build").await;
     assert!(redeliver(&test, &lost, false).await.unwrap_err().to_string().contains("has no URL"));
     for invalid in [
         json!({ "send": "if-missing" }),

@@ -5,7 +5,9 @@ use serde::Deserialize;
 /// What people know a pull request by.
 #[derive(Debug, Default)]
 pub struct PullRequestHeading {
+    /// Its title at the time of the webhook.
     pub title: Option<String>,
+    /// The login of its author. On GitLab, the name of its last commit's author.
     pub author: Option<String>,
 }
 

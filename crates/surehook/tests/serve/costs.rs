@@ -166,8 +166,9 @@ async fn showing_a_push_needs_no_statement_per_endpoint() {
         let mut command = world.command(&world.database_url, &arguments);
         let output = command.arg("--json").env("LD_PRELOAD", &calls.library).output().unwrap();
         let shown = String::from_utf8_lossy(&output.stdout);
-        for text in ["\"delivered-", "\"paused-", "was added after the event"] {
-            assert_eq!(shown.matches(text).count(), EACH, "{text}: {}", String::from_utf8_lossy(&output.stderr));
+        // The outcome also names a paused endpoint.
+        for (text, count) in [("\"delivered-", EACH), ("\"paused-", EACH + 1), ("was added after the event", EACH)] {
+            assert_eq!(shown.matches(text).count(), count, "{text}: {}", String::from_utf8_lossy(&output.stderr));
         }
         let messages = calls.take().matches("message").count();
         assert!((1..2 * EACH).contains(&messages), "{arguments:?}: {messages}");

@@ -17,7 +17,7 @@ const TABS: &[(&str, &str, &str)] = &[
     ("builds", "missing", "Missing"),
     ("builds", "expected", "Waiting"),
     ("builds", "running", "Running"),
-    ("builds", "dismissed", "Not built"),
+    ("builds", "dismissed", "Not required"),
 ];
 
 /// One push or pull request in a table.
