@@ -92,6 +92,7 @@ async fn unreadable_results_are_not_taken_for_a_lack_of_ci() {
         let report = check(&site, name, json!({ "expect_status": "*" })).await;
         assert_warns(&report, text);
         assert_eq!(report["findings"]["without_ci"], json!([]));
+        assert_eq!(report["checked_repositories"], 0);
     };
     site.mock.set_token_kind(TokenKind::FineGrained);
     assert_gap("fine-grained", "need a classic token").await;

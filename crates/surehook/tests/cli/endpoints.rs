@@ -178,13 +178,19 @@ async fn renamed_options_keep_their_old_names() {
 async fn set_takes_the_options_of_add() {
     let world = world().await;
     world.repository("app").await;
-    world.text(&["endpoint", "add", "ci", "--repo=app", "--format=gitea", "--expect-status=*"]);
-    assert_eq!(world.json(&["endpoint", "test", "ci"])["build_check"]["repositories"], 1);
+    // Each of these commands warns, because the repository has no files.
+    let json = |arguments: &[&str]| -> serde_json::Value {
+        let output = world.run(&[arguments, &["--json"]].concat());
+        assert!(output.status.success(), "{output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    };
+    json(&["endpoint", "add", "ci", "--repo=app", "--format=gitea", "--expect-status=*"]);
+    assert_eq!(json(&["endpoint", "test", "ci"])["build_check"]["repositories"], 1);
     let set = ["endpoint", "set", "ci", "--url=http://127.0.0.1:9/", "--allow-private", "--unordered", "--backfill=1h"];
     for fixed in ["--format=github", "--alerts"] {
-        assert!(world.fails(&[&set[..5], &[fixed]].concat()).1.contains("cannot be changed"));
+        assert!(world.fails(&[&set[..5], &[fixed]].concat()).0.contains("cannot be changed"));
     }
-    let saved = world.json(&[&set[..], &["--format=Gitea", "--send=always"]].concat());
+    let saved = json(&[&set[..], &["--format=Gitea", "--send=always"]].concat());
     assert!(saved["allow_private"] == true && saved["ordered"] == false && saved["backfill"].is_object(), "{saved}");
     assert!(saved["warnings"].to_string().contains("--secret-file"), "{saved}");
 }

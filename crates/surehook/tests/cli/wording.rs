@@ -21,7 +21,13 @@ async fn a_new_endpoint_shows_only_the_settings_that_were_chosen() {
     let world = world().await;
     world.repository("app").await;
     let settings = |name: &str, options: &[&str]| {
-        let text = world.text(&[&["endpoint", "create", name, "--repo", "app", "--url", URL], options].concat());
+        let output = world.run(&[&["endpoint", "create", name, "--repo", "app", "--url", URL], options].concat());
+        // The check of an expected status warns that this repository has no files.
+        assert!(
+            output.status.success() && output.stderr.is_empty() != options.contains(&"--expect-status"),
+            "{output:?}"
+        );
+        let text = String::from_utf8(output.stdout).unwrap();
         assert!(text.starts_with(&format!("Added endpoint {name}.")) && text.contains("whsec_"), "{text}");
         lines(text.split("\n\n").nth(1).unwrap())
     };

@@ -44,6 +44,8 @@ pub struct BuildCheck {
     pub repositories: i64,
     /// The number of those that were read, at least in part, within the limits of the check.
     pub checked_repositories: i64,
+    /// No head is then listed as unbuilt, because a head does not show which files its push has changed.
+    pub has_path_filter: bool,
     pub findings: SampleFindings,
     /// What is wrong or could not be read, and what to do.
     #[schema(value_type = Vec<String>)]
@@ -93,11 +95,21 @@ pub async fn check(app: &App, name: &str) -> Result<BuildCheck, AppError> {
     }
     let findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
     let mut warnings = text::gap_warnings(&gaps);
+    if samples.len() < chosen.len() && run.clock.started.elapsed() >= TIME_MAX {
+        warnings.push(
+            format!(
+                "The check ended at its limit of {} s, before the forge had answered everything.",
+                TIME_MAX.as_secs()
+            )
+            .into(),
+        );
+    }
     warnings.extend(text::setting_warnings(&findings, &deadline));
     Ok(BuildCheck {
         expect_status: deadline.context,
         repositories,
-        checked_repositories: samples.len() as i64,
+        checked_repositories: samples.iter().filter(|sample| !sample.is_unread()).count() as i64,
+        has_path_filter: !run.rules.filter.paths.is_empty(),
         findings,
         warnings,
     })

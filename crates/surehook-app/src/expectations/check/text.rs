@@ -20,7 +20,7 @@ impl BuildCheck {
         let all = count(self.repositories, "repository", "repositories");
         let extent = match self.checked_repositories {
             _ if self.repositories == 0 => return "The endpoint has no repository whose builds can be checked.".into(),
-            0 => return format!("None of {all} could be read in time, so the expected status is unchecked."),
+            0 => return "No repository's builds could be read, so the expected status is unchecked.".into(),
             checked if checked < self.repositories => {
                 format!("only {checked} of {all}, the most recently active first")
             }
@@ -29,6 +29,8 @@ impl BuildCheck {
         let SampleFindings { matching_contexts, other_contexts, unbuilt, .. } = &self.findings;
         let result = if matching_contexts.is_empty() && other_contexts.is_empty() {
             "Found no status. The CI server must report to a connected forge, or to surehook.".to_owned()
+        } else if self.has_path_filter {
+            "With a filter for paths, the check cannot tell which heads need a build.".to_owned()
         } else if unbuilt.is_empty() {
             "Found no head that lacks its usual build.".to_owned()
         } else {

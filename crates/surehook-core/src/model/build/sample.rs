@@ -129,6 +129,11 @@ impl RepositorySample {
         }
         sample
     }
+
+    /// Whether reading it has failed before any head showed a build.
+    pub fn is_unread(&self) -> bool {
+        self.is_incomplete && self.precedents.0.is_empty()
+    }
 }
 
 impl SampleFindings {

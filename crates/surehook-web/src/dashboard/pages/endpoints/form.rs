@@ -94,7 +94,7 @@ fn fields_of_mode(mode: &str, given: &Params, scopes: &[String]) -> Markup {
     let sends = mode != "never";
     // A receiver of every webhook may be a chat or a deployment, which reports no status.
     let expected_status = if mode == "always" { "" } else { "*" };
-    let format = Field::new("format", "Payload format").hint("That of the CI's own webhook. It cannot be changed.");
+    let format = Field::new("format", "Payload format").hint("The format that the CI expects. It cannot be changed.");
     html! {
         input type="hidden" name="send" value=(mode);
         (ui::card("Endpoint", html! {
@@ -104,7 +104,7 @@ fn fields_of_mode(mode: &str, given: &Params, scopes: &[String]) -> Markup {
             }
             (repository(given, scopes))
             (fields::expected_status(expected_status))
-            @if sends { (receiver(&blank, "That of the CI's own webhook. Leave empty to generate one.", true)) }
+            @if sends { (receiver(&blank, "Enter the secret of the CI's own webhook, if it has one.", true)) }
         }))
         (filters(&blank))
         (ui::collapsed("Builds", fields::build_rules(&blank)))
