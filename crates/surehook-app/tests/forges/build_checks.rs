@@ -69,6 +69,7 @@ async fn unbuilt_heads_are_found_with_and_without_a_mirror() {
         site.test.execute("UPDATE remote_hints SET activity_at = activity_at - interval '1 hour'").await;
         let report = check(&site, "ci", json!({ "expect_status": "*" })).await;
         assert_eq!(commits(&report, "unbuilt"), json!([lost, lost_pull]), "{report}");
+        assert_eq!(report["findings"]["unbuilt"][0]["branch"], "main");
         assert_eq!(report["findings"]["without_ci"], json!(["acme/empty"]));
         assert_warns(&report, "endpoint set ci --expect-status 'ci/*'");
         assert_warns(&report, "--expect-builds 'usual'");

@@ -21,6 +21,8 @@ use crate::expectations::heads::read_repository;
 use crate::expectations::reader::{ReadError, Reader, client_of};
 use crate::expectations::survey::{SAMPLED_HEADS_MAX, head_of};
 
+/// Stands for the default branch while its name is unknown.
+const UNNAMED_BRANCH: &str = "HEAD";
 /// The most open pull requests that are read, and the most others.
 const PULL_REQUESTS_MAX: usize = 3;
 /// A pull request that has not changed for longer may predate the CI server.
@@ -98,9 +100,8 @@ impl Sampler<'_> {
 
     async fn read_default_branch(&mut self) -> Result<(), ReadError> {
         let Some((branch, commits)) = self.default_branch().await? else { return Ok(()) };
-        let is_selected = self.run.rules.filter.refs.check(&format!("refs/heads/{branch}")).is_ok();
         for commit in commits {
-            let needs_build = self.heads.is_empty() && is_selected && !commit.has_skip_marker;
+            let needs_build = self.heads.is_empty() && !commit.has_skip_marker;
             // A commit can be much older than its push.
             let pushed_at = commit.committed_at.max(self.repository.active_at.unwrap_or(Timestamp::MIN));
             let due_at = if needs_build { self.due_at(pushed_at) } else { None };
@@ -115,6 +116,14 @@ impl Sampler<'_> {
             if is_conclusive(&self.heads, &self.run.glob) {
                 break;
             }
+        }
+        if branch == UNNAMED_BRANCH {
+            self.name_default_branch().await?;
+        }
+        if let Some(head) = self.heads.first_mut()
+            && self.run.rules.filter.refs.check(&format!("refs/heads/{}", head.branch)).is_err()
+        {
+            head.due_at = None;
         }
         Ok(())
     }
@@ -131,10 +140,23 @@ impl Sampler<'_> {
             self.gap = Some(Gap::NoFiles);
             return Ok(None);
         };
-        let Some(found) = client.look_up(source.upstream_id).await? else { return Ok(None) };
-        let Some(branch) = found.default_branch else { return Ok(None) };
-        let commits = client.first_parents(found.id, &found.full_name, &branch, SAMPLED_HEADS_MAX).await?;
-        Ok(Some((branch, commits)))
+        let commits = client.first_parents(source.upstream_id, &source.name, UNNAMED_BRANCH, SAMPLED_HEADS_MAX).await?;
+        Ok(Some((UNNAMED_BRANCH.to_owned(), commits)))
+    }
+
+    /// The name costs a request, and matters only if the head can become a finding.
+    async fn name_default_branch(&mut self) -> Result<(), ReadError> {
+        let Some((client, source)) = &self.forge else { return Ok(()) };
+        if self.heads.iter().skip(1).all(|parent| parent.reports.is_empty()) {
+            return Ok(());
+        }
+        let found = client.repository(source.upstream_id).await?;
+        if let Some(name) = found.and_then(|found| found.default_branch) {
+            for head in &mut self.heads {
+                head.branch.clone_from(&name);
+            }
+        }
+        Ok(())
     }
 
     async fn read_pull_requests(&mut self) -> Result<(), ReadError> {
