@@ -85,7 +85,7 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
 
 /// The first page for a commit also has the pull requests whose head it is or was.
 async fn search(app: &App, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
-    let mut found = Box::pin(events::list(app, query.clone(), page.clone())).await?;
+    let mut found = Box::pin(events::list(app, EventQuery { outcomes: true, ..query.clone() }, page.clone())).await?;
     found.items.retain(|event| event.event_type == EVENT_TYPE);
     if let (Some(commit), None, None) = (&query.commit, &query.ref_name, &page.cursor) {
         let commit = parse_commit(commit)?;

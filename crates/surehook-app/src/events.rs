@@ -43,6 +43,9 @@ pub struct EventQuery {
     pub since: Option<TimeSpec>,
     /// Created before this time.
     pub until: Option<TimeSpec>,
+    /// Also read the `outcome` of each push and pull request, which takes longer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outcomes: bool,
 }
 
 row_view! {
@@ -70,7 +73,7 @@ row_view! {
         /// Null unless it is a push, or a new head of a pull request.
         #[serde(default)]
         pub change: Option<ChangeView> = label.change,
-        /// The result of that change. Null after the first 100 changes of a page.
+        /// The result of that change. A list has it only with `outcomes`, and for its first 100 changes.
         #[serde(default)]
         pub outcome: Option<PushOutcome> = None,
     }
@@ -171,7 +174,7 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
     } else {
         push_search::keys(&app.database, &filter, &selection).await?
     };
-    read_page(app, keys, &page).await
+    read_page(app, keys, &page, query.outcomes).await
 }
 
 pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) -> Result<EventSelection, AppError> {
@@ -181,12 +184,18 @@ pub(super) fn selection(aggregate_ids: Option<Vec<String>>, page: &PageRequest) 
 }
 
 /// Makes a page from keys in list order.
-pub(super) async fn read_page(app: &App, keys: Vec<EventKey>, page: &PageRequest) -> Result<Page<EventView>, AppError> {
+pub(super) async fn read_page(
+    app: &App,
+    keys: Vec<EventKey>,
+    page: &PageRequest,
+    has_outcomes: bool,
+) -> Result<Page<EventView>, AppError> {
     let Page { items: keys, next_cursor } = page.page(keys, |last| *last);
     let ids: Vec<Uuid> = keys.iter().map(|(_, event_id)| *event_id).collect();
     let labels = changes::labels(app, &ids).await?;
     let events = history::events(&app.database, &keys).await?;
-    Ok(Page { items: Box::pin(views(app, events, &labels)).await?, next_cursor })
+    let outcomes_max = if has_outcomes { OUTCOMES_MAX } else { 0 };
+    Ok(Page { items: Box::pin(views(app, events, &labels, outcomes_max)).await?, next_cursor })
 }
 
 /// Those of these events that exist and are visible, in the same order.
@@ -195,10 +204,15 @@ pub async fn with_ids(app: &App, ids: &[Uuid]) -> Result<Vec<EventView>, AppErro
     let keys = Vec::from_iter(ids.iter().filter_map(|id| Some((labels.get(id)?.created_at, *id))));
     let mut events = history::events(&app.database, &keys).await?;
     events.retain(|event| filters::is_visible(app, &event.aggregate_id));
-    Box::pin(views(app, events, &labels)).await
+    Box::pin(views(app, events, &labels, OUTCOMES_MAX)).await
 }
 
-async fn views(app: &App, events: Vec<Event>, labels: &HashMap<Uuid, EventLabel>) -> Result<Vec<EventView>, AppError> {
+async fn views(
+    app: &App,
+    events: Vec<Event>,
+    labels: &HashMap<Uuid, EventLabel>,
+    outcomes_max: usize,
+) -> Result<Vec<EventView>, AppError> {
     let ids = Vec::from_iter(events.iter().map(|event| event.event_id));
     let counts = EventCounts::load(app, &ids).await?;
     let mut views = Vec::new();
@@ -206,7 +220,7 @@ async fn views(app: &App, events: Vec<Event>, labels: &HashMap<Uuid, EventLabel>
     for event in events {
         let label = labels.get(&event.event_id).cloned().unwrap_or_default();
         let mut view = EventView::new(event, &counts, label);
-        if view.change.is_some() && positions.len() < OUTCOMES_MAX {
+        if view.change.is_some() && positions.len() < outcomes_max {
             view.outcome = Some(PushOutcome::of(&[]));
             positions.insert(view.event_id, views.len());
         }
@@ -228,7 +242,7 @@ pub async fn show(app: &App, event_id: Uuid) -> Result<EventDetail, AppError> {
         event.filter(|event| filters::is_visible(app, &event.aggregate_id)).ok_or_else(|| not_found(event_id))?;
     let endpoints = outcomes(app, &event).await?;
     let labels = changes::labels(app, &[event_id]).await?;
-    let view = Box::pin(views(app, vec![event.clone()], &labels)).await?.pop().ok_or_else(|| not_found(event_id))?;
+    let view = Box::pin(views(app, vec![event.clone()], &labels, 1)).await?.pop().ok_or_else(|| not_found(event_id))?;
     let bytes = load_payload(&app.database, &event).await?.ok_or_else(|| not_found(event_id))?;
     // An event that awaits fan-out has no label.
     let event = EventView { push: PushSummary::of(&bytes), ..view };

@@ -41,6 +41,9 @@ impl NameMatches {
 pub struct SearchQuery {
     /// A branch, a tag, a commit id (at least 7 digits), or the id of an event or delivery (at least 8 digits).
     pub q: String,
+    /// Also read the `outcome` of each push and pull request, which takes longer.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub outcomes: bool,
 }
 
 /// Lists the events that match any reading of the term, newest first.
@@ -63,7 +66,7 @@ pub(crate) async fn events(app: &App, query: SearchQuery, page: PageRequest) -> 
     }
     keys.sort_unstable_by_key(|&(created_at, event_id)| (Reverse(created_at), event_id));
     keys.dedup();
-    events::read_page(app, keys, &page).await
+    events::read_page(app, keys, &page, query.outcomes).await
 }
 
 /// Finds the repositories and endpoints whose names contain the term, in any case.

@@ -139,8 +139,8 @@ async fn only_the_first_hundred_changes_of_a_page_have_an_outcome() {
     let test = seeded().await;
     add_history(&test, 101, 102).await;
     let token = test.token(json!({ "is_admin": true })).await;
-    for list in ["events", "builds"] {
-        let page = test.call(&token, "GET", &format!("/api/v1/{list}?limit=500"), None).await.json();
+    for list in ["events?outcomes=true&limit=500", "builds?limit=500"] {
+        let page = test.call(&token, "GET", &format!("/api/v1/{list}"), None).await.json();
         assert_eq!(page["items"].as_array().unwrap().iter().filter(|item| item["outcome"].is_object()).count(), 100);
     }
 }

@@ -3,10 +3,11 @@
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use surehook_app::events::{EventDetail, EventOutcome, EventQuery, EventView};
+use surehook_app::{AppError, ErrorKind, Page, PageRequest};
 use surehook_core::model::state::delivery_word;
 use uuid::Uuid;
 
-use super::client::with_client;
+use super::client::{Client, with_client};
 use super::explain::{LINE_CHARS_MAX, commit_cell, ref_cell, source_text};
 use super::ids::resolve_commit_option;
 use super::output::{Out, Row, cell, page_request, properties, table, trimmed, when};
@@ -82,7 +83,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             };
             let page = page_request(limit, cursor);
             let (page, now) =
-                with_client(globals, async |client| Ok((client.list_events(query, page).await?, client.now().await?)))
+                with_client(globals, async |client| Ok((list(client, query, page).await?, client.now().await?)))
                     .await?;
             out.page(&page, "No events found.", |event| list_row(event, now))?;
         }
@@ -98,6 +99,14 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
         }
     }
     Ok(())
+}
+
+async fn list(client: Client<'_>, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+    match client.list_events(EventQuery { outcomes: true, ..query.clone() }, page.clone()).await {
+        // An older server rejects that parameter.
+        Err(error) if error.kind != ErrorKind::Unavailable => client.list_events(query, page).await,
+        listed => listed,
+    }
 }
 
 fn list_row(event: &EventView, now: Timestamp) -> Row {

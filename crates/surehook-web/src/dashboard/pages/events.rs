@@ -58,7 +58,8 @@ fn other_row(event: &EventView) -> Markup {
 
 async fn list(visit: Visit) -> PageResult {
     let screen = Screen::new("Events").subtitle("Pushes and other events, and whether their webhooks arrived.");
-    let mut found = async { visit.caller().events(query(&visit)?, visit.page()).await }.await;
+    let mut found =
+        async { visit.caller().events(EventQuery { outcomes: true, ..query(&visit)? }, visit.page()).await }.await;
     // They are hidden from the page that was read, because no index skips them.
     let hidden = match &mut found {
         Ok(page) if !visit.params().has("show") => page.items.extract_if(.., |event| event.is_unused_webhook()).count(),

@@ -9,7 +9,7 @@ use super::{PageResult, Reply, Screen, Visit, endpoints, events, links, reposito
 pub(super) async fn show(visit: Visit) -> PageResult {
     let caller = visit.caller();
     let text = visit.params().text("q");
-    let found = caller.search(SearchQuery { q: text.into() }, visit.page()).await?;
+    let found = caller.search(SearchQuery { q: text.into(), outcomes: true }, visit.page()).await?;
     let is_first_page = !visit.params().has("cursor");
     let names = if is_first_page { caller.search_names(text).await? } else { NameMatches::default() };
     if let [event] = found.items.as_slice()
