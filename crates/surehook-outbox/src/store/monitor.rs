@@ -195,7 +195,7 @@ const PROBLEMS: &str = concat!(
                   (SELECT r.last FROM responses AS r WHERE r.endpoint_id = w.endpoint_id))
       FROM (SELECT endpoint_id, worker_id, opened_at, updated_at FROM outbox_windows
              WHERE opened_at IS NOT NULL OFFSET 0) AS o
-      JOIN watched AS w ON w.endpoint_id = o.endpoint_id AND w.state = 'active'
+     CROSS JOIN LATERAL (SELECT endpoint_id, name FROM watched WHERE endpoint_id = o.endpoint_id AND state = 'active' OFFSET 0) AS w
       JOIN outbox_workers AS k ON k.worker_id = o.worker_id
      WHERE least(o.opened_at, (
                SELECT min(a.started_at)
