@@ -52,11 +52,11 @@ mod tests {
     #[test]
     fn the_author_is_not_the_sender() {
         for body in [
-            r#"{"sender":{"login":"bot"},"pull_request":{"title":"Fix","user":{"login":"ann"}}}"#,
-            r#"{"user":{"name":"bot"},"object_attributes":{"title":"Fix","last_commit":{"author":{"name":"ann"}}}}"#,
+            r#"{"sender":{"login":"bot"},"pull_request":{"title":"Fix","user":{"login":"shop-team"}}}"#,
+            r#"{"user":{"name":"bot"},"object_attributes":{"title":"Fix","last_commit":{"author":{"name":"shop-team"}}}}"#,
         ] {
             let heading = PullRequestHeading::read(body.as_bytes());
-            assert_eq!((heading.title.as_deref(), heading.author.as_deref()), (Some("Fix"), Some("ann")));
+            assert_eq!((heading.title.as_deref(), heading.author.as_deref()), (Some("Fix"), Some("shop-team")));
         }
         assert_eq!(PullRequestHeading::read(b"").title, None);
     }
