@@ -79,6 +79,9 @@
 --  62. crates/surehook-outbox/migrations/m0125_owner_boundaries.sql
 --  63. crates/surehook-outbox/migrations/m0127_withheld.sql
 --  64. crates/surehook-outbox/migrations/m0129_expect_builds.sql
+--  65. crates/surehook-outbox/migrations/m0135_overtaking.sql
+--  66. crates/surehook-outbox/migrations/m0136_missed_events.sql
+--  67. crates/surehook-outbox/migrations/m0141_oldest_head.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -244,6 +247,8 @@ CREATE TABLE endpoints (
     has_default_scope boolean NOT NULL DEFAULT false,
     -- all, or usual: a build is missing only if the CI server has built that kind of update in that repository.
     expect_builds text NOT NULL DEFAULT 'all'::text,
+    -- When it was disabled, if it has been resumed and has not caught up since.
+    missed_since timestamp with time zone,
     CONSTRAINT endpoints_pkey PRIMARY KEY (endpoint_id),
     CONSTRAINT endpoints_use_master_key FOREIGN KEY (key_id) REFERENCES outbox_master_key(key_id) DEFERRABLE,
     CONSTRAINT endpoints_accept_statuses_check CHECK ((200 <= ALL (accept_statuses)) AND (599 >= ALL (accept_statuses))
@@ -781,6 +786,8 @@ CREATE TABLE outbox_lanes (
     turn bigint NOT NULL DEFAULT 0,
     -- A worker that lost its claim may have sent deliveries up to this number without recording them.
     uncertain_seq bigint,
+    -- The receiver has accepted a later delivery than the pending ones up to this number.
+    overtaken_seq bigint,
     CONSTRAINT outbox_lanes_counts CHECK (strikes >= 0 AND unanswered >= 0 AND crashes >= 0 AND attempts >= strikes),
     CONSTRAINT outbox_lanes_idle CHECK (last_seq > done_seq OR owner IS NULL AND attempts = 0 AND crashes = 0
         AND first_tried_at IS NULL),
@@ -1941,6 +1948,7 @@ DECLARE
     first_failed_at timestamptz;
 BEGIN
     IF NEW.state <> 'paused' THEN
+        NEW.missed_since := least(OLD.missed_since, OLD.disabled_at);
         NEW.disabled_at := NULL;
     END IF;
     IF NEW.state = 'active' THEN
@@ -2308,6 +2316,22 @@ BEGIN
       FROM reserved AS r;
     -- A batch for deferred keys can have taken them all.
     events := coalesce(events, 0);
+END $function$;
+
+-- Internal. When the oldest of the next deliveries of these lanes was created.
+CREATE OR REPLACE FUNCTION outbox_oldest_head(lane_ids bigint[], done_seqs bigint[])
+ RETURNS timestamp with time zone
+ LANGUAGE plpgsql
+ STABLE STRICT
+ SET plan_cache_mode TO 'force_generic_plan'
+ SET enable_seqscan TO 'off'
+ SET enable_bitmapscan TO 'off'
+ SET jit TO 'off'
+AS $function$
+BEGIN
+    RETURN (SELECT min(head.created_at) FROM unnest(lane_ids, done_seqs) AS l (lane_id, done_seq)
+             CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
+                                  WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS head);
 END $function$;
 
 -- The endpoints whose scopes include an aggregate only if case is ignored. Internal.
@@ -3118,6 +3142,10 @@ END $function$;
 --  55. crates/surehook-store/migrations/m0130_outdated_reports.sql
 --  56. crates/surehook-store/migrations/m0131_forge_bodies.sql
 --  57. crates/surehook-store/migrations/m0132_build_precedents.sql
+--  58. crates/surehook-store/migrations/m0133_forge_selection.sql
+--  59. crates/surehook-store/migrations/m0134_push_lists.sql
+--  60. crates/surehook-store/migrations/m0137_waiting_pushes.sql
+--  61. crates/surehook-store/migrations/m0138_process_starts.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3478,6 +3506,12 @@ CREATE INDEX expected_builds_durations ON expected_builds (repository_id, endpoi
     WHERE state = 'finished'::text AND progressed_at IS NOT NULL;
 CREATE INDEX expected_builds_finished_by_commit ON expected_builds (commit_sha) WHERE state = 'finished'::text;
 CREATE INDEX expected_builds_finished_by_decider ON expected_builds (decided_by) WHERE state = 'finished'::text;
+CREATE INDEX expected_builds_listed_by_endpoint ON expected_builds (endpoint_id, delivered_at)
+    WHERE after_sha <> ''::text;
+CREATE INDEX expected_builds_listed_by_repository ON expected_builds (repository_id, delivered_at)
+    WHERE after_sha <> ''::text;
+CREATE INDEX expected_builds_listed_by_state ON expected_builds (state, delivered_at) WHERE after_sha <> ''::text
+    AND state <> 'finished'::text;
 CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id)
     WHERE state = ANY (ARRAY['expected'::text, 'running'::text, 'missing'::text]);
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
@@ -3864,6 +3898,8 @@ CREATE TABLE forge_reports (
     is_verified boolean NOT NULL DEFAULT false,
     -- That event is not committed yet.
     is_pending boolean NOT NULL DEFAULT true,
+    -- Why an endpoint in the forge's format got a rendered body instead of this one.
+    replaced_because text,
     CONSTRAINT forge_reports_pkey PRIMARY KEY (report_id),
     CONSTRAINT forge_reports_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,
@@ -3876,6 +3912,7 @@ CREATE TABLE forge_reports (
 CREATE INDEX forge_reports_by_age ON forge_reports (received_at);
 CREATE INDEX forge_reports_by_event ON forge_reports (event_id) WHERE event_id IS NOT NULL;
 CREATE INDEX forge_reports_pending ON forge_reports (connection_id, upstream_id, report_id) WHERE is_pending;
+CREATE INDEX forge_reports_replaced ON forge_reports (connection_id, report_id) WHERE replaced_because IS NOT NULL;
 CREATE TRIGGER check_sequence BEFORE INSERT ON forge_reports FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_check_sequence('forge_reports_report_id_seq', 'report_id');
 
@@ -4055,6 +4092,9 @@ CREATE TABLE forges (
     site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The source of the body of a push in the forge's own format. forge: its webhook. mirror: it is always rendered.
     push_body_from text NOT NULL DEFAULT 'forge'::text,
+    -- Globs of the only repositories to follow. Empty: all. Otherwise the last two entries of excludes are only for
+    -- release 0.6.0.
+    includes text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
     CONSTRAINT forges_app_id_check CHECK (app_id > 0),
@@ -4066,6 +4106,8 @@ CREATE TABLE forges (
     CONSTRAINT forges_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text])),
     CONSTRAINT forges_push_body_from_check CHECK (push_body_from = ANY (ARRAY['forge'::text, 'mirror'::text])),
     CONSTRAINT forges_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
+    CONSTRAINT forges_selection_needs_0_7 CHECK (includes = '{}'::text[] OR excludes @> ARRAY['*'::text,
+        '../needs surehook 0.7'::text]),
     CONSTRAINT forges_signals_check CHECK (signals >= 0)
 ) WITH (fillfactor=70);
 CREATE UNIQUE INDEX forges_org_key ON forges (url, lower(org));
@@ -4138,6 +4180,19 @@ CREATE TABLE poll_periods (
 );
 CREATE INDEX poll_periods_by_time ON poll_periods (polled_at);
 
+-- Internal. A new server or worker. It deletes its row when it stops in order or has run for five minutes.
+CREATE TABLE process_starts (
+    -- Random for each start.
+    process_id uuid NOT NULL,
+    -- The host name.
+    node text NOT NULL,
+    -- When the process started.
+    started_at timestamp with time zone NOT NULL DEFAULT now(),
+    -- When it was last known to run.
+    seen_at timestamp with time zone NOT NULL DEFAULT now(),
+    CONSTRAINT process_starts_pkey PRIMARY KEY (process_id)
+);
+
 -- Each public_url through which a server has reached this installation.
 CREATE TABLE public_urls (
     -- The storage of that server. A server on another network may never reach the URL.
@@ -4186,6 +4241,8 @@ CREATE TABLE pull_request_changes (
 CREATE INDEX pull_request_changes_by_commit ON pull_request_changes (head_sha);
 CREATE INDEX pull_request_changes_by_ref ON pull_request_changes (repository_id, ref, created_at);
 CREATE INDEX pull_request_changes_by_time ON pull_request_changes (created_at);
+CREATE INDEX pull_request_changes_listed_by_repository ON pull_request_changes (repository_id, created_at)
+    WHERE head_sha <> ''::text AND (change = ANY (ARRAY['updated'::text, 'resumed'::text]));
 
 -- Pushes in progress, recorded before Git applies them and kept until they are captured. Rows left by a crash are kept
 -- for at least a day.
@@ -4317,6 +4374,10 @@ CREATE TABLE remotes (
     failure_persists boolean NOT NULL DEFAULT false,
     -- The cause of last_error, such as certificate_expired or http_502.
     last_error_cause text NOT NULL DEFAULT 'unspecified'::text,
+    -- Since when a reported push has waited for a successful fetch. NULL: none waits.
+    waiting_since timestamp with time zone,
+    -- A poll has run for an unusually long time, and none has finished since.
+    is_poll_slow boolean NOT NULL DEFAULT false,
     CONSTRAINT remotes_pkey PRIMARY KEY (repository_id),
     CONSTRAINT remotes_connection_id_fkey FOREIGN KEY (connection_id) REFERENCES forges(connection_id),
     CONSTRAINT remotes_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -4335,6 +4396,8 @@ CREATE TRIGGER remotes_added AFTER INSERT ON remotes FOR EACH ROW EXECUTE FUNCTI
 CREATE TRIGGER remotes_due_earlier AFTER UPDATE ON remotes FOR EACH ROW WHEN (new.signals > old.signals
     OR new.next_poll_at < old.next_poll_at OR new.last_poll_at < old.last_poll_at OR new.failures < old.failures
     OR old.paused AND NOT new.paused) EXECUTE FUNCTION surehook_notify_schedule();
+CREATE TRIGGER remotes_track_waiting_push BEFORE UPDATE OF last_hook_at, last_poll_at, paused ON remotes FOR EACH ROW
+    EXECUTE FUNCTION surehook_track_waiting_push();
 
 -- Git repositories. Deleted ones are kept, because history refers to them.
 CREATE TABLE repositories (
@@ -4810,6 +4873,27 @@ BEGIN
     RETURN NEW;
 END $function$;
 
+-- Internal. Starts the wait of a remote at a webhook, and ends it at a successful fetch.
+CREATE OR REPLACE FUNCTION surehook_track_waiting_push()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    IF NEW.paused THEN
+        NEW.waiting_since := NULL;
+        NEW.is_poll_slow := false;
+    ELSIF NEW.signals > OLD.signals AND NEW.last_hook_at IS DISTINCT FROM OLD.last_hook_at THEN
+        NEW.waiting_since := coalesce(OLD.waiting_since, now());
+    ELSIF NEW.last_poll_at > OLD.last_poll_at THEN
+        NEW.is_poll_slow := false;
+        IF OLD.waiting_since IS NOT NULL AND (NEW.problem IS NULL OR NEW.problem = 'refs_missing') THEN
+            -- The remaining signals arrived during this poll.
+            NEW.waiting_since := CASE WHEN NEW.signals > 0 THEN now() END;
+        END IF;
+    END IF;
+    RETURN NEW;
+END $function$;
+
 -- =====================================================================================================================
 -- Component: surehook_server
 -- =====================================================================================================================
@@ -4820,6 +4904,7 @@ END $function$;
 --   4. crates/surehook-store/migrations/20261231_forge_name_case.sql
 --   5. crates/surehook-store/migrations/20270103_event_type_index.sql
 --   6. crates/surehook-store/migrations/m0126_unique_numbers.sql
+--   7. crates/surehook-store/migrations/m0142_commit_search.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -4853,26 +4938,35 @@ BEGIN
          WHERE r.name = $1 AND r.state NOT IN ('deleted', 'detached') AND m.connection_id IS NULL);
 END $function$;
 
--- The leading digits of the commit ids in a push payload. NULL if the payload is not valid. Internal.
+-- The leading digits of the commit ids in a push payload. Empty or NULL if the payload is not valid. Internal.
 CREATE OR REPLACE FUNCTION surehook_push_commits(payload bytea, digits integer)
  RETURNS text[]
  LANGUAGE plpgsql
  IMMUTABLE STRICT COST 2000
 AS $function$
 DECLARE
+    -- Each use of the argument would decompress a large payload again.
+    bytes bytea := payload || ''::bytea;
     push jsonb;
     ids text[];
 BEGIN
-    push := replace(convert_from(payload, getdatabaseencoding()), E'\\u0000', E'\\u0001')::jsonb;
-    ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
-    IF jsonb_typeof(push -> 'commits') = 'array' THEN
-        FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
-            ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
-        END LOOP;
+    -- JSON can also spell a letter of these keys as an escape sequence.
+    IF position('"after"' IN bytes) = 0 AND position('"head_commit"' IN bytes) = 0 AND position('"commits"' IN bytes) = 0
+       AND position(E'\\\\u00' IN bytes) = 0 THEN
+        RETURN '{}';
     END IF;
-    RETURN array_remove(ids, NULL);
-EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
-    RETURN NULL;
+    BEGIN
+        push := replace(convert_from(bytes, getdatabaseencoding()), E'\\u0000', E'\\u0001')::jsonb;
+        ids := ARRAY[left(push ->> 'after', digits), left(push #>> '{head_commit,id}', digits)];
+        IF jsonb_typeof(push -> 'commits') = 'array' THEN
+            FOR i IN 0 .. jsonb_array_length(push -> 'commits') - 1 LOOP
+                ids := ids || left(push #>> ARRAY['commits', i::text, 'id'], digits);
+            END LOOP;
+        END IF;
+        RETURN array_remove(ids, NULL);
+    EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+        RETURN NULL;
+    END;
 END $function$;
 
 -- The first 500 characters of the ref or sequence of a push payload. NULL if the payload is not valid. Internal.
