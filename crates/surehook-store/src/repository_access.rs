@@ -21,7 +21,6 @@ pub async fn read(database: &Database, repository_id: Uuid) -> Result<AccessSett
 pub struct RequestedRepository {
     pub repository: Repository,
     pub is_mirror: bool,
-    pub has_protected_branches: bool,
 }
 
 /// Like [`tokens::authorize`], and finds the repository in the same statement. The caller must check the verdict.
@@ -38,8 +37,7 @@ pub async fn authorize(
         "SELECT token_id, note, is_admin, note_use, note_push, is_valid, granted,
                 repository_id, name, storage_id, path, origin, state, state_reason, object_format,
                 last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
-                EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror,
-                cardinality(protected_branches) > 0 AS has_protected_branches
+                EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
            FROM ({}) AS token
            LEFT JOIN repositories AS r ON name = $2 AND state NOT IN ('deleted', 'detached')",
         tokens::access_query()
@@ -51,11 +49,8 @@ pub async fn authorize(
     if row.try_get::<_, Option<Uuid>>("repository_id")?.is_none() {
         return Ok((verdict, None));
     }
-    let requested = RequestedRepository {
-        repository: repositories::from_row(&row)?,
-        is_mirror: row.try_get("is_mirror")?,
-        has_protected_branches: row.try_get("has_protected_branches")?,
-    };
+    let requested =
+        RequestedRepository { repository: repositories::from_row(&row)?, is_mirror: row.try_get("is_mirror")? };
     Ok((verdict, Some(requested)))
 }
 

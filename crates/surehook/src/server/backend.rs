@@ -54,9 +54,6 @@ pub(super) struct Backend {
     caught_up: Mutex<HashMap<Uuid, Option<i64>>>,
     /// The repositories that were mirrors at their latest authorization.
     mirrors: Mutex<HashSet<Uuid>>,
-    /// The repositories that had protected branches at any authorization. None is removed, because a request with an
-    /// older snapshot could then hide the protection from a newer one.
-    protected: Mutex<HashSet<Uuid>>,
 }
 
 impl Backend {
@@ -87,7 +84,6 @@ impl Backend {
             public_url,
             caught_up,
             mirrors: Mutex::default(),
-            protected: Mutex::default(),
         }
     }
 
@@ -138,11 +134,7 @@ impl Backend {
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
             Verdict::Forbidden => return self.authorize_public(name, access, Refusal::Forbidden).await,
         };
-        let RequestedRepository { repository: found, is_mirror, has_protected_branches } =
-            requested.ok_or(Refusal::NotFound)?;
-        if has_protected_branches {
-            self.protected.lock().insert(found.repository_id);
-        }
+        let RequestedRepository { repository: found, is_mirror } = requested.ok_or(Refusal::NotFound)?;
         // The original installation still uses that directory.
         if access == Access::Push
             && found.origin == repositories::Origin::Imported
@@ -276,10 +268,6 @@ impl GitBackend for Backend {
 
     fn protected_branches<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
         Box::pin(async move {
-            // This request's own authorization has found none.
-            if !self.protected.lock().contains(&granted.repository.id) {
-                return Ok(Vec::new());
-            }
             let settings = repository_access::read(&self.database, granted.repository.id).await;
             Ok(settings.map_err(database_unavailable)?.protected_branches)
         })

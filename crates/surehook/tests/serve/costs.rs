@@ -51,7 +51,7 @@ async fn a_push_needs_few_processes_syncs_and_statements() {
     // the ref, and git 2.56 also a temporary file. The capture syncs the ref, its directory, its reflog and the two marks.
     // Other loops send statements all the time, so only those about the repository or the token are counted.
     let git_syncs = if world.git.ok(["version"]).await.starts_with("git version 2.39.") { 4 } else { 5 };
-    let most = [4, 0, 0, git_syncs, 5, 12, 9];
+    let most = [4, 0, 0, git_syncs, 5, 13, 10];
     let is_cheap = try_eventually(DEADLINE, async || {
         pushes += 1;
         work.commit("file", &pushes.to_string()).await;
