@@ -79,9 +79,9 @@ async fn a_forge_is_added_without_showing_its_token() {
     assert!(copyable[1].is_some_and(|secret| secret.len() > 30 && !secret.contains(' ')), "{copyable:?}");
     // The random CSRF token can contain two hyphens.
     assert!(!added.replace(csrf, "").contains("--"), "the page names no flags: {added}");
-    for step in ["ALLOWED_HOST_LIST", "every push is built twice"] {
-        assert!(added.contains(step), "{step}: {added}");
-    }
+    assert!(added.contains("ALLOWED_HOST_LIST"), "{added}");
+    let next_step = browser.page("/-/add-endpoint?repository=acme/*&format=gitea").await;
+    assert!(next_step.contains("everything is built twice"), "{next_step}");
     let mut shown = added;
     for path in ["", "forges", "forges/acme", "audit"] {
         shown += &browser.page(&format!("/-/{path}")).await;

@@ -16,6 +16,7 @@ const EXCEPTIONS: &[(&str, usize)] = &[
     ("surehook_outbox::store::retention::compaction", 1),
     // Not SQL: the keyword that a migration's text is searched for, and the patterns for all repositories and event types.
     ("surehook_outbox::store::migrate::locks", 2),
+    ("surehook_store::forges", 1),
     ("surehook_store::scopes", 3),
     ("surehook_store::tokens", 1),
 ];
