@@ -8,6 +8,7 @@ use surehook_capture::payload::relayed;
 use surehook_capture::routing::explain;
 use surehook_core::model::json::Document;
 use surehook_outbox::internal::bodies::{find_event, load_payload};
+use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
 use surehook_outbox::store::operate::{DeliveryStatus, Event};
@@ -144,12 +145,15 @@ pub struct EventOutcome {
 row_view! {
     /// One delivery of an event.
     #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-    pub struct EventDelivery from (delivery: audience::DeliveryStatus) {
+    pub struct EventDelivery from (delivery: audience::DeliveryStatus, withheld: &[Uuid]) {
         pub delivery_id: Uuid,
         /// The event's name in the endpoint's format.
         pub webhook_name: String,
         /// `pending`, `published`, `failed`, `skipped` or `cancelled`.
         pub status: String,
+        /// It is `skipped` because of the endpoint's `send`, which is not a failure.
+        #[serde(default)]
+        pub is_withheld: bool = withheld.contains(&delivery.delivery_id),
     }
 }
 
@@ -256,7 +260,13 @@ async fn outcomes(app: &App, event: &Event) -> Result<Vec<EventOutcome>, AppErro
     let mut outcomes = Vec::with_capacity(endpoints.len());
     for endpoint in endpoints {
         let reason = absences.remove(&endpoint.endpoint_id).map(explain::Absence::into_reason);
-        let deliveries = endpoint.deliveries.into_iter().map(Into::into).collect();
+        let mut withheld = Vec::new();
+        if endpoint.deliveries.iter().any(|delivery| delivery.status == "skipped") {
+            let webhooks = event_webhooks::list(&app.database, endpoint.endpoint_id, event.event_id).await?;
+            withheld.extend(webhooks.iter().filter(|webhook| webhook.is_withheld).map(|webhook| webhook.delivery_id));
+        }
+        let deliveries =
+            endpoint.deliveries.into_iter().map(|delivery| EventDelivery::new(delivery, &withheld)).collect();
         outcomes.push(EventOutcome { endpoint_id: endpoint.endpoint_id, name: endpoint.name, deliveries, reason });
     }
     Ok(outcomes)

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_app::replay::{self, ReplayOptions};
-use surehook_app::{AppError, deliveries, endpoints, repositories};
+use surehook_app::{AppError, deliveries, endpoints, events, repositories};
 use surehook_outbox::store::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
@@ -167,6 +167,9 @@ async fn an_endpoint_without_a_url_only_alerts_until_it_is_changed() {
     let lost = deliver_commit(&test, &checkout, "main", "2").await;
     assert_eq!(check.states_after(2).await, "missing missing");
     assert_status(&test, &lost, Failure, "ci missing the CI reported no build").await;
+    let event_id = request(test.builds(json!({})).await[0]["event_id"].clone());
+    let event = view(events::show(&test.app, event_id).await.unwrap());
+    assert_eq!(event["endpoints"][0]["deliveries"][0]["is_withheld"], true, "{event}");
     assert!(redeliver(&test, &lost, false).await.unwrap_err().to_string().contains("has no URL"));
     for invalid in [
         json!({ "send": "if-missing" }),

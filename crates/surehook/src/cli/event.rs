@@ -150,7 +150,8 @@ fn outcome_table(outcomes: &[EventOutcome]) -> String {
     for EventOutcome { name, deliveries, reason, .. } in outcomes {
         for delivery in deliveries {
             let detail = format!("{} ({})", delivery.delivery_id, cell(&delivery.webhook_name, 60));
-            table.add_row([name, delivery_word(&delivery.status), &detail]);
+            let state = if delivery.is_withheld { "withheld" } else { delivery_word(&delivery.status) };
+            table.add_row([name, state, &detail]);
         }
         if let Some(reason) = reason {
             table.add_row([name, "not sent", &cell(reason, LINE_CHARS_MAX)]);
