@@ -98,6 +98,7 @@ async fn deadlines_survive_kills_and_do_not_count_downtime() {
         drop(server);
         let outage = "UPDATE expected_builds SET counted_from = counted_from - interval '1 day 40 minutes';
                       UPDATE build_checks SET alive_at = alive_at - interval '1 day';
+                      UPDATE process_starts SET started_at = started_at - interval '1 day', seen_at = seen_at - interval '1 day';
                       UPDATE commit_statuses SET created_at = created_at - interval '10 days'";
         world.sql.batch_execute(outage).await.unwrap();
         server = world.serve_alerting();
