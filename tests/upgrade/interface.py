@@ -58,7 +58,11 @@ def is_still_available(site, line, current):
     if line.startswith("cli "):
         words = line.split()[1:]
         if words[-1].endswith("="):
-            return "a value is required" in site.attempt(site.binary, *words[:-1], words[-1][:-1]).stderr
+            command = [site.binary, *words[:-1], words[-1][:-1]]
+            if "a value is required" in site.attempt(*command).stderr:
+                return True
+            # A value may have become optional, as long as the flag still takes the next word.
+            return "invalid value '?' for '--" in site.attempt(*command, "?").stderr
         return site.attempt(site.binary, *words, "--help").returncode == 0
     return False
 
