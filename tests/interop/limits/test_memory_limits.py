@@ -129,10 +129,10 @@ def test_hanging_receivers_hold_up_no_push(api, add_endpoint, push_is_delivered,
     with sink() as receiver:
         receiver.gate.clear()
         sent = []
-        # An endpoint starts with eight requests at a time.
-        for number in range(count // 8):
+        # Half of the budget is kept for first bodies, so only many endpoints can fill it.
+        for number in range(count // 2):
             add_endpoint({"url": receiver.url, "repository": "*", "event_types": [f"hanging.{number}"]})
-            sent += [publish(api, f"hanging.{number}", size) for _ in range(8)]
+            sent += [publish(api, f"hanging.{number}", size) for _ in range(2)]
         wait_for("the budget to fill", lambda: len(receiver.digests) >= limit // size - 1)
         push_is_delivered()
         assert len(receiver.digests) <= limit // size < count
