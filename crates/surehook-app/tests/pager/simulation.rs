@@ -159,7 +159,7 @@ impl Simulation {
             }
             Action::Respond(endpoint, status) => self.respond(delivery(endpoint, source, ""), status),
             Action::RespondToRef(endpoint, ref_name, status) => {
-                self.respond(delivery(endpoint, source, ref_name), status)
+                self.respond(delivery(endpoint, source, ref_name), status);
             }
             Action::Forge(part, status) => self.forges.get_mut(source).unwrap().respond_with(part, status),
             Action::PushToForge => {
