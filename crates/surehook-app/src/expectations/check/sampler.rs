@@ -1,5 +1,6 @@
 //! Reads the default branch and the open pull requests of one repository, and older heads until it is clear what is usual.
 
+use std::mem::discriminant;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -39,7 +40,18 @@ pub(super) enum Gap {
         reason: String,
         permission: &'static str,
     },
-    Failed(String),
+    Failed(ForgeError),
+}
+
+impl Gap {
+    /// The texts of errors cannot be compared, because each names its own request.
+    pub(super) fn has_same_cause(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Failed(error), Self::Failed(other)) => error.cause() == other.cause(),
+            (Self::Refused { permission, .. }, Self::Refused { permission: other, .. }) => permission == other,
+            _ => discriminant(self) == discriminant(other),
+        }
+    }
 }
 
 struct Sampler<'a> {
@@ -62,10 +74,10 @@ pub(super) async fn read(
         Err(ReadError::Database(error)) => return Err(error),
         Err(ReadError::Forge(error)) if error.cause() == Cause::CredentialsRejected => {
             run.is_token_rejected.store(true, Ordering::Relaxed);
-            sampler.gap = Some(Gap::Failed(error.to_string()));
+            sampler.gap = Some(Gap::Failed(error));
         }
         Err(ReadError::Forge(ForgeError::Rejected(reason))) => sampler.note_refusal(reason.to_string()),
-        Err(ReadError::Forge(error)) => sampler.gap = Some(Gap::Failed(error.to_string())),
+        Err(ReadError::Forge(error)) => sampler.gap = Some(Gap::Failed(error)),
     }
     let others = build_reports::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &sampler.heads, &others);
@@ -228,7 +240,7 @@ impl Sampler<'_> {
     fn note_refusal(&mut self, reason: String) {
         self.gap = Some(match &self.forge {
             Some((client, _)) => Gap::Refused { reason, permission: client.results_permission() },
-            None => Gap::Failed(reason),
+            None => Gap::Failed(ForgeError::Rejected(reason.into())),
         });
     }
 }

@@ -1,7 +1,5 @@
 //! The words of a check's report, for the command line and the dashboard. Pure.
 
-use std::collections::BTreeMap;
-
 use surehook_core::message;
 use surehook_core::model::build::sample::{SampleFindings, UnbuiltHead};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
@@ -57,28 +55,30 @@ impl BuildCheck {
     }
 }
 
-/// One warning for the repositories that need the same step. `gaps` has their names.
+/// One warning for the repositories whose gaps have the same cause. `gaps` has their names.
 pub(super) fn gap_warnings(gaps: &[(String, Gap)]) -> Vec<Warning> {
-    let mut by_step: BTreeMap<&str, (&str, Vec<String>)> = BTreeMap::new();
-    for (repository, gap) in gaps {
-        let (reason, step) = match gap {
-            Gap::NoConnection => (
-                "only a forge connection reads statuses, so even a build that has passed does not count",
-                "Let the CI server report to surehook, or connect the forge, and select repositories with: \
-                 surehook forge add NAME --kind KIND --url URL --org ORG --token-file FILE --include REPO",
-            ),
-            Gap::Paused => ("the connection or the installation is paused", "Resume it, and check again."),
-            Gap::NoFiles => ("this process cannot read the repository's files", "Check again on its server."),
-            Gap::Refused { reason, permission } => (reason.as_str(), *permission),
-            Gap::Failed(reason) => (reason.as_str(), "Check the connection with: surehook forge list"),
-        };
-        by_step.entry(step).or_insert((reason, Vec::new())).1.push(repository.clone());
-    }
     let mut warnings = Vec::new();
-    for (step, (reason, repositories)) in by_step {
-        warnings.push(format!("Cannot read all builds of {}: {reason}. {step}", names(&repositories)).into());
+    let mut remaining = Vec::from_iter(gaps);
+    while let Some((_, first)) = remaining.first().copied() {
+        let same = remaining.extract_if(.., |(_, gap)| gap.has_same_cause(first));
+        let repositories = Vec::from_iter(same.map(|(repository, _)| repository.clone()));
+        warnings.push(format!("Cannot read all builds of {}: {}", names(&repositories), explain(first)).into());
     }
     warnings
+}
+
+/// The reason, and the next step.
+fn explain(gap: &Gap) -> String {
+    match gap {
+        Gap::NoConnection => "only a forge connection reads statuses, so even a build that has passed does not count. \
+             Let the CI server report to surehook, or connect the forge, and select repositories with: \
+             surehook forge add NAME --kind KIND --url URL --org ORG --token-file FILE --include REPO"
+            .to_owned(),
+        Gap::Paused => "the connection or the installation is paused. Resume it, and check again.".to_owned(),
+        Gap::NoFiles => "this process cannot read the repository's files. Check again on its server.".to_owned(),
+        Gap::Refused { reason, permission } => format!("{reason}. {permission}"),
+        Gap::Failed(error) => format!("{error}. Check the connection with: surehook forge list"),
+    }
 }
 
 /// The settings that do not suit the findings.
@@ -137,4 +137,25 @@ fn shortened(all: &[String], count_max: usize) -> Vec<String> {
         shown.push(format!("and {} more", all.len() - count_max));
     }
     shown
+}
+
+#[cfg(test)]
+mod tests {
+    use surehook_core::model::forge::ForgeError;
+
+    use super::*;
+
+    #[test]
+    fn repositories_share_a_warning_only_if_their_errors_have_one_cause() {
+        let errors = [
+            ("acme/api", ForgeError::invalid("no JSON from /api")),
+            ("acme/app", ForgeError::NotFound("HTTP 404".into())),
+            ("acme/web", ForgeError::invalid("no JSON from /web")),
+        ];
+        let gaps = errors.map(|(name, error)| (name.to_owned(), Gap::Failed(error)));
+        let warnings = Vec::from_iter(gap_warnings(&gaps).iter().map(ToString::to_string));
+        assert_eq!(warnings.len(), 2, "{warnings:?}");
+        assert!(warnings[0].contains("of acme/api") && warnings[0].contains("acme/web: no JSON"), "{warnings:?}");
+        assert!(warnings[1].contains("of acme/app: HTTP 404"), "{warnings:?}");
+    }
 }
