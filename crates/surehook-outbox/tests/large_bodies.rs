@@ -125,7 +125,8 @@ async fn a_connection_that_carried_a_large_body_is_closed() {
 #[tokio::test]
 async fn a_receiver_that_hangs_leaves_memory_for_the_others() {
     let outbox = Outbox::new().await;
-    let (hanging, working) = (Receiver::start(|_| MockResponse::Hang).await, Receiver::accepting().await);
+    let hanging = Receiver::start(|_| MockResponse::Hang).await;
+    let working = Receiver::accepting().await;
     outbox.endpoint("hanging", &hanging.url("/"), "timeout_ms = 120000").await;
     let backlog =
         "SELECT outbox_enqueue('Large', n::text, repeat('x', 1000000)::bytea) FROM generate_series(1, 50) AS n";
