@@ -3146,6 +3146,7 @@ END $function$;
 --  59. crates/surehook-store/migrations/m0134_push_lists.sql
 --  60. crates/surehook-store/migrations/m0137_waiting_pushes.sql
 --  61. crates/surehook-store/migrations/m0138_process_starts.sql
+--  62. crates/surehook-store/migrations/m0143_seen_heads.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3754,6 +3755,8 @@ CREATE TABLE forge_pull_reads (
     last_error text,
     -- The cause of last_error, such as http_403.
     last_error_cause text,
+    -- The new head that an earlier attempt has seen. Its event is sent if the next attempt sees it too.
+    seen_head text,
     CONSTRAINT forge_pull_reads_pkey PRIMARY KEY (connection_id, upstream_id, number),
     CONSTRAINT forge_pull_reads_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE,

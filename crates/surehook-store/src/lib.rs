@@ -145,6 +145,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0134_push_lists",
     "m0137_waiting_pushes",
     "m0138_process_starts",
+    "m0143_seen_heads",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -105,10 +105,15 @@ impl TestApp {
         }
     }
 
-    /// Compares the pull requests of each connection, as if its interval and every backoff had passed.
+    /// Compares the pull requests of each connection, as if its interval, every backoff and the wait for the webhook of
+    /// each new head had passed.
     pub async fn compare_pull_requests(&self) {
         self.execute("UPDATE forge_pull_reads SET due_at = now() WHERE due_at > now()").await;
         self.run_next_comparisons().await;
+        let end_waits = "UPDATE forge_pull_reads SET due_at = now() WHERE seen_head IS NOT NULL AND failures = 0";
+        if self.sql.execute(end_waits, &[]).await.expect("the update succeeds") > 0 {
+            self.run_next_comparisons().await;
+        }
     }
 
     /// Compares the pull requests of each connection now, and leaves out the reads that are not due.

@@ -102,8 +102,6 @@ pub enum ListedVerdict {
     Known,
     /// It must be read.
     Changed,
-    /// It must be read, although its time has not advanced. GitLab advances that at most once a minute.
-    Undated,
 }
 
 impl RecordedPull {
@@ -176,8 +174,6 @@ pub fn judge_listed(
     // Some searches omit the head, and then only the time shows a push.
     match state.filter(|state| !state.is_open || !state.head.is_empty()) {
         Some(state) if recorded.covers(state) && recorded.compared_until.is_some() => ListedVerdict::Known,
-        Some(state) if recorded.covers(state) => ListedVerdict::Changed,
-        Some(_) if is_compared || updated_at == recorded.state.updated_at => ListedVerdict::Undated,
         None if is_compared => ListedVerdict::Known,
         Some(_) | None => ListedVerdict::Changed,
     }

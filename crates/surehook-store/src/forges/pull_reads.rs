@@ -25,6 +25,8 @@ pub struct PullRead {
     pub is_baseline: bool,
     /// The consecutive failed attempts.
     pub failures: i32,
+    /// The new head that an earlier attempt has seen.
+    pub seen_head: Option<String>,
 }
 
 /// A pull request that a list shows as changed.
@@ -32,8 +34,6 @@ pub struct ChangedPull {
     pub key: PullKey,
     /// By the forge's clock.
     pub changed_at: Timestamp,
-    /// The time until its read is due.
-    pub wait: Duration,
 }
 
 /// Adds the lists of these repositories. `since` becomes [`PullRead::changed_at`].
@@ -60,20 +60,19 @@ pub async fn add_changed(
     is_baseline: bool,
 ) -> Result<(), DatabaseError> {
     let sql = "
-        INSERT INTO forge_pull_reads AS q (connection_id, upstream_id, number, changed_at, due_at, is_baseline)
-        SELECT $1::uuid, n.upstream_id, n.number, n.changed_at, now() + make_interval(secs => n.wait_s),
-               $6::boolean OR EXISTS (
+        INSERT INTO forge_pull_reads AS q (connection_id, upstream_id, number, changed_at, is_baseline)
+        SELECT $1::uuid, n.upstream_id, n.number, n.changed_at,
+               $5::boolean OR EXISTS (
                    SELECT FROM forge_pull_reads AS l
                     WHERE l.connection_id = $1 AND l.upstream_id = n.upstream_id AND l.number = 0 AND l.is_baseline)
-          FROM unnest($2::bigint[], $3::bigint[], $4::timestamptz[], $5::float8[]) AS n (upstream_id, number, changed_at, wait_s)
+          FROM unnest($2::bigint[], $3::bigint[], $4::timestamptz[]) AS n (upstream_id, number, changed_at)
          WHERE n.number > 0
          ORDER BY n.upstream_id, n.number
             ON CONFLICT (connection_id, upstream_id, number) DO UPDATE SET changed_at = excluded.changed_at";
     let upstream_ids = Vec::from_iter(pulls.iter().map(|pull| pull.key.upstream_id));
     let numbers = Vec::from_iter(pulls.iter().map(|pull| pull.key.number));
     let times = Vec::from_iter(pulls.iter().map(|pull| pull.changed_at));
-    let waits_s = Vec::from_iter(pulls.iter().map(|pull| pull.wait.as_secs_f64()));
-    client.execute(sql, &[&connection_id, &upstream_ids, &numbers, &times, &waits_s, &is_baseline]).await.map(drop)
+    client.execute(sql, &[&connection_id, &upstream_ids, &numbers, &times, &is_baseline]).await.map(drop)
 }
 
 /// Adds the open pull requests of these repositories that have not been compared since their last webhook.
@@ -100,7 +99,8 @@ pub async fn add_unlisted(client: &impl Sql, list: PullKey, open_numbers: &[i64]
 
 /// The lists that are due, the longest first.
 pub async fn due_lists(client: &impl Sql, connection_id: Uuid) -> Result<Vec<PullRead>, DatabaseError> {
-    let sql = "SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures FROM forge_pull_reads
+    let sql =
+        "SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures, seen_head FROM forge_pull_reads
                 WHERE connection_id = $1 AND number = 0 AND due_at <= now() ORDER BY due_at, upstream_id";
     client.query(sql, &[&connection_id]).await?.iter().map(from_row).collect()
 }
@@ -109,7 +109,7 @@ pub async fn due_lists(client: &impl Sql, connection_id: Uuid) -> Result<Vec<Pul
 /// failing pull request nor a failing repository holds up the others.
 pub async fn due_pulls(client: &impl Sql, connection_id: Uuid, limit: usize) -> Result<Vec<PullRead>, DatabaseError> {
     let sql = "
-        SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures FROM forge_pull_reads
+        SELECT connection_id, upstream_id, number, changed_at, is_baseline, failures, seen_head FROM forge_pull_reads
          WHERE connection_id = $1 AND number > 0 AND due_at <= now()
          ORDER BY failures, row_number() OVER (PARTITION BY upstream_id, failures ORDER BY changed_at, number), changed_at
          LIMIT $2";
@@ -159,6 +159,13 @@ pub async fn repeat(
     client.execute(sql, &[&connection_id, &upstream_id, &number, &wait_s, &problem, &message, &cause]).await.map(drop)
 }
 
+/// Sets [`PullRead::seen_head`].
+pub async fn set_seen_head(client: &impl Sql, key: PullKey, head: &str) -> Result<(), DatabaseError> {
+    let sql =
+        "UPDATE forge_pull_reads SET seen_head = $4 WHERE connection_id = $1 AND upstream_id = $2 AND number = $3";
+    client.execute(sql, &[&key.connection_id, &key.upstream_id, &key.number, &head]).await.map(drop)
+}
+
 /// Deletes the reads of all other repositories.
 pub async fn retain(client: &impl Sql, connection_id: Uuid, upstream_ids: &[i64]) -> Result<(), DatabaseError> {
     let sql = "DELETE FROM forge_pull_reads WHERE connection_id = $1 AND upstream_id <> ALL ($2)";
@@ -175,5 +182,5 @@ pub(super) async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Resu
 
 fn from_row(row: &Row) -> Result<PullRead, DatabaseError> {
     let key = read_row!(row => PullKey { connection_id, upstream_id, number });
-    Ok(read_row!(row => PullRead { changed_at, is_baseline, failures; key }))
+    Ok(read_row!(row => PullRead { changed_at, is_baseline, failures, seen_head; key }))
 }

@@ -1,6 +1,6 @@
 //! The schedule of a comparison's reads: their backoff, their cost, the sweep, and the alerts when they fail.
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use surehook_app::forges::{self, SyncForge, recovery};
 use surehook_test_app::{ForgeSite, request};
@@ -168,13 +168,36 @@ async fn a_push_that_gitlab_does_not_date_is_sent_unless_its_webhook_arrives() {
         assert_eq!(pulls.compare().await, ["ci opened 1 a"]);
         mock.push_to_pull(APP, number, &"b".repeat(40), SignedDuration::from_secs(25));
         // Its age is unknown, so its webhook gets the usual time from now on.
-        pulls.assert_nothing_is_sent().await;
+        test.run_next_comparisons().await;
         if has_webhook {
             pulls.send_hook(number, "synchronize").await;
         }
         assert_eq!(pulls.compare().await, [if has_webhook { "ci updated 1 b" } else { "ci updated 1 b*" }]);
         pulls.assert_nothing_is_sent().await;
     }
+}
+
+#[tokio::test]
+async fn a_head_that_has_the_date_of_an_earlier_change_is_left_to_its_webhook() {
+    let pulls = PullSite::new(Dialect::Gitea).await;
+    let test = &pulls.site.test;
+    let _worker = test.start_worker();
+    let number = pulls.open("a", 10);
+    pulls.send_hook(number, "opened").await;
+    assert_eq!(pulls.compare().await, ["ci opened 1 a"]);
+
+    // The date is that of a comment. The second push replaces the first one just before its wait ends.
+    for head in ["b", "c"] {
+        pulls.push(number, head, 5);
+        test.execute("UPDATE forge_pull_reads SET due_at = now()").await;
+        let started: Timestamp = test.sql.query_one("SELECT now()", &[]).await.unwrap().get(0);
+        test.run_next_comparisons().await;
+        let due_at: Timestamp = test.sql.query_one("SELECT due_at FROM forge_pull_reads", &[]).await.unwrap().get(0);
+        assert!(due_at >= started + SignedDuration::from_secs(10), "{head}");
+    }
+    pulls.push(number, "c", 1);
+    pulls.send_hook(number, "synchronize").await;
+    assert_eq!(pulls.compare().await, ["ci updated 1 c"]);
 }
 
 #[tokio::test]

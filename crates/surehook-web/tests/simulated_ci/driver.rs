@@ -167,7 +167,7 @@ impl Driver {
             self.surehook.poll_if_due().await;
         }
         if !has_hooks && new.iter().any(|update| update.change.pull.is_some()) {
-            self.surehook.site.test.run_next_comparisons().await;
+            self.surehook.site.test.compare_pull_requests().await;
         }
         self.deliver().await;
         self.ci.lock().now.poll_period += 1;

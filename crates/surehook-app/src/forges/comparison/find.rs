@@ -16,7 +16,7 @@ use surehook_store::forges::pull_reads::{self, ChangedPull, PullRead};
 use surehook_store::forges::pull_requests::PullKey;
 use surehook_store::forges::{budgets, pull_requests};
 
-use super::{Comparer, ComparisonError, GRACE};
+use super::{Comparer, ComparisonError};
 
 /// Each search goes this far behind the position, because its index lags and pages can shift.
 const OVERLAP: SignedDuration = SignedDuration::from_mins(15);
@@ -109,13 +109,9 @@ impl Comparer<'_> {
         let recorded = pull_requests::find(&session, connection_id, &Vec::from_iter(by_key.keys().copied())).await?;
         let mut changed = Vec::new();
         for (key, pull) in by_key {
-            let wait = match judge_listed(recorded.get(&key), pull.updated_at, pull.state.as_ref()) {
-                ListedVerdict::Known => continue,
-                ListedVerdict::Changed => Duration::ZERO,
-                // Its time does not show whether its webhook may be in flight.
-                ListedVerdict::Undated => GRACE,
-            };
-            changed.push(ChangedPull { key, changed_at: pull.updated_at, wait });
+            if judge_listed(recorded.get(&key), pull.updated_at, pull.state.as_ref()) == ListedVerdict::Changed {
+                changed.push(ChangedPull { key, changed_at: pull.updated_at });
+            }
         }
         pull_reads::add_changed(&session, connection_id, &changed, is_baseline).await
     }

@@ -27,12 +27,17 @@ pub(super) struct Candidate<'a> {
     pub(super) recorded: Option<RecordedPull>,
     /// It belongs to the first record of the open pull requests.
     pub(super) is_baseline: bool,
+    /// The new head whose webhook has already had its time.
+    pub(super) seen_head: Option<&'a str>,
 }
 
 pub(super) enum Compared {
     Done,
     /// Its webhook may be in flight, or has just arrived.
     Later,
+    /// It has this new head, whose age is unknown. GitLab dates at most one push a minute. Gitea shows a head before it
+    /// dates the push, and before it has copied the commit from a fork.
+    NewHead(String),
 }
 
 /// The event to commit with a state.
@@ -54,6 +59,11 @@ impl Comparer<'_> {
         let updated_at = pull.as_ref().map_or(candidate.updated_at, |pull| pull.state.updated_at);
         let is_recent = self.is_recent(updated_at);
         let event = match (&verdict, &pull) {
+            (PullVerdict::Send(PullAction::Synchronized, _), Some(pull))
+                if candidate.seen_head != Some(pull.state.head.as_str()) =>
+            {
+                return Ok(Compared::NewHead(pull.state.head.clone()));
+            }
             (PullVerdict::Send(..), _) if is_recent => return Ok(Compared::Later),
             (PullVerdict::Send(action, endpoint_ids), Some(pull)) => {
                 let previous_head = recorded.as_ref().map(|recorded| recorded.state.head.as_str());

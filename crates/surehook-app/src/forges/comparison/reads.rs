@@ -10,7 +10,7 @@ use surehook_store::forges::pull_reads::{self, PullRead};
 use surehook_store::forges::pull_requests;
 
 use super::pull::{Candidate, Compared};
-use super::{Comparer, ComparisonError};
+use super::{Comparer, ComparisonError, GRACE};
 
 /// With ten seconds between runs, this stays below GitHub's 900 requests a minute.
 const PULLS_PER_RUN_MAX: usize = 100;
@@ -89,12 +89,24 @@ impl Comparer<'_> {
         if self.is_recent(updated_at) && (recorded.is_some() || !read.is_baseline) {
             return Ok(());
         }
-        let candidate = Candidate { key, repository, updated_at, recorded, is_baseline: read.is_baseline };
+        let candidate = Candidate {
+            key,
+            repository,
+            updated_at,
+            recorded,
+            is_baseline: read.is_baseline,
+            seen_head: read.seen_head.as_deref(),
+        };
         let compared = self.compare(&candidate, self.skew()).await?;
         let session = database.session().await?;
         match compared {
             Compared::Done => pull_reads::finish(&session, key).await?,
             Compared::Later => pull_reads::repeat(&session, key, None, Duration::ZERO).await?,
+            Compared::NewHead(head) => {
+                // In this order, a crash between the two cannot shorten the wait.
+                pull_reads::repeat(&session, key, None, GRACE).await?;
+                pull_reads::set_seen_head(&session, key, &head).await?;
+            }
         }
         Ok(())
     }

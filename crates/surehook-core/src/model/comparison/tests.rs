@@ -110,7 +110,7 @@ fn a_late_webhook_neither_repeats_an_event_nor_brings_back_an_older_head() {
 
 #[test]
 fn a_listed_head_that_differs_counts_whatever_its_time() {
-    use ListedVerdict::{Changed, Known, Undated};
+    use ListedVerdict::{Changed, Known};
     let relayed = stored(Hook, open("a", 20));
     let compared = relayed.clone().map(|pull| RecordedPull { compared_until: Some(at(30)), ..pull });
     for (case, recorded, listed, has_state, expected) in [
@@ -118,8 +118,8 @@ fn a_listed_head_that_differs_counts_whatever_its_time() {
         ("not confirmed", &relayed, open("a", 20), true, Changed),
         ("a comment", &compared, open("a", 40), true, Known),
         ("a push", &compared, open("b", 40), true, Changed),
-        ("a push soon after a comment", &compared, open("b", 30), true, Undated),
-        ("a push soon after its webhook", &relayed, open("b", 20), true, Undated),
+        ("a push soon after a comment", &compared, open("b", 30), true, Changed),
+        ("a push soon after its webhook", &relayed, open("b", 20), true, Changed),
         ("a stale list", &compared, open("b", 10), true, Known),
         ("no head, and the same time", &compared, open("", 30), true, Known),
         ("no head, and a later time", &compared, open("", 40), true, Changed),
