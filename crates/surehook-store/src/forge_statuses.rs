@@ -68,7 +68,8 @@ pub struct ReadStatus<'a> {
     pub origin: StatusOrigin,
 }
 
-/// The reads that are due on this storage's server, deciding ones first.
+/// The reads that are due on this storage's server, deciding ones first. Of those, the ones that are halfway to an alert
+/// come first, because a slow forge lets a run make only a few reads.
 ///
 /// A build is read at its deadline, and a minute after its delivery. The wait then doubles up to 10 minutes, and is later a
 /// sixth of the build's age. The order is otherwise random, so that no failing commit can hold back the others.
@@ -80,6 +81,7 @@ pub async fn due(
 ) -> Result<Vec<DueRead>, DatabaseError> {
     let interval = schedule::interval(Work::StatusRead, "extract(epoch FROM t.age)");
     let backoff_max_s = Work::StatusRead.rules().backoff_max.as_secs();
+    let urgent_after_s = Work::StatusRead.rules().overdue_after.as_secs() / 2;
     let sql = format!(
         "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
@@ -97,7 +99,9 @@ pub async fn due(
                 WHEN b.is_evidence_requested THEN b.forge_tried_at + interval '{backoff_max_s} seconds'
                 WHEN b.forge_tried_at IS NULL THEN b.delivered_at + interval '1 minute'
                 ELSE b.forge_tried_at + greatest({interval}, t.age / 6) END
-          ORDER BY is_deciding DESC, b.is_evidence_requested DESC, random() LIMIT {DUE_MAX}"
+          ORDER BY is_deciding DESC,
+                   ({IS_UNDECIDED} AND b.forge_problem IS NULL AND t.due_at < now() - interval '{urgent_after_s} seconds') DESC,
+                   b.is_evidence_requested DESC, random() LIMIT {DUE_MAX}"
     );
     let read = |row: &Row| -> Result<DueRead, DatabaseError> {
         let build = expected_builds::from_row(row)?;

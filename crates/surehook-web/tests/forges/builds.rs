@@ -6,6 +6,8 @@ use jiff::SignedDuration;
 use serde_json::json;
 use surehook_app::deliveries::progress::ProgressResult::Success;
 use surehook_app::endpoints;
+use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_store::forge_statuses;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -163,4 +165,30 @@ async fn an_unreadable_repository_leaves_only_its_own_builds_undecided() {
     let details = assert_reported(&test, "forge_rejected").await["details"].to_string();
     assert!(details.contains("1 overdue build") && details.contains("gitea/broken"), "{details}");
     assert_eq!(test.count("SELECT count(*) FROM forge_budgets WHERE is_token_rejected").await, 0);
+}
+
+#[tokio::test]
+async fn the_read_that_is_closest_to_an_alert_comes_first() {
+    let receiver = Receiver::accepting().await;
+    let test = observed_app().await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let (forge, app) = follow(&test, Dialect::Gitea).await;
+    add_endpoint(&test, &receiver).await;
+    push(&test, &forge, &app, "just-due").await;
+    let waiting = push(&test, &forge, &app, "waiting").await;
+    assert_eq!(check.states_after(0).await, "expected expected");
+
+    let deadlines = build_deadlines(&test.database).await.unwrap();
+    let set_deadlines = format!(
+        "UPDATE expected_builds SET forge_read_at = NULL, counted_from = now() - interval '1 hour'
+                - CASE commit_sha WHEN '{waiting}' THEN interval '40 seconds' ELSE interval '1 second' END"
+    );
+    // A random order would pass once in a million runs.
+    for _ in 0..20 {
+        test.execute(&set_deadlines).await;
+        let due = forge_statuses::due(&test.database, test.storage.storage_id, &deadlines).await.unwrap();
+        assert!(due.len() == 2 && due.iter().all(|read| read.is_deciding));
+        assert_eq!(due[0].build.push.commit_sha, waiting);
+    }
 }
