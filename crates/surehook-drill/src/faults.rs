@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use serde_json::json;
 use surehook_testkit::rng::SeededRng;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::against::Against;
@@ -27,6 +28,7 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
     let begun = Instant::now();
     let mut rng = SeededRng::new(plan.seed ^ 0x5eed);
     let pacer = &Pacer::default();
+    let database_turn = &Mutex::new(());
     let steps = plan.steps.iter().map(|step| {
         let mut rng = rng.split();
         async move {
@@ -34,6 +36,8 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
             if !until(due, load).await {
                 return Ok(());
             }
+            // A recovery can outlast the plan's pause, and the next fault needs a running database.
+            let _turn = if needs_running_database(step.fault) { Some(database_turn.lock().await) } else { None };
             let from_ms = timeline.now_ms();
             let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
                 inject(step.fault, stack, load, &mut rng).await?
@@ -46,6 +50,17 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
         }
     });
     join_all(steps.collect::<Vec<_>>()).await.into_iter().collect()
+}
+
+fn needs_running_database(fault: Fault) -> bool {
+    matches!(
+        fault,
+        Fault::KillPostgres
+            | Fault::StopPostgres { .. }
+            | Fault::FreezePostgres { .. }
+            | Fault::CutSessions
+            | Fault::FillDisk { .. }
+    )
 }
 
 /// Waits until `due`. Returns false if the load ends first.
