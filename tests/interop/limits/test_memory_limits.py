@@ -19,6 +19,8 @@ HOOK_BYTES = LIMITS["Inbound hook body"]
 EVENT_BYTES = LIMITS["Event payload"]
 MEMORY_WAIT_S = 60
 CONNECTION_WAIT_S = 10
+# A client that is not authenticated yet does not get the cause.
+BUSY_POOL_DETAILS = ("all connections of the pool are busy", "Cannot check the credentials")
 
 
 def together(*actions):
@@ -199,7 +201,7 @@ def test_a_route_that_declares_nothing_is_bounded(surehook, api):
         # The requests take turns, so on a slow machine the last ones reach a limit on waiting.
         response.assert_problem(503)
         detail = response.json["detail"]
-        wait_s = CONNECTION_WAIT_S if "all connections of the pool are busy" in detail else MEMORY_WAIT_S
+        wait_s = CONNECTION_WAIT_S if any(text in detail for text in BUSY_POOL_DETAILS) else MEMORY_WAIT_S
         assert time.monotonic() - started >= wait_s, detail
         return None
 
