@@ -1,20 +1,14 @@
 //! The heartbeat: advances this worker's counter, publishes its concurrency limits, and frees the lanes of dead
 //! workers.
-//!
-//! A worker is declared dead only if two reads at least [`PRESUMED_ALIVE`] apart show the same counter, while our own
-//! heartbeats kept succeeding on one connection. A database outage discards the observations and gives every worker
-//! [`SETTLE`] to return. They are also discarded when our own heartbeat is late, because the process, machine or
-//! database may have been suspended.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::task::JoinSet;
-use uuid::Uuid;
 
 use super::Shared;
-use super::fence::{FenceChange, PRESUMED_ALIVE};
+use super::fence::FenceChange;
+use super::observations::Observations;
 use crate::error::error_chain;
 use crate::store::workers::{self, Beat, Heartbeat};
 use crate::store::{DatabaseError, concurrency};
@@ -25,29 +19,25 @@ const BEAT_EVERY: Duration = Duration::from_millis(500);
 /// The interval of a worker that has had neither lanes nor other workers to check for [`IDLE_AFTER`].
 const IDLE_BEAT_EVERY: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(5);
-/// A longer gap between heartbeats indicates a stall.
-const LATE: Duration = Duration::from_secs(2);
 /// A heartbeat that fails after this long does not count as progress, so that minutes of timeouts are reported as one
 /// stall.
 const STALLED_AFTER: Duration = Duration::from_secs(15);
-/// The grace period after an outage, in which no worker is declared dead.
-const SETTLE: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: Arc<Shared>) {
     let _ended = shared.stops.heartbeat_ended.clone().drop_guard();
-    let mut check_from = Instant::now();
+    let mut observations = Observations::new(Instant::now());
     let mut tracker = shared.settings.pulse.track_failures("heartbeat");
     shared.liveness.heartbeat.beat();
     // Heartbeats continue during a graceful stop, until the lanes are released.
     while !shared.stops.recorder.is_cancelled() && !shared.stops.give_up.is_cancelled() {
         shared.progress.heartbeat.mark_busy();
-        if let Err(error) = watch(&shared, &mut check_from, &mut tracker).await {
+        if let Err(error) = watch(&shared, observations, &mut tracker).await {
             tracing::debug!(error = %error_chain(&error), "heartbeat interrupted; discarding observations of other workers");
         }
         if shared.progress.heartbeat.busy_for() < STALLED_AFTER {
             shared.liveness.heartbeat.beat();
         }
-        check_from = Instant::now() + SETTLE;
+        observations = Observations::after_outage(Instant::now());
         tokio::select! {
             () = tokio::time::sleep(BEAT_EVERY) => {}
             () = shared.stops.recorder.cancelled() => {}
@@ -68,13 +58,14 @@ fn stalled(shared: &Shared) -> Option<&'static str> {
 }
 
 /// Sends heartbeats and checks other workers on one connection, until it breaks or the worker stops.
-async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tracker) -> Result<(), DatabaseError> {
+async fn watch(
+    shared: &Arc<Shared>,
+    mut observations: Observations,
+    tracker: &mut Tracker,
+) -> Result<(), DatabaseError> {
     let session = shared.database.worker_session().await?;
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
-    // Each worker's counter, and when that value was first seen.
-    let mut counters: HashMap<Uuid, (i64, Instant)> = HashMap::new();
-    let mut last_beat = Instant::now();
     let mut busy_at = Instant::now();
     loop {
         let sent = Instant::now();
@@ -87,26 +78,14 @@ async fn watch(shared: &Arc<Shared>, check_from: &mut Instant, tracker: &mut Tra
         concurrency::write(&session, shared.id, &changed, &forgotten).await?;
         shared.limiter.written(changed);
         shared.sender.close_idle();
-        if last_beat.elapsed() > LATE {
-            counters.clear();
-        }
-        last_beat = Instant::now();
         while taking_over.try_join_next().is_some() {}
         if !others.is_empty() || shared.limiter.active() > 0 {
-            busy_at = last_beat;
+            busy_at = Instant::now();
         }
-        if sent >= *check_from {
-            counters.retain(|worker_id, _| others.iter().any(|other| other.worker_id == *worker_id));
-            for other in others {
-                let observed = counters.entry(other.worker_id).or_insert_with(|| (other.count, Instant::now()));
-                if observed.0 != other.count {
-                    *observed = (other.count, Instant::now());
-                } else if sent.duration_since(observed.1) >= PRESUMED_ALIVE && taking_over.is_empty() {
-                    // `sent` is before the read, so the length of the stall is underestimated.
-                    counters.remove(&other.worker_id);
-                    taking_over.spawn(take_over(Arc::clone(shared), other));
-                }
-            }
+        let dead = observations.record(&others, sent, Instant::now());
+        if let Some(dead) = dead.filter(|_| taking_over.is_empty()) {
+            observations.forget(dead.worker_id);
+            taking_over.spawn(take_over(Arc::clone(shared), dead));
         }
         tokio::select! {
             () = tokio::time::sleep(interval(busy_at.elapsed(), shared.database.response_timeout())) => {}

@@ -23,6 +23,7 @@ mod limiter;
 mod lock_wait;
 mod log;
 pub mod notifications;
+mod observations;
 mod orphans;
 mod poller;
 mod progress;
