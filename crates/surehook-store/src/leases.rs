@@ -11,6 +11,8 @@ use uuid::Uuid;
 pub const TERM_S: i32 = 10;
 /// The first key of the advisory lock that a server's captures hold. The second is the hash of the storage's id.
 const FENCE_LOCK: i32 = 1_936_223_010;
+/// Whether the lease `l` has expired. One that ends in the far future was renewed before the database's clock was set back.
+const HAS_EXPIRED: &str = "l.expires_at NOT BETWEEN now() AND now() + interval '3 minutes'";
 
 /// This server's view of its storage's lease. The database decides, so the view can lag. Clones share it.
 #[derive(Clone, Debug)]
@@ -67,6 +69,14 @@ impl Lease {
         *self.epoch.lock() = epoch;
     }
 
+    /// Whether another server holds the lease, and has renewed it in time.
+    pub async fn is_held_by_another(&self, database: &Database) -> Result<bool, DatabaseError> {
+        let sql = format!(
+            "SELECT FROM storage_leases AS l WHERE storage_id = $1 AND server_id <> $2 AND NOT ({HAS_EXPIRED})"
+        );
+        Ok(database.session().await?.query_opt(&sql, &[&self.storage_id, &self.server_id]).await?.is_some())
+    }
+
     /// Takes the lease if it is free, and returns the new epoch. Otherwise writes nothing.
     pub async fn acquire(
         &self,
@@ -74,9 +84,9 @@ impl Lease {
         candidate: &Candidate,
         takeover: Takeover,
     ) -> Result<Option<i64>, DatabaseError> {
-        // A lease that ends in the far future was renewed before the database's clock was set back.
-        let is_free = "(l.server_id IS NULL OR l.server_id = $2 OR $6 AND l.directory = $4
-                        OR $7 AND l.expires_at NOT BETWEEN now() AND now() + interval '3 minutes') IS TRUE";
+        let is_free = format!(
+            "(l.server_id IS NULL OR l.server_id = $2 OR $6 AND l.directory = $4 OR $7 AND {HAS_EXPIRED}) IS TRUE"
+        );
         let sql = format!(
             "WITH lease AS (
                 INSERT INTO storage_leases AS l (storage_id, server_id, node, directory, process, expires_at)

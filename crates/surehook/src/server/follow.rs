@@ -23,6 +23,7 @@ use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;
 
+use super::lease::OUTAGE_GRACE;
 use super::loops::{DISPATCH_OVERDUE_AFTER, StorageContext};
 
 /// The interval between checks while polls are due, while notifications cannot arrive, and for mirrors to adopt.
@@ -32,7 +33,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(10);
 /// After listing the due polls, notifications wait this many times as long as that took, and at most a tick.
 const REST_PER_LISTING: u32 = 4;
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-/// After a database outage every lease has expired. This long without a gap gives the other servers time to renew theirs.
+/// The wait of a starting server before it adopts repositories. A longer gap between two checks indicates an outage.
 const ADOPT_AFTER: Duration = Duration::from_secs(3);
 /// A host may have this many slots for each one that is left to the others: three quarters, if it is alone.
 const SLOTS_PER_FREE_SLOT: usize = 3;
@@ -83,8 +84,8 @@ impl Running {
 
 /// The progress of moving repositories to this server.
 struct Sharing {
-    /// Since when the loop has run without a gap. A database error causes one.
-    connected_at: Instant,
+    /// After a database outage every lease has expired. The other servers have until then to renew theirs.
+    grace_ends_at: Instant,
     peers: Peers,
     check_at: Instant,
     balance_at: Instant,
@@ -162,7 +163,7 @@ impl Follower {
             polls_max: context.config.follow.polls_max,
             running: Running::default(),
             sharing: Sharing {
-                connected_at: now,
+                grace_ends_at: now + ADOPT_AFTER,
                 peers: Peers::default(),
                 check_at: now,
                 balance_at: now,
@@ -218,12 +219,13 @@ impl Follower {
             SLEEP_MAX
         };
         let sharing = &mut self.sharing;
-        if sharing.check_at.elapsed() + TICK > ADOPT_AFTER {
-            sharing.connected_at = Instant::now();
+        let gap = sharing.check_at.elapsed() + TICK;
+        if gap > ADOPT_AFTER {
+            sharing.grace_ends_at = sharing.grace_ends_at.max(Instant::now() + gap.min(OUTAGE_GRACE));
         }
         sharing.peers = peers;
         sharing.check_at = Instant::now() + interval;
-        if sharing.connected_at.elapsed() >= ADOPT_AFTER { self.share().await } else { Ok(()) }
+        if sharing.grace_ends_at <= Instant::now() { self.share().await } else { Ok(()) }
     }
 
     /// Adopts as many repositories as there are free slots. If there are none to adopt, starts to take one from a busier server.

@@ -33,7 +33,7 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const STANDBY_HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Every lease has expired after a database outage. A standby gives the active server this long to renew its own.
-const OUTAGE_GRACE: Duration = Duration::from_secs(TERM_S as u64);
+pub(super) const OUTAGE_GRACE: Duration = Duration::from_secs(TERM_S as u64);
 /// A takeover completes interrupted repository operations, which can erase large directories.
 const OVERDUE_AFTER: Duration = Duration::from_secs(1800);
 /// A longer clean-up is repeated after the start, when the self-check can notice a hung disk.
@@ -257,6 +257,11 @@ impl LeaseTask {
             if self.heartbeat_at <= Instant::now() {
                 unless_late(lease.stand_by(database, &candidate.node)).await?;
                 self.heartbeat_at = Instant::now() + STANDBY_HEARTBEAT_EVERY;
+            }
+            // Only a timely read shows that the holder has failed. A statement that waited for a frozen database finds
+            // every lease expired.
+            if unless_late(lease.is_held_by_another(database)).await? {
+                return Ok(None);
             }
             unless_late(lease.acquire(database, candidate, takeover)).await
         };

@@ -21,5 +21,6 @@ mod repositories;
 mod restore;
 mod shutdown;
 mod slow_receivers;
+mod stalled_leases;
 mod standby;
 mod watchdog;
