@@ -49,9 +49,14 @@ impl PullSite {
         self.site.test.add_endpoint(name, &self.receiver.url(&format!("/{name}")), options).await;
     }
 
-    /// Runs a comparison, and returns the new requests as `ENDPOINT ACTION NUMBER HEAD`, with `*` if reconstructed.
+    /// Runs a comparison without its waits, and returns the new requests.
     pub(super) async fn compare(&self) -> Vec<String> {
         self.site.test.compare_pull_requests().await;
+        self.new_requests().await
+    }
+
+    /// The requests since the last call, as `ENDPOINT ACTION NUMBER HEAD`, with `*` if reconstructed.
+    pub(super) async fn new_requests(&self) -> Vec<String> {
         self.site.test.drained().await;
         let requests = self.receiver.requests();
         let new = &requests[self.seen.replace(requests.len())..];

@@ -133,13 +133,20 @@ async fn without_a_search_each_run_lists_its_share_of_the_repositories() {
     // A user's namespace has no list of all merge requests.
     mock.fail(Fault::Route("/groups/acme/merge_requests", MockResponse::status(404)));
     mock.open_pull("acme/other-15", &"a".repeat(40), minutes(10));
-    for expected in [0, 1, 0] {
+    // The second run finds the pull request. The third follows early to read it again, and lists nothing. A push then
+    // leaves it to the fourth, which keeps the usual interval.
+    for run in 1..=4 {
+        if run == 3 {
+            mock.update_pull("acme/other-15", 1, minutes(5), |pull| pull.head = "b".repeat(40));
+        }
         let before = requests_with(&pulls.site, "merge_requests?");
-        assert_eq!(pulls.compare().await.len(), expected);
-        assert_eq!(requests_with(&pulls.site, "merge_requests?") - before, 1 + 8);
+        test.execute("UPDATE forge_pull_reads SET due_at = now() WHERE due_at > now()").await;
+        test.run_next_comparisons().await;
+        assert_eq!(pulls.new_requests().await.len(), usize::from(run == 4), "run {run}");
+        assert_eq!(requests_with(&pulls.site, "merge_requests?") - before, if run == 3 { 0 } else { 1 + 8 });
         surehook_store::clock::correct(&test.database).await.unwrap();
         let waiting = "SELECT count(*) FROM forge_comparisons WHERE next_run_at > now() + interval '4 minutes'";
-        assert_eq!(test.count(waiting).await, 1);
+        assert_eq!(test.count(waiting).await, i64::from(run != 2), "run {run}");
     }
 }
 
@@ -169,6 +176,7 @@ async fn a_push_that_gitlab_does_not_date_is_sent_unless_its_webhook_arrives() {
         mock.push_to_pull(APP, number, &"b".repeat(40), SignedDuration::from_secs(25));
         // Its age is unknown, so its webhook gets the usual time from now on.
         test.run_next_comparisons().await;
+        assert_eq!(pulls.new_requests().await, Vec::<String>::new());
         if has_webhook {
             pulls.send_hook(number, "synchronize").await;
         }
@@ -198,6 +206,28 @@ async fn a_head_that_has_the_date_of_an_earlier_change_is_left_to_its_webhook() 
     pulls.push(number, "c", 1);
     pulls.send_hook(number, "synchronize").await;
     assert_eq!(pulls.compare().await, ["ci updated 1 c"]);
+}
+
+#[tokio::test]
+async fn an_opening_or_reopening_waits_only_if_its_head_is_new() {
+    let pulls = PullSite::new(Dialect::Gitea).await;
+    let test = &pulls.site.test;
+    let _worker = test.start_worker();
+    let [unchanged, pushed] = [(); 2].map(|()| pulls.open("a", 30));
+    assert_eq!(pulls.compare().await.len(), 2);
+    for number in [unchanged, pushed] {
+        pulls.set_open(number, false, 10);
+    }
+    assert_eq!(pulls.compare().await.len(), 2);
+
+    for number in [unchanged, pushed] {
+        pulls.set_open(number, true, 5);
+    }
+    pulls.push(pushed, "b", 5);
+    pulls.open("c", 5);
+    test.run_next_comparisons().await;
+    assert_eq!(pulls.new_requests().await, ["ci reopened 1 a*"]);
+    assert_eq!(pulls.compare().await, ["ci opened 3 c*", "ci reopened 2 b*"]);
 }
 
 #[tokio::test]
@@ -239,7 +269,7 @@ async fn the_sweep_reads_neither_a_deleted_pull_request_again_nor_the_old_ones_o
         test.execute(SWEEP_IS_DUE).await;
         pulls.assert_nothing_is_sent().await;
     }
-    assert_eq!(["/app/pulls/1", "/transferred/pulls?"].map(|route| requests_with(&pulls.site, route)), [2, 3]);
+    assert_eq!(["/app/pulls/1", "/transferred/pulls?"].map(|route| requests_with(&pulls.site, route)), [3, 3]);
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ enum Remaining {
     Nothing,
     /// Changes whose webhooks may be in flight.
     RecentChanges,
-    /// More reads than one run makes.
+    /// Pull requests to read soon, in a run that neither searches nor lists.
     Reads,
 }
 
@@ -194,22 +194,29 @@ struct Comparer<'a> {
 impl Comparer<'_> {
     async fn run(&self) -> Result<Remaining, ComparisonError> {
         let mut searched = Ok(());
-        let mut lists = Progress::Finished;
-        if !self.run.is_draining || self.run.baseline_at.is_none() {
+        let is_full_run = !self.run.is_draining || self.run.baseline_at.is_none();
+        let lists = if is_full_run {
             // Everything else works without the search, so its error comes last.
             searched = self.search().await;
             self.sweep().await?;
-            lists = self.read_lists().await?;
+            let lists = self.read_lists().await?;
             self.add_uncompared().await?;
-        }
+            lists
+        } else if self.due_lists().await?.is_empty() {
+            Progress::Finished
+        } else {
+            Progress::Unfinished
+        };
         let pulls = self.read_pulls().await?;
         searched?;
         let is_waiting =
             pull_reads::has_waiting_pull(&self.app.database.session().await?, self.run.connection_id).await?;
         Ok(match (pulls, lists) {
             (Progress::Unfinished, _) => Remaining::Reads,
-            // An early run would also read further lists, faster than the budget allows.
             (Progress::Finished, Progress::Finished) if is_waiting => Remaining::RecentChanges,
+            // A full run would read further lists faster than the budget allows. Only one other run comes first, so
+            // that busy pull requests cannot hold up the lists.
+            (Progress::Finished, _) if is_waiting && is_full_run => Remaining::Reads,
             (Progress::Finished | Progress::Failing, _) => Remaining::Nothing,
         })
     }

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
 use surehook_core::model::comparison::{
-    PullAction, PullComparison, PullSelection, PullSource, PullVerdict, RecordedPull,
+    PullAction, PullComparison, PullSelection, PullSource, PullState, PullVerdict, RecordedPull,
 };
 use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
@@ -29,6 +29,14 @@ pub(super) struct Candidate<'a> {
     pub(super) is_baseline: bool,
     /// The new head whose webhook has already had its time.
     pub(super) seen_head: Option<&'a str>,
+}
+
+impl Candidate<'_> {
+    /// Whether it is open with a head that neither a webhook nor an earlier read has shown.
+    fn has_new_head(&self, current: &PullState) -> bool {
+        let recorded_head = self.recorded.as_ref().map(|recorded| recorded.state.head.as_str());
+        current.is_open && ![recorded_head, self.seen_head].contains(&Some(current.head.as_str()))
+    }
 }
 
 pub(super) enum Compared {
@@ -59,9 +67,7 @@ impl Comparer<'_> {
         let updated_at = pull.as_ref().map_or(candidate.updated_at, |pull| pull.state.updated_at);
         let is_recent = self.is_recent(updated_at);
         let event = match (&verdict, &pull) {
-            (PullVerdict::Send(PullAction::Synchronized, _), Some(pull))
-                if candidate.seen_head != Some(pull.state.head.as_str()) =>
-            {
+            (PullVerdict::Send(..), Some(pull)) if candidate.has_new_head(&pull.state) => {
                 return Ok(Compared::NewHead(pull.state.head.clone()));
             }
             (PullVerdict::Send(..), _) if is_recent => return Ok(Compared::Later),

@@ -29,9 +29,13 @@ pub(super) enum Progress {
 }
 
 impl Comparer<'_> {
+    pub(super) async fn due_lists(&self) -> Result<Vec<PullRead>, ComparisonError> {
+        Ok(pull_reads::due_lists(&self.app.database.session().await?, self.run.connection_id).await?)
+    }
+
     /// Reads an even share of the lists that are due, which keeps their requests within the budget at any size.
     pub(super) async fn read_lists(&self) -> Result<Progress, ComparisonError> {
-        let due = pull_reads::due_lists(&self.app.database.session().await?, self.run.connection_id).await?;
+        let due = self.due_lists().await?;
         let runs = due.len().div_ceil(Profile::of(self.forge.settings.kind).compared_repositories_per_interval);
         self.read_all(&due, due.len().div_ceil(runs.max(1))).await
     }
