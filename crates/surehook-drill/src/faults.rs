@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::against::Against;
 use crate::load::Load;
 use crate::pacing::Pacer;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Component, Fault, Plan};
 use crate::stack::Stack;
 use crate::stack::process::{Seen, descendants, processes, send};
 use crate::timeline::Injection::{self, Injected, Skipped};
@@ -37,7 +37,8 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
                 return Ok(());
             }
             // A recovery can outlast the plan's pause, and the next fault needs a running database.
-            let _turn = if needs_running_database(step.fault) { Some(database_turn.lock().await) } else { None };
+            let _turn =
+                if step.fault.component() == Component::Postgres { Some(database_turn.lock().await) } else { None };
             let from_ms = timeline.now_ms();
             let note = if pacer.admit(step.fault, load.succeeded.load(Ordering::SeqCst)) {
                 inject(step.fault, stack, load, &mut rng).await?
@@ -50,17 +51,6 @@ pub async fn execute_plan(plan: &Plan, stack: &Stack, load: &Load, timeline: &Ti
         }
     });
     join_all(steps.collect::<Vec<_>>()).await.into_iter().collect()
-}
-
-fn needs_running_database(fault: Fault) -> bool {
-    matches!(
-        fault,
-        Fault::KillPostgres
-            | Fault::StopPostgres { .. }
-            | Fault::FreezePostgres { .. }
-            | Fault::CutSessions
-            | Fault::FillDisk { .. }
-    )
 }
 
 /// Waits until `due`. Returns false if the load ends first.

@@ -257,23 +257,57 @@ impl Fault {
         }
     }
 
-    /// Its row in the report's chart.
-    pub fn lane(self) -> &'static str {
+    /// What it affects.
+    pub fn component(self) -> Component {
         match self {
             Self::ReceiverAway { .. }
             | Self::Timeouts { .. }
             | Self::Resets { .. }
             | Self::Slow { .. }
-            | Self::FrontDoor { .. } => "network",
-            Self::KillGit => "git",
-            Self::KillServer { .. } | Self::RestartServer => "serve",
-            Self::KillWorker | Self::FreezeWorker { .. } => "workers",
-            Self::KillReceiver | Self::KillReceiverPostgres => "receiver",
+            | Self::FrontDoor { .. } => Component::Network,
+            Self::KillGit => Component::Git,
+            Self::KillServer { .. } | Self::RestartServer => Component::Server,
+            Self::KillWorker | Self::FreezeWorker { .. } => Component::Workers,
+            Self::KillReceiver | Self::KillReceiverPostgres => Component::Receiver,
             Self::KillPostgres
             | Self::FreezePostgres { .. }
             | Self::StopPostgres { .. }
             | Self::CutSessions
-            | Self::FillDisk { .. } => "PostgreSQL",
+            | Self::FillDisk { .. } => Component::Postgres,
+        }
+    }
+}
+
+/// A part of the system that faults affect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Component {
+    /// The path to the receiver.
+    Network,
+    /// The git processes.
+    Git,
+    /// `surehook serve`.
+    Server,
+    /// The separate workers.
+    Workers,
+    /// The receiver and its database.
+    Receiver,
+    /// The sender's database.
+    Postgres,
+}
+
+impl Component {
+    /// In the order of the rows of the report's chart.
+    pub const ALL: [Self; 6] = [Self::Network, Self::Git, Self::Server, Self::Workers, Self::Receiver, Self::Postgres];
+
+    /// The label of its row.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Network => "network",
+            Self::Git => "git",
+            Self::Server => "serve",
+            Self::Workers => "workers",
+            Self::Receiver => "receiver",
+            Self::Postgres => "PostgreSQL",
         }
     }
 }

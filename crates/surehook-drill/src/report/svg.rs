@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use super::seconds;
+use crate::plan::Component;
 use crate::run::Outcome;
 use crate::timeline::{Happened, Sample};
 
@@ -12,14 +13,13 @@ const RIGHT: f64 = 60.0;
 const CURVE_TOP: f64 = 34.0;
 const CURVE_HEIGHT: f64 = 200.0;
 const ROW_HEIGHT: f64 = 22.0;
-const ROWS: [&str; 6] = ["network", "git", "serve", "workers", "receiver", "PostgreSQL"];
 
 /// Draws a run.
 pub fn picture(outcome: &Outcome) -> String {
     let last_ms = outcome.samples.last().map_or(1, |sample| sample.at_ms).max(1);
     let scale = Scale { last_ms, most: most(&outcome.samples) };
-    let rows: Vec<&str> =
-        ROWS.into_iter().filter(|row| outcome.happened.iter().any(|h| h.fault.lane() == *row)).collect();
+    let rows: Vec<Component> =
+        Component::ALL.into_iter().filter(|row| outcome.happened.iter().any(|h| h.fault.component() == *row)).collect();
     #[expect(clippy::cast_precision_loss, reason = "there are at most six")]
     let height = CURVE_TOP + CURVE_HEIGHT + 34.0 + ROW_HEIGHT * rows.len() as f64 + 10.0;
     let mut svg = format!(
@@ -37,7 +37,7 @@ pub fn picture(outcome: &Outcome) -> String {
     for (at, row) in rows.iter().enumerate() {
         #[expect(clippy::cast_precision_loss, reason = "there are at most six")]
         let y = CURVE_TOP + CURVE_HEIGHT + 34.0 + ROW_HEIGHT * at as f64;
-        let _ = writeln!(svg, "<text class=\"row\" x=\"{}\" y=\"{}\">{row}</text>", LEFT - 8.0, y + 14.0);
+        let _ = writeln!(svg, "<text class=\"row\" x=\"{}\" y=\"{}\">{}</text>", LEFT - 8.0, y + 14.0, row.name());
         let _ = writeln!(
             svg,
             "<line class=\"grid\" x1=\"{LEFT}\" x2=\"{}\" y1=\"{}\" y2=\"{}\"/>",
@@ -46,7 +46,7 @@ pub fn picture(outcome: &Outcome) -> String {
             y + 10.0
         );
         for happened in
-            outcome.happened.iter().filter(|happened| happened.fault.lane() == *row && !happened.is_skipped())
+            outcome.happened.iter().filter(|happened| happened.fault.component() == *row && !happened.is_skipped())
         {
             let _ = write!(svg, "{}", bar(happened, &scale, y));
         }
@@ -173,7 +173,7 @@ fn bar(happened: &Happened, scale: &Scale, y: f64) -> String {
     let times = format!("{} to {}", seconds(happened.from_ms), seconds(happened.until_ms));
     format!(
         "<rect class=\"fault {}\" x=\"{from:.1}\" y=\"{:.1}\" width=\"{width:.1}\" height=\"14\"><title>{times}: {words} {note}</title></rect>\n",
-        happened.fault.lane(),
+        happened.fault.component().name(),
         y + 3.0
     )
 }
