@@ -127,6 +127,10 @@ class Server(Machine):
                     return
             time.sleep(0.005)
 
+    def has_locked_hosted_ref(self) -> bool:
+        locks = ("HEAD.lock", "refs/**/*.lock")
+        return any(any(self.data.glob(f"repositories/hosted-*.git/{lock}")) for lock in locks)
+
     def wipe(self) -> None:
         self.shut_down()
         shutil.rmtree(self.data)

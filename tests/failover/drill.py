@@ -51,7 +51,8 @@ def hang_disk(cluster: Cluster, load: Load) -> None:
     cluster.restore()
 
 
-def inject(fault: str, cluster: Cluster, load: Load) -> None:
+def inject(fault: str, cluster: Cluster, load: Load) -> float:
+    """Returns the time of the fault."""
     action, role = fault.split("-")
     target: Node | Server
     if role == "follower":
@@ -75,6 +76,13 @@ def inject(fault: str, cluster: Cluster, load: Load) -> None:
     else:
         target.kill()
     load.log(f"injected {fault} on {target.name}")
+    injected_at = time.monotonic()
+    if isinstance(target, Server) and fault == "freeze-active" and target.has_locked_hosted_ref():
+        # That git can still complete its update, so no server may remove its lock.
+        print(f"{target.name} froze with a ref locked, and is killed after the takeover", flush=True)
+        wait_for("the takeover", cluster.active)
+        target.kill()
+    return injected_at
 
 
 def resume(cluster: Cluster, load: Load, since: float) -> dict[str, float]:
@@ -110,8 +118,8 @@ def inject_all(faults: list[str], cluster: Cluster, load: Load) -> None:
         if fault == "hang-disk":
             hang_disk(cluster, load)
             continue
-        inject(fault, cluster, load)
-        seconds = resume(cluster, load, time.monotonic())
+        injected_at = inject(fault, cluster, load)
+        seconds = resume(cluster, load, injected_at)
         goal_s = FREEZE_GOAL_S if fault.startswith("freeze") else KILL_GOAL_S
         print_row(fault, seconds, f"{'within' if max(seconds.values()) < goal_s else 'OVER'} the goal of {goal_s} s")
         load.log("restoring the machine")
