@@ -92,6 +92,10 @@ class Forge:
             case "GET", ["repos", _, _, "commits", commit, "check-runs"]:
                 runs = [run | {"completed_at": self.timestamp()} for run in state.get("check_runs", {}).get(commit, [])]
                 return {"total_count": len(runs), "check_runs": runs}
+            case "GET", ["repos", _, _, "actions", "runs"] if "workflow_runs" in state:
+                commit = re.search(r"head_sha=(\w+)|$", path)[1]
+                runs = [run | {"updated_at": self.timestamp()} for run in state["workflow_runs"].get(commit, [])]
+                return {"total_count": len(runs), "workflow_runs": runs}
             case "GET", ["orgs", _, "installation"]:
                 return {"id": 1, "repository_selection": "all", "permissions": APP_PERMISSIONS, "events": []}
             case "POST", ["app", "installations", _, "access_tokens"]:

@@ -13,13 +13,14 @@ import scenario_3
 import scenario_4
 import scenario_5
 import scenario_6
+import scenario_7
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
 # One has a detached repository, and one is disabled. The others select only failures, or withhold their webhooks.
-UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", *scenario_2.FAILING, *scenario_6.WITHHOLDING}
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", *scenario_2.FAILING, *scenario_6.WITHHOLDING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
     "safe-block": '{% set build %}{"ref": "{{ ref_name }}"}{% endset %}{"build": {{ build | safe }}}',
@@ -59,6 +60,8 @@ def add_cases(site, number):
             site.cli(f"forge sync {org}")
     if number >= 6:
         add_endpoint(site, "rescuing", "--repo imported --expect-status ci/* --expect-within 1s --send if-missing")
+    if number >= 7:
+        add_endpoint(site, "unproven", "--repo imported --expect-status ci/* --expect-within 1s --expect-builds usual")
 
 
 def wait_for_deliveries(site):
@@ -132,6 +135,8 @@ class Probe:
             steps.append(partial(self.work_on_forge, scenario_4.REVIEWED))
         if self.number >= 6:
             steps += [partial(self.push_hosted, scenario_6.WITHHELD), self.push_with_report]
+        if self.number >= 7:
+            steps += [self.push_with_precedent, self.work_on_selection]
         return steps
 
     def push(self, url, name, options=()):
@@ -177,9 +182,25 @@ class Probe:
             passed = {"id": 1, "state": "success", "status": "success", "context": "ci/test", "name": "ci/test"}
             state["statuses"][commit] = [passed]
         scenario_4.report_push(site, self.address, name, commit)
-        # The oldest alert gives a shared page its subject.
-        site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
+        self.wait_for_first_missing_build()
         scenario_4.change_pull_request(site, self.address, name, "opened", 7, PULL_REQUEST_HEAD)
+
+    def wait_for_first_missing_build(self):
+        """The oldest alert gives a shared page its subject."""
+        self.site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
+
+    def push_with_precedent(self):
+        self.wait_for_first_missing_build()
+        self.push_hosted(scenario_7.USUAL)
+
+    def work_on_selection(self):
+        """Pull requests inside and outside the selection, and a push without a webhook."""
+        site, name = self.site, scenario_7.INCLUDED
+        self.wait_for_poll(name)
+        scenario_7.open_pull_request(site, self.address, "selective/other", "outside")
+        scenario_7.open_pull_request(site, self.address, name, "inside")
+        self.push_on_disk(name)
+        site.cli(f"repo fetch {name}")
 
     def publish(self):
         self.site.sql("""SELECT outbox_enqueue('OrderPaid', 'order-1', '{"order":  2, "by": "é"}')""")
@@ -193,3 +214,5 @@ class Probe:
                 scenario_5.publish(self.site, owner, 3)
         if self.number >= 6:
             scenario_5.publish(self.site, "returning", 3)
+        if self.number >= 7:
+            scenario_5.publish(self.site, "lapsed", 3)

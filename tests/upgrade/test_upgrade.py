@@ -10,6 +10,7 @@ import scenario_3
 import scenario_4
 import scenario_5
 import scenario_6
+import scenario_7
 from base_checks import SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
@@ -306,6 +307,35 @@ class SinceFormat6(SinceFormat5):
         self.assertEqual(erased.split(), ["forgotten/1", "parting/1"])
 
 
+class SinceFormat7(SinceFormat6):
+    def repository_checks(self):
+        added = [self.assert_usual_builds_continue, self.assert_selection_applies, self.assert_catch_up_starts]
+        return [*super().repository_checks(), *added]
+
+    def assert_usual_builds_continue(self, address):
+        site, name = self.site, scenario_7.USUAL
+        self.clone(git_url(site, address, name, "admin"), f"work-{name}")
+        unbuilt = scenario_3.push_hosted(site, address, name, "main")
+        unconfirmed = site.credentials["unconfirmed commit"]
+        scenario_3.report(site, address, name, unconfirmed, "success")
+        scenario_7.wait_for_build(site, "usual", unbuilt, "missing")
+        scenario_7.wait_for_build(site, "usual", unconfirmed, "finished")
+        self.assertEqual(site.receiver.received("cautious"), [])
+
+    def assert_selection_applies(self, _address):
+        for name in ("selective/app-new", "selective/new"):
+            scenario_3.create_upstream(self.site, name)
+        self.site.cli("forge sync selective")
+        followed = self.site.sql("SELECT name FROM repositories WHERE name LIKE 'selective/%' ORDER BY 1")
+        self.assertEqual(followed.split(), [scenario_7.INCLUDED, "selective/app-new"])
+
+    def assert_catch_up_starts(self, _address):
+        self.site.cli("endpoint resume lapsed --catch-up")
+        # Only the stored time causes this job. It sends nothing, because it takes the years without partitions as expired.
+        jobs = "outbox_jobs AS j JOIN endpoints AS e USING (endpoint_id)"
+        self.site.wait_for_rows(1, f"{jobs} WHERE e.name = 'lapsed' AND j.kind = 'backfill' AND j.state = 'done'")
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -330,7 +360,11 @@ class Format6(SinceFormat6, unittest.TestCase):
     number = 6
 
 
+class Format7(SinceFormat7, unittest.TestCase):
+    number = 7
+
+
 class Formats(unittest.TestCase):
     def test_every_recorded_format_is_checked(self):
-        cases = (Format1, Format2, Format3, Format4, Format5, Format6)
+        cases = (Format1, Format2, Format3, Format4, Format5, Format6, Format7)
         self.assertEqual([case.number for case in cases], formats.numbers())
