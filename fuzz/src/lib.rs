@@ -25,7 +25,9 @@ pub mod git {
 
 #[path = "../../crates/surehook-core/src/model"]
 pub mod model {
-    pub mod cursor;
+    pub mod repositories {
+        pub mod cursor;
+    }
 }
 
 #[path = "../../crates/surehook-capture/src/payload"]

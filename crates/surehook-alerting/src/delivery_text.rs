@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use surehook_capture::payload::relayed::Relayed;
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 
 pub(super) const NAME_CHARS_MAX: usize = 200;
 

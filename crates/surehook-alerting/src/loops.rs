@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use surehook_core::config::file::Config;
-use surehook_core::model::runbook::FREQUENT_LOOPS;
-use surehook_core::model::self_check::SelfCheckStatus;
+use surehook_core::model::alerts::runbook::FREQUENT_LOOPS;
+use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::Runner;
 use surehook_outbox::{Liveness, Loops};
 

@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Cause, Kind, Listing, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, Problem};
 use surehook_outbox::internal::failures::{self, FailureGroup, Undelivered};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::alert_changes;

@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 
 use serde_json::Value;
-use surehook_core::model::problem::OpenProblem;
-use surehook_core::model::problem::page::{Page, PageMessage};
+use surehook_core::model::alerts::problem::OpenProblem;
+use surehook_core::model::alerts::problem::page::{Page, PageMessage};
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
 use surehook_store::{alert_changes, alert_pages, alert_scopes, alerts};

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};

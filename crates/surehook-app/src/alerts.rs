@@ -2,8 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alert::{Alert, kind_names};
-use surehook_core::model::runbook;
+use surehook_core::model::alerts::{Alert, kind_names, runbook};
 use surehook_store::alerts;
 use utoipa::ToSchema;
 use uuid::Uuid;

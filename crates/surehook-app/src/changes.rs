@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::build::pull_request::number_in;
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_store::pull_request_changes;

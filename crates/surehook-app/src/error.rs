@@ -1,8 +1,8 @@
 //! The error of every use case.
 
 use surehook_core::message;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::{Message, Setting};
-use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::ConnectionSettings;
 use surehook_outbox::{DatabaseError, error_chain};

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::{Routing, configure};
-use surehook_core::model::problem::Problem;
+use surehook_core::model::alerts::problem::Problem;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, EndpointBatch, EndpointColumns, StoredEndpoint};

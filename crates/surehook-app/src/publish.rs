@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use surehook_core::model::alert::ALERT_KEYS;
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::alerts::ALERT_KEYS;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::store::operate;
 use surehook_outbox::{Error, Event};
 use surehook_store::json;

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::cursor::HighWater;
 use surehook_core::model::json::Document;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_store::push_search::{self, NumberedPush};
 use utoipa::ToSchema;
 use uuid::Uuid;

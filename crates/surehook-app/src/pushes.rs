@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alert::{ALERT_EVENT, ALERT_KEYS};
+use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use surehook_capture::repository::commit;
 pub use surehook_capture::repository::commit::{CommitObject, CommitSignature};
 use surehook_core::blocking;
-pub use surehook_core::model::status::{CommitStatus, StatusState};
+pub use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::history::EventSelection;
 use surehook_store::push_search::{self, PushFilter};

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::internal::forget_lost_workers;
 use surehook_store::alerts;
 use surehook_store::storages::{self, StorageStatus};

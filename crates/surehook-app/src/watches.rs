@@ -11,7 +11,7 @@ use surehook_capture::repository::links::typed_path;
 use surehook_capture::repository::watched::{Discovery, Pass, Tree, WatchLock, is_repository, resolve};
 use surehook_core::config::timings::Timings;
 use surehook_core::config::urls;
-use surehook_core::model::filter::Pattern;
+use surehook_core::model::endpoints::filter::Pattern;
 use surehook_core::model::message::Warning;
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_app::doctor::monitor::Monitor;
-use surehook_core::model::problem::{Cause, Kind, LocalProblems, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::{Dialect, Fault};

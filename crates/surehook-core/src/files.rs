@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::model::problem::Cause;
+use crate::model::alerts::problem::Cause;
 
 /// A disk is low below a tenth of its capacity, unless it has this much left.
 const LOW_BYTES: u64 = 4 << 30;

@@ -1,9 +1,9 @@
 //! Reads the latest commits of a branch, for a repository whose mirror cannot show them.
 
 use serde_json::Value;
-use surehook_core::model::build::sample::BranchCommit;
-use surehook_core::model::forge::ForgeError;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::builds::sample::BranchCommit;
+use surehook_core::model::forges::ForgeError;
 
 use crate::api::escaped;
 use crate::hooks::builds::{commit, is_marked};

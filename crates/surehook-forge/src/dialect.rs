@@ -4,9 +4,9 @@ use std::pin::Pin;
 
 use http::HeaderMap;
 use serde_json::Value;
-use surehook_core::model::build::pull_request::PullRequestEvent;
-use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::builds::pull_request::PullRequestEvent;
+use surehook_core::model::forges::comparison::PullAction;
+use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
 
 use crate::api::{Paging, VersionHeader};
 use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};

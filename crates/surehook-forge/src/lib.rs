@@ -31,7 +31,7 @@ use std::sync::{Arc, LazyLock};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use serde_json::Value;
-use surehook_core::model::forge::{
+use surehook_core::model::forges::{
     ForgeError, ForgeKind, ForgeRepository, ForgeSettings, ForgeStatus, ForgeUrl, parse_owner,
 };
 use surehook_core::model::message::{Message, Part};
@@ -184,7 +184,7 @@ impl Client {
         }
         let location = self.api.redirect_of(&format!("/repos/{full_name}")).await?.unwrap_or_default();
         let new_name = location.split_once("/api/v1/repos/").map(|(_, name)| name);
-        Ok(new_name.is_some_and(|name| surehook_core::model::forge::name_in(name, &self.settings.org).is_none()))
+        Ok(new_name.is_some_and(|name| surehook_core::model::forges::name_in(name, &self.settings.org).is_none()))
     }
 
     /// Reads everything that CI servers have reported about a commit.

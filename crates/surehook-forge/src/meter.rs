@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::time::Duration;
 
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forges::ForgeError;
 
 /// The result of a [`Meter`]'s method.
 pub type MeterFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

@@ -1,6 +1,6 @@
 //! The facts about a kind of forge on which the code above this crate decides. Pure.
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 use crate::dialect;
 

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
-use surehook_core::model::comparison::{PullAction, PullState};
-use surehook_core::model::filter::PullRequestFacts;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::endpoints::filter::PullRequestFacts;
+use surehook_core::model::forges::ForgeError;
+use surehook_core::model::forges::comparison::{PullAction, PullState};
 
 use super::api::{Paging, escaped};
 use super::hooks::builds::is_marked;

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use parking_lot::Mutex;
 use secrecy::ExposeSecret as _;
 use serde_json::Value;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forges::ForgeError;
 
 use super::Client;
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use futures_util::future::BoxFuture;
 use gix::ObjectId;
 use secrecy::SecretString;
-pub use surehook_core::model::push::NotedPush;
+pub use surehook_core::model::pushes::running::NotedPush;
 use uuid::Uuid;
 
 use super::name::RepoName;

@@ -16,7 +16,7 @@ use command_fds::CommandFdExt as _;
 use futures_util::future::BoxFuture;
 use rustix::fs::{Access, access};
 use rustix::process::Signal;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
 use tokio_util::sync::CancellationToken;

@@ -1,6 +1,6 @@
 //! Classifies Git's error output, which is the only place where Git states a cause. Pure.
 
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 
 /// Lowercase phrases with which Git reports damaged objects.
 const DAMAGE: [&str; 6] = ["corrupt", "bad object", "inflate:", "unresolved delta", "necessary objects", "is empty"];

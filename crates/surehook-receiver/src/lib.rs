@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use surehook_core::listener::Share;
-use surehook_core::model::filter::RefFilter;
+use surehook_core::model::endpoints::filter::RefFilter;
 use surehook_git::owner::hand_over;
 use surehook_outbox::store::migrate::migrate;
 use surehook_outbox::store::{Database, DatabaseError};

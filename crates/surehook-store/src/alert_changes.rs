@@ -1,7 +1,7 @@
 //! Opens and resolves alerts in bulk, and reads them as problems.
 
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};

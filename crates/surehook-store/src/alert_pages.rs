@@ -1,9 +1,9 @@
 //! The tables `alert_pages` and `alert_page_numbers`: what was sent about the alerts.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::alert::{Alert, kind_names};
-use surehook_core::model::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
-use surehook_core::model::problem::{Cause, Kind};
+use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
+use surehook_core::model::alerts::problem::{Cause, Kind};
+use surehook_core::model::alerts::{Alert, kind_names};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;

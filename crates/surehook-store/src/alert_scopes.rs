@@ -1,7 +1,7 @@
 //! Reads what the subjects of problems depend on, and which other subjects are about to have a problem.
 
-use surehook_core::model::problem::scopes::{Dependencies, Scopes};
-use surehook_core::model::problem::{Kind, Problem, subject_id};
+use surehook_core::model::alerts::problem::scopes::{Dependencies, Scopes};
+use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
 use surehook_outbox::internal::receivers;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-pub use surehook_core::model::alert::{Alert, AlertKind, KINDS, kind_names};
-use surehook_core::model::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
+use surehook_core::model::alerts::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
+pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use surehook_core::model::build::BuildTarget;
-use surehook_core::model::filter::{BuildRules, DeliveredChange, Demand};
+use surehook_core::model::builds::BuildTarget;
+use surehook_core::model::endpoints::filter::{BuildRules, DeliveredChange, Demand};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
 use surehook_outbox::store::{Database, DatabaseError, Plan};

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use surehook_core::model::build::precedent::Precedents;
-use surehook_core::model::build::{Update, UpdateClass};
+use surehook_core::model::builds::precedent::Precedents;
+use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;

@@ -1,7 +1,7 @@
 //! Gathers the builds that share a CI server's queue, and records their progress.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::{BuildTarget, QUEUE_WAIT_MAX, Queue, QueueEntry};
+use surehook_core::model::builds::{BuildTarget, QUEUE_WAIT_MAX, Queue, QueueEntry};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};

@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, HashMap};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::pull_request::number_in;
-use surehook_core::model::build::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
-use surehook_core::model::event::{EVENT_TYPE, PushEvent};
-use surehook_core::model::filter::Demand;
-use surehook_core::model::status::StatusOrigin;
+use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::status::StatusOrigin;
+use surehook_core::model::builds::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
+use surehook_core::model::endpoints::filter::Demand;
+use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Plan};

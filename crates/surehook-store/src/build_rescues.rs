@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::build::{BuildTarget, Update};
+use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};

@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::Cause;
 use surehook_outbox::{Database, DatabaseError};
 
 /// The cluster's directory, if the connection is local and the role may see that setting.

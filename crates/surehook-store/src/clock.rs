@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use surehook_core::model::schedule::Work;
+use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::clock::TimeRule::{Due, Past, PastOr};
 use surehook_outbox::internal::clock::{TimeColumns, correct_times};
 use surehook_outbox::store::{Database, DatabaseError};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use gix::ObjectId;
-use surehook_core::model::cursor::{Cursor, Position};
+use surehook_core::model::repositories::cursor::{Cursor, Position};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -4,7 +4,7 @@
 //! repository is pushed to again, and no other endpoint has taken it on.
 
 use jiff::Timestamp;
-use surehook_core::model::forge::name_in;
+use surehook_core::model::forges::name_in;
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;

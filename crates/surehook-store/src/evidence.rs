@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use gix::ObjectId;
-use surehook_core::model::cursor::{Cursor, Position};
+use surehook_core::model::repositories::cursor::{Cursor, Position};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::build::rescue::RescueObstacle;
-use surehook_core::model::build::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
+use surehook_core::model::builds::rescue::RescueObstacle;
+use surehook_core::model::builds::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;

@@ -1,11 +1,11 @@
 //! Schedules the reads of forges for expected builds, and stores the statuses that they find.
 
 use jiff::Timestamp;
-use surehook_core::model::build::BuildTarget;
-use surehook_core::model::forge::ForgeError;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::schedule::Work;
-use surehook_core::model::status::StatusOrigin;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::builds::BuildTarget;
+use surehook_core::model::builds::status::StatusOrigin;
+use surehook_core::model::forges::ForgeError;
+use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;

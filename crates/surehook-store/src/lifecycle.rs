@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use gix::ObjectId;
 use jiff::Timestamp;
-use surehook_core::model::cursor::Position;
+use surehook_core::model::repositories::cursor::Position;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::error::SqlState;

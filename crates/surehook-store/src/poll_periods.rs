@@ -1,7 +1,7 @@
 //! The `poll_periods` table, which bounds how long before its capture a push can have happened.
 
 use jiff::Timestamp;
-use surehook_core::model::build::Update;
+use surehook_core::model::builds::Update;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! The table `public_urls`: the addresses that have led to this installation, and whether they still do.
 
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 

@@ -1,9 +1,9 @@
 //! The `pull_request_changes` table: the relayed events that start or end the expectation of a pull request's build.
 
 use jiff::Timestamp;
-use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::build::{BuildTarget, Ending, Reports, SkipRequest, Update, UpdateKind};
-use surehook_core::model::filter::PullRequestFacts;
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::builds::{BuildTarget, Ending, Reports, SkipRequest, Update, UpdateKind};
+use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};

@@ -3,8 +3,8 @@
 use std::ops::RangeInclusive;
 
 use jiff::Timestamp;
-use surehook_core::model::cursor::HighWater;
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::history::{EventKey, EventSelection};
 use surehook_outbox::store::session::Params;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use gix::ObjectId;
-use surehook_core::model::push::NotedPush;
+use surehook_core::model::pushes::running::NotedPush;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::types::ToSql;

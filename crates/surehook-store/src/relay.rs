@@ -1,8 +1,8 @@
 //! The ids of the webhooks that forges have sent, and the state of their recovery on GitHub.
 
 use jiff::Timestamp;
-use surehook_core::model::forge::HookDelivery;
-use surehook_core::model::schedule::Work;
+use surehook_core::model::forges::HookDelivery;
+use surehook_core::model::forges::schedule::Work;
 use surehook_forge::Profile;
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};

@@ -1,9 +1,9 @@
 //! The tables `storages` and `repositories`: the location and state of each repository.
 
 use jiff::Timestamp;
-use surehook_core::model::alert::kind_names;
+use surehook_core::model::alerts::kind_names;
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::message::ReasonCode;
-use surehook_core::model::problem::{Cause, Kind, Problem};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::{Row, error::SqlState};

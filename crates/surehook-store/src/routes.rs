@@ -1,7 +1,7 @@
 //! Queries that relate repositories to the endpoints that receive their pushes.
 
-use surehook_core::model::event::EVENT_TYPE;
-use surehook_core::model::filter::REVIEW_PREFIXES;
+use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::endpoints::in_scope;
 use surehook_outbox::store::audience;
 use surehook_outbox::{DatabaseError, Sql};

@@ -1,7 +1,7 @@
 //! The [`Rules`] of scheduled work as SQL, for the queries that decide about many rows at once. Each argument that is
 //! a string is an expression.
 
-use surehook_core::model::schedule::{Rules, Work};
+use surehook_core::model::forges::schedule::{Rules, Work};
 
 /// The regular wait of a small connection, as an interval.
 pub(crate) fn interval(work: Work, interval_s: &str) -> String {

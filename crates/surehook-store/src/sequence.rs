@@ -1,7 +1,7 @@
 //! Reads and advances a repository's event numbering under its row lock.
 
 use gix::ObjectId;
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::store::{DatabaseError, Transaction};
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! Gathers the facts about refs that were pushed to one commit together, and so compete for its builds.
 
-use surehook_core::model::build::{BuildTarget, PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind, Update};
+use surehook_core::model::builds::{BuildTarget, PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind, Update};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};

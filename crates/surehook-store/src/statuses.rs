@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use surehook_core::model::event::EVENT_TYPE;
-use surehook_core::model::status::{CommitStatus, StatusState};
+use surehook_core::model::builds::status::{CommitStatus, StatusState};
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};

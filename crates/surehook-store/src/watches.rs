@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::telemetry::watches::WatchGauges;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;

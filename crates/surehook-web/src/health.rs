@@ -14,7 +14,7 @@ use axum::routing::get;
 use surehook_alerting::loops::LoopHealth;
 use surehook_capture::capture::storage::read_id;
 use surehook_core::files::Space;
-use surehook_core::model::problem::{Kind, LocalProblems};
+use surehook_core::model::alerts::problem::{Kind, LocalProblems};
 use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
 use surehook_core::telemetry::{builds, endpoints, problems, storage, unmatched};
 use surehook_outbox::internal::unmatched_events;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use surehook_alerting::loops::LoopHealth;
 use surehook_app::alerts;
 use surehook_core::config::file::Config;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::{Liveness, Loops};
 use surehook_test_app::{TestApp, view};

@@ -6,9 +6,9 @@
 use std::collections::HashSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::page::Page;
-use surehook_core::model::problem::scopes::Scopes;
-use surehook_core::model::problem::{Cause, Kind};
+use surehook_core::model::alerts::problem::page::Page;
+use surehook_core::model::alerts::problem::scopes::Scopes;
+use surehook_core::model::alerts::problem::{Cause, Kind};
 
 use super::Facts;
 use super::failing::{FailingMember, are_stages};

@@ -1,8 +1,8 @@
 //! One member of one problem, and how it compares with a member that a page has named.
 
 use jiff::Timestamp;
-use surehook_core::model::problem::page::NamedMember;
-use surehook_core::model::problem::{Cause, Kind, Listing, Member, OpenProblem};
+use surehook_core::model::alerts::problem::page::NamedMember;
+use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, OpenProblem};
 
 use super::Facts;
 

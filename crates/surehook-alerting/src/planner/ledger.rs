@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::page::{NamedMember, Page};
-use surehook_core::model::problem::{Kind, Listing, RefClass, subject_id};
+use surehook_core::model::alerts::problem::page::{NamedMember, Page};
+use surehook_core::model::alerts::problem::{Kind, Listing, RefClass, subject_id};
 
 use super::failing::FailingMember;
 use super::spacing::{WAIT_MAX, is_much_worse};

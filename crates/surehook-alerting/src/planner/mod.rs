@@ -16,9 +16,9 @@ mod text;
 use std::collections::{HashMap, HashSet};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::page::{NamedMember, Page, PageNumbers};
-use surehook_core::model::problem::scopes::Scopes;
-use surehook_core::model::problem::{Cause, Kind, OpenProblem};
+use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageNumbers};
+use surehook_core::model::alerts::problem::scopes::Scopes;
+use surehook_core::model::alerts::problem::{Cause, Kind, OpenProblem};
 use uuid::Uuid;
 
 use self::explanation::Explanations;

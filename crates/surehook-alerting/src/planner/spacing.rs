@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::page::{NamedMember, Page};
+use surehook_core::model::alerts::problem::page::{NamedMember, Page};
 
 use super::failing::FailingMember;
 

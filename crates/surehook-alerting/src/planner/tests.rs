@@ -1,9 +1,9 @@
 //! Plays examples against the planner.
 
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::page::PageMessage;
-use surehook_core::model::problem::scopes::Dependencies;
-use surehook_core::model::problem::{Listing, Member, Problem, RefClass};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::page::PageMessage;
+use surehook_core::model::alerts::problem::scopes::Dependencies;
+use surehook_core::model::alerts::problem::{Listing, Member, Problem, RefClass};
 
 use super::*;
 

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
 
 use jiff::Timestamp;
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::MEMBERS_MAX;
-use surehook_core::model::problem::page::PageMessage;
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::MEMBERS_MAX;
+use surehook_core::model::alerts::problem::page::PageMessage;
 use uuid::Uuid;
 
 use super::failing::FailingMember;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Member, Problem};
+use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Member, Problem};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::{capacity, repositories};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::PathBuf;
 
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 use url::form_urlencoded;
 use uuid::Uuid;
 

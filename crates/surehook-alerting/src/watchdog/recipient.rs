@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::page::{Page, PageMessage, PageNumbers};
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, OpenProblem, Severity};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::page::{Page, PageMessage, PageNumbers};
+use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, OpenProblem, Severity};
 use uuid::Uuid;
 
 use super::MEASURED_KINDS;

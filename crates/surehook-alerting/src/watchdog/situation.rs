@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::problem::page::{Page, PageNumbers};
-use surehook_core::model::problem::scopes::Scopes;
-use surehook_core::model::problem::{Kind, OpenProblem, Problem};
+use surehook_core::model::alerts::problem::page::{Page, PageNumbers};
+use surehook_core::model::alerts::problem::scopes::Scopes;
+use surehook_core::model::alerts::problem::{Kind, OpenProblem, Problem};
 
 use crate::planner::{FLAPPING_QUIET, Facts};
 

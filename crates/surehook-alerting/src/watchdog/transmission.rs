@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::page::PageMessage;
+use surehook_core::model::alerts::problem::page::PageMessage;
 use uuid::Uuid;
 
 use super::timer::FailureTimer;
@@ -123,7 +123,7 @@ impl Transmission {
 #[cfg(test)]
 mod tests {
     use jiff::Timestamp;
-    use surehook_core::model::problem::Kind;
+    use surehook_core::model::alerts::problem::Kind;
 
     use super::*;
     use crate::watchdog::recipient::blank_message;

@@ -1,6 +1,6 @@
 //! Checks that every running server checks its build deadlines.
 
-use surehook_core::model::problem::{Cause, Kind, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints;
 use surehook_store::build_checks;

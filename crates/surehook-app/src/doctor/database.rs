@@ -1,6 +1,6 @@
 //! Checks for database conditions that block delivery or weaken its guarantees.
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::store::diagnostics;
 use surehook_store::lookup::Health;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::{partition_roles, workers_before};
 use surehook_outbox::store::diagnostics;

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::PathBuf;
 
 use surehook_core::files::Space;
-use surehook_core::model::problem::{Cause, Kind, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_store::{capacity, lookup};
 use uuid::Uuid;
 

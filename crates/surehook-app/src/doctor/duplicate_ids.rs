@@ -1,6 +1,6 @@
 //! Reports the lanes and repositories that share an id, because a sequence went back under an earlier release.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::DELETE_SHARED_LANES;
 use surehook_store::duplicate_ids::{self, DuplicateIds};

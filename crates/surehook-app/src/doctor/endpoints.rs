@@ -8,9 +8,9 @@ use surehook_alerting::members::{self, FAILING_MAX_S};
 use surehook_capture::payload::formats::template::SafeText;
 use surehook_capture::routing::Routing;
 use surehook_capture::routing::configure::{is_for_alerts, relayed_events};
-use surehook_core::model::event::PushEvent;
-use surehook_core::model::filter::PushFilter;
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::endpoints::filter::PushFilter;
+use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{

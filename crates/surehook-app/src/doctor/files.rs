@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_git::owner::{Owner, Relation};
 use surehook_git::{lock, ref_lock};
 use surehook_store::repositories::{self, Origin, Repository};

@@ -1,7 +1,7 @@
 //! The results of health checks.
 
 use serde::{Deserialize, Serialize};
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use utoipa::ToSchema;
 
 use crate::AppError;

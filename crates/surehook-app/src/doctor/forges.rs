@@ -1,6 +1,6 @@
 //! Checks that forge connections are listed on time, follow all their repositories, and receive their inbound hooks.
 
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::internal::endpoints;
 use surehook_store::forge_statuses::{self, Undecided};
 use surehook_store::forges;

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{has_notify_hook, keeps_logs};
 use surehook_store::repositories::Repository;

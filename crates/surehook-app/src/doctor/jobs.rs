@@ -1,6 +1,6 @@
 //! Checks for replays, backfills and purges that have failed or stalled.
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::job_problems;
 

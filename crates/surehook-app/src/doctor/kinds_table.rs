@@ -8,9 +8,9 @@ use std::time::Duration;
 use surehook_alerting::members::FAILING_MAX_S;
 use surehook_core::config::file::Config;
 use surehook_core::config::timings::Timings;
-use surehook_core::model::problem::Kind;
-use surehook_core::model::schedule::Work;
-use surehook_core::model::self_check;
+use surehook_core::model::alerts::problem::Kind;
+use surehook_core::model::forges::schedule::Work;
+use surehook_core::model::installation::self_check;
 
 use super::locks;
 use super::monitor::{ALERT_INTERVALS, FAILURES_MAX};

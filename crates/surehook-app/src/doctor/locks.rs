@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Cause, Kind, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_git::stale;
 use surehook_store::repositories::{Origin, Repository};
 

@@ -1,7 +1,7 @@
 //! Checks that no expected build is missing. An endpoint has one problem, whose members are the repositories.
 
 use jiff::SignedDuration;
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
 use surehook_store::missing_builds::{self, Misses};

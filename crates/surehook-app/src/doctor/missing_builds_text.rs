@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::build::ContextGlob;
-use surehook_core::model::build::pull_request::number_in;
+use surehook_core::model::builds::ContextGlob;
+use surehook_core::model::builds::pull_request::number_in;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::model::target::NATIVE;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use strum::IntoEnumIterator as _;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions;
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};

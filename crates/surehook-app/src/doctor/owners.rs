@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use surehook_core::model::problem::{Cause, Kind, Problem, subject_id};
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem, subject_id};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, ScopeOverlap, SharedFailure};
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Combines the problems of one kind about one subject, so that each is paged for on its own.
 
-use surehook_core::model::problem::{Member, Problem};
+use surehook_core::model::alerts::problem::{Member, Problem};
 
 /// One problem with the members of all `parts`, which have the same kind and subject. Each member keeps the cause and
 /// the text of its part. `None` if there is no part.
@@ -33,7 +33,7 @@ pub(super) fn about(problem: Problem, aspect: &str) -> Problem {
 
 #[cfg(test)]
 mod tests {
-    use surehook_core::model::problem::{Cause, Kind};
+    use surehook_core::model::alerts::problem::{Cause, Kind};
 
     use super::*;
 

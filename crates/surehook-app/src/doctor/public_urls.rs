@@ -1,6 +1,6 @@
 //! Shows whether each `public_url` that has led to this installation still does.
 
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_store::public_urls::{self, PublicUrl};
 use uuid::Uuid;

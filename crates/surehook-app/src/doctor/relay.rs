@@ -1,9 +1,9 @@
 //! Checks that the webhooks which endpoints take from forges arrive, or can be recovered.
 
 use surehook_capture::routing::configure::relayed_events;
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::forges::schedule::Work;
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
-use surehook_core::model::schedule::Work;
 use surehook_forge::Profile;
 use surehook_outbox::Database;
 use surehook_outbox::internal::admission;

@@ -1,7 +1,7 @@
 //! Checks that followed repositories are polled on time and without errors, and that their inbound hooks are accepted.
 
-use surehook_core::model::problem::{Cause, Kind, Problem};
-use surehook_core::model::schedule::Work;
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
+use surehook_core::model::forges::schedule::Work;
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_store::remotes::waits::{PUSH_WAITS, WaitingPush};
 use surehook_store::remotes::{self, Remote, polls};

@@ -1,6 +1,6 @@
 //! Checks what the database knows about repositories that send no webhooks.
 
-use surehook_core::model::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_core::text::text;
 use surehook_outbox::Database;
 use surehook_store::evidence::{self, HeldRefs};

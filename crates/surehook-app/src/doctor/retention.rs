@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::store::retention::pins::{Pin, PinReason};
 use surehook_outbox::store::retention::{self, RetentionStatus};

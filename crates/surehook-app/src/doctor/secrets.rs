@@ -1,7 +1,7 @@
 //! Checks the master key and the encrypted secrets.
 
 use surehook_core::manual;
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 
 use super::Finding;
 use crate::{App, AppError, encryption};

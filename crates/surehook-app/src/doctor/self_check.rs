@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use surehook_core::manual;
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::Database;
 use surehook_store::blockers::{self, Blocker};
 use surehook_store::self_checks::{self, SelfCheck};

@@ -1,6 +1,6 @@
 //! Checks that no push token expires while it is in use.
 
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_store::token_expiry::{self, ExpiringToken};
 

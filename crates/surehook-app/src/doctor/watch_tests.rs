@@ -1,6 +1,6 @@
 //! Shows whether the server can write in each watched directory, as its latest test found.
 
-use surehook_core::model::problem::{Cause, Kind, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_store::watches::{self, Watch, WriteFailure, WriteTest};
 

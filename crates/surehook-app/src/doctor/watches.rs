@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::hooks;
 use surehook_git::imported::logs_branches;
 use surehook_store::watches::{Member, Watch};

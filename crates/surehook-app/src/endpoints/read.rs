@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
-use surehook_core::model::alert::ALERT_EVENT;
+use surehook_core::model::alerts::ALERT_EVENT;
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{

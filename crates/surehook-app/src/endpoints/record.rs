@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::template::Template;
-use surehook_core::model::filter::{Pattern, PushFilter};
+use surehook_core::model::endpoints::filter::{Pattern, PushFilter};
 use surehook_outbox::internal::endpoints::{CertificateSummary, Settings, StoredEndpoint, endpoint_options};
 use surehook_outbox::model::endpoint::EndpointState;
 use utoipa::ToSchema;

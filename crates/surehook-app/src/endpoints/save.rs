@@ -7,7 +7,7 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::formats::template::Template;
 use surehook_capture::routing::{Routing, configure};
 use surehook_core::message;
-use surehook_core::model::alert::{ALERT_EVENT, PAGERDUTY_URL};
+use surehook_core::model::alerts::{ALERT_EVENT, PAGERDUTY_URL};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::Transaction;
 use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};

@@ -1,7 +1,7 @@
 //! The errors and warnings for the option `send`.
 
 use surehook_core::message;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
 use surehook_outbox::Sql;
 use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::deliveries::{has_delivered, has_withheld};
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::{BuildTarget, QueueEntry};
+use surehook_core::model::builds::{BuildTarget, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};

@@ -1,6 +1,6 @@
 //! Recognizes the responses by which a CI server says that it builds nothing for a webhook.
 
-use surehook_core::model::build::{SkipRequest, Update, UpdateKind};
+use surehook_core::model::builds::{SkipRequest, Update, UpdateKind};
 use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::history::RecordedAttempt;
 use surehook_outbox::store::operate;

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use surehook_capture::repository::heads;
-use surehook_core::model::build::rescue::RescueEvidence;
-use surehook_core::model::build::{BuildTarget, Update};
+use surehook_core::model::builds::rescue::RescueEvidence;
+use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_rescues;
 

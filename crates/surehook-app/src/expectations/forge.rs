@@ -7,7 +7,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join_all, join3};
-use surehook_core::model::build::{ExpectationState, Reports};
+use surehook_core::model::builds::{ExpectationState, Reports};
 use surehook_forge::Client;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};

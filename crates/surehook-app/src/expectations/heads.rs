@@ -4,7 +4,7 @@ use std::path::Path;
 
 use surehook_capture::repository::pull_request;
 use surehook_core::blocking;
-use surehook_core::model::filter::has_skip_marker;
+use surehook_core::model::endpoints::filter::has_skip_marker;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, with_filters};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::expected_builds::ExpectedBuild;

@@ -1,7 +1,7 @@
 //! Gathers the facts about an overdue build, and carries out the verdict.
 
-use surehook_core::model::build::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
-use surehook_core::model::build::{Coverage, Expectation, ExpectationState, Update};
+use surehook_core::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
+use surehook_core::model::builds::{Coverage, Expectation, ExpectationState, Update};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::build_checks::BuildCheck;

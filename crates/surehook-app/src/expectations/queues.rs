@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::build::{AwaitedBuild, ExpectationState, Queue, QueuePlace};
+use surehook_core::model::builds::{AwaitedBuild, ExpectationState, Queue, QueuePlace};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::BuildTarget;
-use surehook_core::model::build::pull_request::{PullRequestChange, number_in};
-use surehook_core::model::forge::{ForgeError, ForgeStatus};
-use surehook_core::model::status::{AWAITS_APPROVAL, StatusOrigin};
+use surehook_core::model::builds::BuildTarget;
+use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin};
+use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::Client;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::forge_statuses::{self, ReadStatus};

@@ -1,7 +1,7 @@
 //! Prepares a redelivery so that it starts the expected build.
 
 use surehook_capture::routing::preview;
-use surehook_core::model::build::ExpectationState;
+use surehook_core::model::builds::ExpectationState;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;

@@ -1,7 +1,7 @@
 //! Records what a relayed event means for builds.
 
 use serde_json::Value;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::{build_change, built_commit};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};

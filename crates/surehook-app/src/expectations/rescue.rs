@@ -1,9 +1,9 @@
 //! Sends the withheld webhooks of a build that has not started, and withdraws them if they are no longer needed.
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::build::ExpectationState;
-use surehook_core::model::build::rescue::RescueObstacle;
-use surehook_core::model::build::verdict::{Proof, RescueFacts, Verdict, WebhookState};
+use surehook_core::model::builds::ExpectationState;
+use surehook_core::model::builds::rescue::RescueObstacle;
+use surehook_core::model::builds::verdict::{Proof, RescueFacts, Verdict, WebhookState};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
 use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};

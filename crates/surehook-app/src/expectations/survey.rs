@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads::{self, RefHeads};
-use surehook_core::model::build::precedent::{BuildCause, Precedents};
-use surehook_core::model::build::{Update, UpdateClass, short_ref_name};
+use surehook_core::model::builds::precedent::{BuildCause, Precedents};
+use surehook_core::model::builds::{Update, UpdateClass, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};

@@ -4,10 +4,10 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 
 use jiff::Timestamp;
-use surehook_core::model::build::{
+use surehook_core::model::builds::status::{CommitStatus, StatusState};
+use surehook_core::model::builds::{
     BuildTarget, Coverage, Ending, Expectation, ExpectationState, QueuePlace, Reports, Update,
 };
-use surehook_core::model::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_store::expected_builds::{self, ExpectedBuild};

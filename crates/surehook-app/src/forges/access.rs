@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::forge::{ForgeError, ForgeRepository, ForgeSettings};
+use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeSettings};
 use surehook_core::model::message::Warning;
 use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::DatabaseError;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use surehook_capture::payload::relayed::Relayed;
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::{AppNeeds, Client, ReceivedHooks};
 use surehook_outbox::internal::endpoints;
 use surehook_outbox::{DatabaseError, Sql};

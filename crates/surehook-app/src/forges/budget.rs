@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::budget::Budget;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::forges::budget::Budget;
 use surehook_core::model::message::Warning;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::budgets;

@@ -1,7 +1,7 @@
 //! Decides which repositories of its organization a connection follows. Pure.
 
-use surehook_core::model::filter::Pattern;
-use surehook_core::model::forge::{ForgeSettings, is_advisory_fork, name_in};
+use surehook_core::model::endpoints::filter::Pattern;
+use surehook_core::model::forges::{ForgeSettings, is_advisory_fork, name_in};
 use surehook_forge::Profile;
 
 use crate::AppError;

@@ -1,8 +1,8 @@
 //! Validates the credential in a request about a forge connection: a token, or a GitHub App.
 
-use surehook_core::model::forge::ForgeSettings;
+use surehook_core::model::forges::ForgeSettings;
+use surehook_core::model::forges::remote::Transport;
 use surehook_core::model::message::{Message, Setting};
-use surehook_core::model::remote::Transport;
 use surehook_forge::{AppKey, Credential, Profile};
 
 use super::UpdateForge;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::forge::{ForgeError, ForgeRepository};
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::PollError;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::PollError;
+use surehook_core::model::forges::{ForgeError, ForgeRepository};
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;

@@ -1,6 +1,6 @@
 //! Stores a forge's webhook about a ref update, and what it shows about its repository and its subscriptions.
 
-use surehook_core::model::forge::PushBodyFrom;
+use surehook_core::model::forges::PushBodyFrom;
 use surehook_forge::hooks::{PushedBranch, ReceivedHook};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::reports::{self, NewReport, UpstreamKey};

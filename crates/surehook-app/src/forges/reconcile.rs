@@ -8,12 +8,12 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use serde_json::json;
 use surehook_capture::repository::hosted::Storage;
-use surehook_core::model::first_fetch::{FirstFetch, Provenance};
-use surehook_core::model::forge::{ForgeError, ForgeRepository, name_in};
-use surehook_core::model::forge_identity::ForgeIdentity;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::first_fetch::{FirstFetch, Provenance};
+use surehook_core::model::forges::identity::ForgeIdentity;
+use surehook_core::model::forges::remote::RemoteUrl;
+use surehook_core::model::forges::{ForgeError, ForgeRepository, name_in};
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::RemoteUrl;
 use surehook_forge::Client;
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;

@@ -5,7 +5,7 @@
 
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::forge::{ForgeError, Hook, HookDelivery};
+use surehook_core::model::forges::{ForgeError, Hook, HookDelivery};
 use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::{self, access, silence};

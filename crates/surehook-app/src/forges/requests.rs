@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
-use surehook_core::model::filter::Pattern;
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
+use surehook_core::model::endpoints::filter::Pattern;
+use surehook_core::model::forges::remote::Transport;
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
 use surehook_core::model::message::{Part, Setting};
-use surehook_core::model::remote::Transport;
 use surehook_forge::{Credential, Profile, parse_org};
 use utoipa::ToSchema;
 

@@ -1,6 +1,6 @@
 //! The steps that complete a new connection, in the words of its forge. Pure.
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_forge::Profile;
 use url::{Host, Url};
 

@@ -2,10 +2,10 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, PushBodyFrom};
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::Work;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
+use surehook_core::model::forges::schedule::Work;
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, PushBodyFrom};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::access::{self, InvisibleRepository};
 use surehook_store::forges::members::{self, Member, Stopped};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::{Kind, NOTICE, Problem, subject_id};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
 use surehook_outbox::internal::endpoints::SendMode;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::endpoint::EndpointState;

@@ -11,8 +11,8 @@ mod tests;
 
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::{Kind, Problem, Severity};
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::{Kind, Problem, Severity};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_store::health::{self as stored, MissingBuilds};

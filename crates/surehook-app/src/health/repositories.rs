@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use surehook_core::model::alert::Alert;
-use surehook_core::model::problem::{Kind, Problem, subject_id};
-use surehook_core::model::remote::RemoteProblem;
-use surehook_core::model::schedule::Work;
+use surehook_core::model::alerts::Alert;
+use surehook_core::model::alerts::problem::{Kind, Problem, subject_id};
+use surehook_core::model::forges::remote::RemoteProblem;
+use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::failures::aggregate_backlogs;
 use surehook_store::health::{self as stored, RepositorySource};
 use surehook_store::repositories::{Repository, RepositoryState};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::problem::{Kind, Problem};
+use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::store::{DatabaseError, Sql};
 use surehook_store::build_rescues::{self, BuiltCommit};
 use uuid::Uuid;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeSettings, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeSettings, PushBodyFrom};
 use surehook_core::model::message::{Setting, Warning, WarningCode};
 use surehook_forge::Credential;
 use surehook_store::forges::{self as rows, budgets, credentials};

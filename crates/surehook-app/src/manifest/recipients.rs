@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
-use surehook_core::model::remote::RemoteUrl;
+use surehook_core::model::forges::remote::RemoteUrl;
 use surehook_store::manifest_references::{self, ReferenceUse};
 
 use super::document::Entry;

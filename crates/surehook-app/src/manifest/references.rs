@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use surehook_core::model::alert::PAGERDUTY_URL;
-use surehook_core::model::remote::RemoteUrl;
+use surehook_core::model::alerts::PAGERDUTY_URL;
+use surehook_core::model::forges::remote::RemoteUrl;
 use surehook_outbox::model::target::PAGERDUTY;
 use url::{Position, Url};
 

@@ -3,8 +3,8 @@
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_core::message;
+use surehook_core::model::forges::remote::{RemoteSettings, Transport};
 use surehook_core::model::message::Warning;
-use surehook_core::model::remote::{RemoteSettings, Transport};
 use surehook_outbox::internal::admission;
 use surehook_store::manifest;
 use surehook_store::remotes::secrets::{self, SecretKind};

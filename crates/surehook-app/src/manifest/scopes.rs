@@ -1,7 +1,7 @@
 //! The repositories that an endpoint names, but that the installation lacks and the manifest does not declare.
 
 use serde_json::Value;
-use surehook_core::model::forge::name_in;
+use surehook_core::model::forges::name_in;
 use surehook_core::model::message::Setting;
 use surehook_outbox::internal::endpoints::Selector;
 use surehook_store::repositories::find_by_name;

@@ -5,8 +5,8 @@ use std::ops::RangeInclusive;
 use secrecy::SecretString;
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
+use surehook_core::model::forges::remote::{RemoteSettings, RemoteUrl, Transport};
 use surehook_core::model::message::{Message, Setting, Warning};
-use surehook_core::model::remote::{RemoteSettings, RemoteUrl, Transport};
 use surehook_outbox::internal::certificates_only;
 use utoipa::ToSchema;
 

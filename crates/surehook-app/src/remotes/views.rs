@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_core::model::remote::RemoteProblem;
-use surehook_core::model::schedule::Work;
+use surehook_core::model::forges::remote::RemoteProblem;
+use surehook_core::model::forges::schedule::Work;
 use surehook_store::forges::members::Stopped;
 use surehook_store::remotes::Remote;
 use surehook_store::repositories::RepositoryState;

@@ -5,7 +5,7 @@ use std::time::Instant;
 use surehook_alerting::heartbeat::HeartbeatTask;
 use surehook_alerting::loops::LoopHealth;
 use surehook_core::config::file::Config;
-use surehook_core::model::self_check::RoundOutcome;
+use surehook_core::model::installation::self_check::RoundOutcome;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
 use surehook_outbox::{Liveness, Loops};

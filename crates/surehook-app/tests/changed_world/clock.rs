@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use surehook_app::migrations;
-use surehook_core::model::remote::PollError;
-use surehook_core::model::schedule::{Schedule, Work};
+use surehook_core::model::forges::remote::PollError;
+use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
 use surehook_store::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
 use surehook_store::postgres::Role;

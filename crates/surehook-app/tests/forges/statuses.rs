@@ -1,7 +1,7 @@
 //! Statuses that are read from a forge are stored once.
 
 use jiff::Timestamp;
-use surehook_core::model::status::{StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{StatusOrigin, StatusState};
 use surehook_store::forge_statuses::{self, ReadStatus};
 use surehook_store::statuses::NewStatus;
 use surehook_test_app::TestApp;

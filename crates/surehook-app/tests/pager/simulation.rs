@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use serde_json::{Value, json};
 use surehook_app::expectations::Checker;
 use surehook_app::replay;
-use surehook_core::model::status::StatusState;
+use surehook_core::model::builds::status::StatusState;
 use surehook_store::statuses::{self, NewStatus};
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use surehook_alerting::loops::LoopHealth;
 use surehook_alerting::watchdog::{Counts, Role, Watchdog, WatchdogTask};
 use surehook_core::config::file::Config;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_outbox::internal::periodic::{LoopProgress, PeriodicTask as _};
 use surehook_outbox::{Liveness, Loops};
 use surehook_test_app::TestApp;

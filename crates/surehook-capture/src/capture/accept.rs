@@ -1,7 +1,7 @@
 //! Writes ref updates in one transaction: their events and deliveries, the cursors, and the repository's row.
 
-use surehook_core::model::cursor::{HighWater, Position};
-use surehook_core::model::event::EVENT_TYPE;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_core::model::repositories::cursor::{HighWater, Position};
 use surehook_outbox::crash::point;
 use surehook_outbox::internal::{RoutedBatch, rehearsal};
 use surehook_outbox::store::enqueue::NewEvent;

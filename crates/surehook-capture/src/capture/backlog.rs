@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, PoisonError};
 
 use gix::ObjectId;
-use surehook_core::model::cursor::{Cursor, HighWater};
+use surehook_core::model::repositories::cursor::{Cursor, HighWater};
 
 use super::order::Step;
 use super::prepare::{FACTS_BYTES, FactsCache, Prepared, PreparedUpdate};

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use surehook_core::blocking;
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::ReasonCode;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::owner::Owner;
 use surehook_outbox::internal::admission;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use surehook_core::files::Version;
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use uuid::Uuid;
 
 use super::refs::{absent_is_none, is_ref_name, ref_path};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::crash::point;
 use surehook_outbox::store::{DatabaseError, Transaction};
 use surehook_store::evidence;

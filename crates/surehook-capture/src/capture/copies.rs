@@ -11,7 +11,7 @@ use std::path::Path;
 use gix::ObjectId;
 use gix::hash::Kind;
 use surehook_core::files::if_exists;
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 
 use super::reflog::{Begins, Line, Log, Position};
 use super::reservation::RESERVATION_FILE;

@@ -11,8 +11,8 @@ use std::time::UNIX_EPOCH;
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 use surehook_core::files::Version;
-pub use surehook_core::model::cursor::HighWater;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
+pub use surehook_core::model::repositories::cursor::HighWater;
 use uuid::Uuid;
 
 use super::refs::{open_file, ref_path};

@@ -8,7 +8,7 @@ mod tests;
 
 use std::collections::{BTreeMap, HashSet};
 
-use surehook_core::model::unproven::UNPROVEN_REFS_MAX;
+use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_git::scope::RefScope;
 use surehook_store::cursors::REF_NAME_BYTES_MAX;

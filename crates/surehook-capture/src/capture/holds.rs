@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use gix::ObjectId;
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_store::{cursors as store, remotes};
 use uuid::Uuid;
 

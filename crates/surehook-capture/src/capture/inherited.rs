@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use gix::ObjectId;
 use jiff::Timestamp;
-use surehook_core::model::cursor::Cursor;
+use surehook_core::model::repositories::cursor::Cursor;
 use surehook_git::hooks::records::{Attempt, Records};
 use surehook_git::scope::RefScope;
 

@@ -3,7 +3,7 @@
 //! The two decisions need different evidence. A new epoch is harmless, so it starts whenever a number may have been
 //! used. Reporting a restore makes a 409 response count as delivered, so it requires proof of a lost commit.
 
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 
 use super::reservation::Reservation;
 

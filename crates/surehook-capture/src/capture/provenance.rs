@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use surehook_core::model::push::NotedPush;
+use surehook_core::model::pushes::running::NotedPush;
 use surehook_core::text::Encoding;
 use surehook_store::forges::reports::captured::ReportedDetails;
 use uuid::Uuid;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use surehook_core::model::cursor::Cursor;
-use surehook_core::model::push::NotedPush;
+use surehook_core::model::pushes::running::NotedPush;
+use surehook_core::model::repositories::cursor::Cursor;
 use surehook_git::hooks::records::Records;
 use surehook_git::owner::Owner;
 use surehook_outbox::crash::point;

@@ -7,7 +7,7 @@ use std::io;
 
 use gix::ObjectId;
 use sha2::{Digest, Sha256};
-pub use surehook_core::model::cursor::Position;
+pub use surehook_core::model::repositories::cursor::Position;
 
 /// How many bytes are read at once.
 pub(crate) const BLOCK_BYTES: usize = 16 * 1024;

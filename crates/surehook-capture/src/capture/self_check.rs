@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use surehook_core::blocking;
-use surehook_core::model::push::NotedPush;
+use surehook_core::model::pushes::running::NotedPush;
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::hosted::{self, HostedRepositories};

@@ -1,10 +1,10 @@
 //! Renders alerts as native and PagerDuty payloads. Pure.
 
 use serde_json::json;
-use surehook_core::model::alert::{ALERT_EVENT, Alert, AlertKind};
-use surehook_core::model::problem::page::PageMessage;
-use surehook_core::model::problem::{Cause, Kind};
-use surehook_core::model::runbook::{self, Severity};
+use surehook_core::model::alerts::problem::page::PageMessage;
+use surehook_core::model::alerts::problem::{Cause, Kind};
+use surehook_core::model::alerts::runbook::{self, Severity};
+use surehook_core::model::alerts::{ALERT_EVENT, Alert, AlertKind};
 
 /// PagerDuty's limit on a summary.
 const SUMMARY_CHARS_MAX: usize = 1024;

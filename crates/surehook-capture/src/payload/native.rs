@@ -7,8 +7,8 @@ use std::io;
 
 use base64::Engine;
 use gix::ObjectId;
-pub use surehook_core::model::event::EVENT_TYPE;
-use surehook_core::model::event::{self, OPTIONS_SHORTENED, PushEvent, Repository};
+pub use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_core::model::pushes::payload::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use surehook_core::text::{shortened, text};
 use surehook_store::identity::RepositoryIdentity;
 use uuid::Uuid;
@@ -203,12 +203,12 @@ fn shorten(push: &Push<'_>, numbers: &Numbers<'_>, identity: Option<&RepositoryI
     }
 }
 
-fn person(person: &Person, level: &Level) -> event::Person {
+fn person(person: &Person, level: &Level) -> payload::Person {
     let short = |field: &String| shortened(field, level.name_bytes_max).0.to_owned();
-    event::Person { name: short(&person.name), email: person.email.as_ref().map(short) }
+    payload::Person { name: short(&person.name), email: person.email.as_ref().map(short) }
 }
 
-fn body(commit: &Commit, level: &Level) -> event::Commit {
+fn body(commit: &Commit, level: &Level) -> payload::Commit {
     let (message, shortened_now) = shortened(&commit.message, level.message_bytes_max);
     let mut left = level.files_per_commit_max;
     let mut cut_now = false;
@@ -221,7 +221,7 @@ fn body(commit: &Commit, level: &Level) -> event::Commit {
     let added = take(&commit.added);
     let removed = take(&commit.removed);
     let modified = take(&commit.modified);
-    event::Commit {
+    payload::Commit {
         id: commit.id.to_string(),
         tree_id: commit.tree.to_string(),
         // An octopus merge can have thousands of parents.

@@ -4,8 +4,8 @@
 //! sends the same request.
 
 use bytes::Bytes;
-use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::forges::comparison::PullAction;
 use surehook_forge::Profile;
 use surehook_forge::hooks::{FORM_PREFIX, pull_subtype};
 use surehook_outbox::model::routing::Webhook;

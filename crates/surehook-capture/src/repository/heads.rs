@@ -6,9 +6,9 @@ use std::path::Path;
 
 use gix::ObjectId;
 use jiff::Timestamp;
-use surehook_core::model::build::UpdateClass;
-use surehook_core::model::build::sample::BranchCommit;
-use surehook_core::model::filter::has_skip_marker;
+use surehook_core::model::builds::UpdateClass;
+use surehook_core::model::builds::sample::BranchCommit;
+use surehook_core::model::endpoints::filter::has_skip_marker;
 use surehook_core::text::text;
 use uuid::Uuid;
 

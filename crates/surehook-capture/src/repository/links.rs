@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surehook_core::model::problem::{Cause, Kind, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::{blocking, config};
 use surehook_outbox::DatabaseError;
 use surehook_store::lifecycle::Relocated;

@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_git::owner::Owner;
 use surehook_store::watches::WriteFailure;
 

@@ -1,9 +1,9 @@
 //! Validates and saves an endpoint's event types, filter and templates.
 
 use jiff::Timestamp;
-use surehook_core::model::alert::ALERT_EVENT;
-use surehook_core::model::filter::PushFilter;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::endpoints::filter::PushFilter;
+use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_forge::hooks::event_name;
 use surehook_outbox::internal::endpoints::StoredEndpoint;

@@ -1,7 +1,7 @@
 //! Recognizes event types that probably do not select what was meant. The SQL function `outbox_subscribes_to` matches them.
 
 use surehook_core::message;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::Selector;
 

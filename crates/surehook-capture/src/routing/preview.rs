@@ -1,8 +1,8 @@
 //! Renders requests for `endpoint test` and the watchdog, without recording anything.
 
 use serde_json::json;
-use surehook_core::model::alert::ALERT_EVENT;
-use surehook_core::model::event::PING_EVENT;
+use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::pushes::payload::PING_EVENT;
 use surehook_outbox::internal::bodies::load_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};

@@ -1,7 +1,7 @@
 //! The decision for one endpoint and one event. Pure, and it never fails: an error becomes a dead letter.
 
-use surehook_core::model::alert::ALERT_EVENT;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::forges::ForgeKind;
 use surehook_outbox::model::routing::{Decision, Subscription, Webhook};
 
 use super::Routing;

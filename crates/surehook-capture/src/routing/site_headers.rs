@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_forge::Profile;
 use surehook_forge::hooks::SiteHeaders;
 use surehook_outbox::model::routing::{Decision, Event, Subscription};

@@ -5,10 +5,10 @@ use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use serde_json::Value;
-use surehook_core::model::build::SkipRequest;
-use surehook_core::model::event::PushEvent;
-use surehook_core::model::filter::disable_misleading_skip_markers;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::builds::SkipRequest;
+use surehook_core::model::endpoints::filter::disable_misleading_skip_markers;
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::pushes::payload::PushEvent;
 use surehook_outbox::internal::endpoints::expecting_usual_builds;
 use surehook_outbox::internal::private_name;
 use surehook_outbox::model::routing::{Event, Subscription, Webhook};

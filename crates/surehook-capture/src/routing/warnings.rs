@@ -1,8 +1,8 @@
 //! Warns about subscriptions that are valid but probably not what the operator meant.
 
 use surehook_core::message;
-use surehook_core::model::alert::ALERT_EVENT;
-use surehook_core::model::filter::{RefFilter, is_review_ref};
+use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::endpoints::filter::{RefFilter, is_review_ref};
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint, has_application_events};
 use surehook_outbox::model::endpoint::EndpointState;

@@ -7,7 +7,7 @@ use surehook_outbox::internal::settings_error_without_input;
 use surehook_outbox::store::ConnectionSettings;
 
 use super::file::Config;
-use crate::model::alert::kind_names;
+use crate::model::alerts::kind_names;
 
 /// Claiming, recording, the heartbeat and a push each need one.
 const DATABASE_CONNECTIONS_MIN: u64 = 4;

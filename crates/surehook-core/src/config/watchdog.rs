@@ -9,7 +9,7 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_webhook::Secret;
 
 use super::validate::InvalidKey;
-use crate::model::alert::PAGERDUTY_URL;
+use crate::model::alerts::PAGERDUTY_URL;
 
 /// PagerDuty's routing keys have this length.
 const ROUTING_KEY_CHARS: usize = 32;

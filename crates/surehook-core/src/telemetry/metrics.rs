@@ -18,7 +18,7 @@ use surehook_outbox::worker::notifications::ListenerState;
 
 use super::family::{counter_vec, gauge_vec, register, set_gauges};
 use super::remotes::PollResult;
-use crate::model::maintenance::{Ended, Task};
+use crate::model::repositories::maintenance::{Ended, Task};
 
 /// Frequently updated tables, whose dead rows are reported.
 pub const BUSY_TABLES: [&str; 4] = ["outbox_dlq", "outbox_lanes", "outbox_workers", "repository_refs"];

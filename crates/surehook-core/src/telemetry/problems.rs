@@ -3,7 +3,7 @@
 use prometheus::{Encoder as _, Registry, Result, TextEncoder};
 
 use super::family::gauge_vec;
-use crate::model::problem::{Kind, Problem};
+use crate::model::alerts::problem::{Kind, Problem};
 
 /// Appends the gauge to a metrics page, given the open alerts per kind and the problems that this process has detected.
 pub fn append_to(mut page: Vec<u8>, open: &[(&str, i64)], local: &[Problem]) -> Result<Vec<u8>> {

@@ -8,9 +8,9 @@ use http::{Method, Response, StatusCode};
 use jiff::{SignedDuration, Timestamp};
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_core::model::problem::Cause;
 
 use super::response::{Content, reason};
 use super::{Api, Call, text};

@@ -17,7 +17,7 @@ use jiff::Timestamp;
 use parking_lot::Mutex;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeError, ForgeSettings};
+use surehook_core::model::forges::{ForgeError, ForgeSettings};
 use surehook_outbox::internal::ApiClient;
 
 use self::installation::{Installation, permission_error};

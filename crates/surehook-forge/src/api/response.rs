@@ -4,9 +4,9 @@ use http::{HeaderMap, Response};
 use jiff::Timestamp;
 use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::Value;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::ForgeError;
 use surehook_core::model::message::{Message, Part, Setting};
-use surehook_core::model::problem::Cause;
 use surehook_outbox::internal::memory::{Reservation, Share};
 use surehook_outbox::internal::{ApiBody, ApiError};
 

@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use serde_json::Value;
-use surehook_core::model::comparison::PullAction;
+use surehook_core::model::forges::comparison::PullAction;
 
 use super::Gitea;
 use crate::HookProfile;

@@ -4,8 +4,8 @@ mod hooks;
 mod pull_requests;
 
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
-use surehook_core::model::status::{StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{StatusOrigin, StatusState};
+use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::Paging;
 use super::{Dialect, Profile, line, text, time};

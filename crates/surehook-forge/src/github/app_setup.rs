@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forges::ForgeError;
 
 use crate::Client;
 

@@ -7,10 +7,10 @@ mod runs;
 
 use serde::Deserialize as _;
 use serde_json::Value;
-use surehook_core::model::forge::{
+use surehook_core::model::builds::status::StatusOrigin;
+use surehook_core::model::forges::{
     DeliveryPage, ForgeError, ForgeRepository, ForgeStatus, ForgeUrl, Hook, HookDelivery,
 };
-use surehook_core::model::status::StatusOrigin;
 
 use super::api::{Paging, VersionHeader, escaped};
 use super::dialect::{ForgeCommit, ResultsFuture};

@@ -3,8 +3,8 @@
 use std::future::ready;
 
 use serde_json::{Value, json};
-use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::comparison::PullAction;
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::forges::comparison::PullAction;
 
 use super::Github;
 use crate::Client;

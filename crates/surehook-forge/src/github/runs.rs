@@ -4,8 +4,8 @@
 //! jobs, as when its file is broken or it awaits approval.
 
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeError, ForgeStatus};
-use surehook_core::model::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
 use crate::{Client, CommitResults, line, text, time};

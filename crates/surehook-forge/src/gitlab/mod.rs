@@ -5,8 +5,8 @@ mod pipelines;
 mod pull_requests;
 
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeRepository, ForgeStatus, ForgeUrl};
-use surehook_core::model::status::{StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{StatusOrigin, StatusState};
+use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
 use super::dialect::{ForgeCommit, ResultsFuture};

@@ -4,8 +4,8 @@
 //! file is broken or the push skips it.
 
 use serde_json::Value;
-use surehook_core::model::forge::{ForgeError, ForgeStatus};
-use surehook_core::model::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use crate::{Client, CommitResults, line, time};
 

@@ -1,9 +1,9 @@
 //! GitLab's merge requests.
 
 use serde_json::{Value, json};
-use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::forges::ForgeError;
+use surehook_core::model::forges::comparison::PullAction;
 
 use super::Gitlab;
 use crate::Client;

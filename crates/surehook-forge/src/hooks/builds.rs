@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
-use surehook_core::model::build::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::filter::has_skip_marker;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::endpoints::filter::has_skip_marker;
+use surehook_core::model::forges::ForgeKind;
 
 use crate::dialect;
 
@@ -51,7 +51,7 @@ pub(crate) fn commit(value: &Value) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use surehook_core::model::build::pull_request::number_in;
+    use surehook_core::model::builds::pull_request::number_in;
 
     use super::ForgeKind::{Gitea, Github, Gitlab};
     use super::PullRequestChange::{Closed, Draft, Resumed, Updated};

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use http::HeaderMap;
 use percent_encoding::percent_decode;
 use serde_json::Value;
-use surehook_core::model::comparison::{PullAction, PullState};
-use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
-use surehook_core::model::reports::ReportKind;
+use surehook_core::model::forges::comparison::{PullAction, PullState};
+use surehook_core::model::forges::reports::ReportKind;
+use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 
 pub use self::builds::{build_change, built_commit};
 pub use self::claims::{BodyClaims, RepositoryAddresses};

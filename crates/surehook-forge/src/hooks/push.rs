@@ -1,7 +1,7 @@
 //! Reads the ref, its values and the account from the webhook of a push, a creation or a deletion.
 
 use serde_json::Value;
-use surehook_core::model::forge::RepositoryFacts;
+use surehook_core::model::forges::RepositoryFacts;
 
 use crate::dialect::Dialect;
 
@@ -125,7 +125,7 @@ fn text(value: &Value) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use surehook_core::model::forge::ForgeKind::{Gitea, Github, Gitlab};
+    use surehook_core::model::forges::ForgeKind::{Gitea, Github, Gitlab};
 
     use super::*;
     use crate::dialect;

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 use super::json_of;
 use crate::dialect;

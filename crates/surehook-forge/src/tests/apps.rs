@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use secrecy::ExposeSecret as _;
-use surehook_core::model::forge::ForgeError;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::ForgeError;
 use surehook_testkit::forge::{APP_ID, APP_KEY, Dialect, Fault, Installation, MockForge, OTHER_APP_KEY};
 use surehook_testkit::receiver::MockResponse;
 

@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::json;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_testkit::forge::{Dialect, MockForge};
 use surehook_testkit::receiver::Receiver;
 

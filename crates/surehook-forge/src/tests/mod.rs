@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde_json::json;
-use surehook_core::model::comparison::PullAction;
-use surehook_core::model::forge::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
-use surehook_core::model::status::StatusState;
+use surehook_core::model::builds::status::StatusState;
+use surehook_core::model::forges::comparison::PullAction;
+use surehook_core::model::forges::{CloneUrlFrom, ForgeError, ForgeKind, ForgeSettings, ForgeUrl, PushBodyFrom};
 use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::{DEADLINE, eventually};

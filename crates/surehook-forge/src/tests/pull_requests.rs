@@ -2,8 +2,8 @@
 
 use jiff::SignedDuration;
 use serde_json::Value;
-use surehook_core::model::build::pull_request::{PullRequestChange, number_in};
-use surehook_core::model::comparison::PullAction;
+use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
+use surehook_core::model::forges::comparison::PullAction;
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::MockResponse;
 

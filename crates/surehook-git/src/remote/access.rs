@@ -15,9 +15,9 @@ use base64::engine::general_purpose::STANDARD;
 use command_fds::CommandFdExt as _;
 use rustix::fs::{MemfdFlags, memfd_create};
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::{PollError, RemoteSettings, Transport};
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::{PollError, RemoteSettings, Transport};
 use surehook_outbox::http::ConnectError;
 use surehook_outbox::internal::resolve_public;
 use tokio::process::Command;
@@ -162,7 +162,7 @@ fn poll_error(error: ConnectError) -> PollError {
 
 #[cfg(test)]
 mod tests {
-    use surehook_core::model::remote::{RemoteProblem, RemoteUrl};
+    use surehook_core::model::forges::remote::{RemoteProblem, RemoteUrl};
 
     use super::*;
 

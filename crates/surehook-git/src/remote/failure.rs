@@ -1,7 +1,7 @@
 //! Classifies the error output of Git and ssh, whose exit status is the same for every failure. Pure.
 
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::PollError;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::PollError;
 
 use crate::stderr;
 

@@ -20,7 +20,7 @@ use command_fds::CommandFdExt as _;
 use gix::ObjectId;
 use gix::bstr::ByteSlice as _;
 use secrecy::SecretString;
-use surehook_core::model::remote::{PollError, RemoteSettings};
+use surehook_core::model::forges::remote::{PollError, RemoteSettings};
 use tokio::process::Command;
 
 use self::access::{Access, memory_file};
@@ -193,7 +193,7 @@ pub async fn update_refs(git: &Git, mirror: &Path, refs: &RefValues, lock: &Owne
 mod tests {
     use std::fs;
 
-    use surehook_core::model::remote::RemoteUrl;
+    use surehook_core::model::forges::remote::RemoteUrl;
 
     use super::*;
     use crate::command::GitSettings;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use subtle::ConstantTimeEq as _;
-use surehook_core::model::remote::{RemoteSettings, Transport};
+use surehook_core::model::forges::remote::{RemoteSettings, Transport};
 use surehook_outbox::http::ProxiedServer;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};

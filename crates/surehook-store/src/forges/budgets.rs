@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_core::model::budget::{Backlog, Budget, FETCH_REQUESTS, GIT_SPEEDUP, Interval, Priority};
-use surehook_core::model::forge::ForgeError;
+use surehook_core::model::forges::ForgeError;
+use surehook_core::model::forges::budget::{Backlog, Budget, FETCH_REQUESTS, GIT_SPEEDUP, Interval, Priority};
 use surehook_forge::{Meter, MeterFuture};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
+use surehook_core::model::forges::schedule::{Schedule, Streak};
 use surehook_core::model::message::Message;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::{Schedule, Streak};
 use surehook_forge::Profile;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};

@@ -3,8 +3,8 @@
 //! That time is only a hint, so it never postpones a poll.
 
 use jiff::Timestamp;
-use surehook_core::model::budget::blind_period;
-use surehook_core::model::forge::ForgeRepository;
+use surehook_core::model::forges::ForgeRepository;
+use surehook_core::model::forges::budget::blind_period;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 

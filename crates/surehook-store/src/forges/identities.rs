@@ -2,8 +2,8 @@
 
 use std::collections::HashMap;
 
-use surehook_core::model::forge::{ForgeRepository, RepositoryFacts};
-use surehook_core::model::forge_identity::ForgeIdentity;
+use surehook_core::model::forges::identity::ForgeIdentity;
+use surehook_core::model::forges::{ForgeRepository, RepositoryFacts};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;

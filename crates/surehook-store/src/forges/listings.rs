@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_core::model::budget::EXTRA_LISTING_BACKLOG_MAX;
-use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::Streak;
+use surehook_core::model::forges::budget::EXTRA_LISTING_BACKLOG_MAX;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
+use surehook_core::model::forges::schedule::Streak;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -1,8 +1,8 @@
 //! The rows of `remotes` that belong to a forge connection. They hold a copy of its settings, but not of its token.
 
-use surehook_core::model::first_fetch::FirstFetch;
-use surehook_core::model::forge::ForgeRepository;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::ForgeRepository;
+use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
-use surehook_core::model::comparison::{PullSource, PullState, RecordedPull};
+use surehook_core::model::forges::comparison::{PullSource, PullState, RecordedPull};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;

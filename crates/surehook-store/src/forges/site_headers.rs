@@ -1,6 +1,6 @@
 //! The column `forges.site_headers`: the headers by which a forge names its installation in each webhook.
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::SiteHeaders;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;

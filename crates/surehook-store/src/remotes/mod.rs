@@ -7,8 +7,8 @@ pub mod waits;
 use std::collections::HashSet;
 
 use jiff::Timestamp;
-use surehook_core::model::first_fetch::FirstFetch;
-use surehook_core::model::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
+use surehook_core::model::forges::first_fetch::FirstFetch;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;

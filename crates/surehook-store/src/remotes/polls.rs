@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use surehook_core::model::budget::Priority;
-use surehook_core::model::problem::{Member, Problem};
-use surehook_core::model::remote::{PollError, RemoteProblem};
-use surehook_core::model::schedule::{Jitter, Schedule, Streak, Work};
+use surehook_core::model::alerts::problem::{Member, Problem};
+use surehook_core::model::forges::budget::Priority;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
+use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{Database, DatabaseError, Sql};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -1,7 +1,7 @@
 //! Recognizes and reports the pushes that fail because of the server, as opposed to the client or a hook.
 
 use gix::bstr::ByteSlice as _;
-use surehook_core::model::problem::{Cause as Code, Kind, LocalProblems, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause as Code, Kind, LocalProblems, Member, Problem};
 use surehook_git::backend::RepositoryOnDisk;
 use surehook_git::push_response::Ending;
 

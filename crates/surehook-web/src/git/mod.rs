@@ -32,7 +32,7 @@ pub(super) use request::{has_password, password};
 use route::{Kind, Route};
 pub use settings::GitHttpSettings;
 use slots::Slots;
-use surehook_core::model::problem::{self, LocalProblems};
+use surehook_core::model::alerts::problem::{self, LocalProblems};
 use surehook_git::advertisement::Advertiser;
 use surehook_git::backend::{Access, GitBackend, Granted, Origin, RepositoryOnDisk};
 use surehook_git::command::{Git, Phase, Service, ServiceCall};

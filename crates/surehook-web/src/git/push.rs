@@ -219,7 +219,7 @@ impl Push {
 
     /// Reports a failure to use the repository's files.
     fn unrecorded(&self, cause: &str, error: &(dyn std::error::Error + 'static)) -> BodyFault {
-        let cause = Cause::Repository(surehook_core::model::problem::Cause::of_error(error), cause);
+        let cause = Cause::Repository(surehook_core::model::alerts::problem::Cause::of_error(error), cause);
         self.service.inner.failures.report(&self.granted.repository, cause, &error.to_string());
         BodyFault::Unrecorded
     }

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_app::statuses::{CommitObject, CommitSignature, CommitStatus, StatusRepository, StatusState};
-use surehook_core::model::status::decisive;
+use surehook_core::model::builds::status::decisive;
 
 /// There is no quota, but clients wait if little of it remains.
 const REQUESTS_REMAINING: u32 = 1_000_000;

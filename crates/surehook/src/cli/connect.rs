@@ -8,7 +8,7 @@ use surehook_app::{App, AppError, encryption, installation};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
 use surehook_core::manual;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::{ConnectionSettings, MasterKeys};
 use surehook_outbox::{Database, Pooler, Sessions};

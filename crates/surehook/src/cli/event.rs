@@ -94,7 +94,7 @@ pub(super) async fn run(globals: &Globals, command: EventCommand, out: Out) -> R
             out.verbatim(&detail, || detail_text(&detail, now))?;
         }
         EventCommand::Schema => {
-            let schema = surehook_core::model::event::schema();
+            let schema = surehook_core::model::pushes::payload::schema();
             out.verbatim(&schema, || format!("{:#}", schema.as_value()))?;
         }
     }

@@ -1,7 +1,7 @@
 //! Ref filter options shared by `endpoint add`, `endpoint set` and `receive`.
 
 use clap::Args;
-use surehook_core::model::filter::{Pattern, RefFilter};
+use surehook_core::model::endpoints::filter::{Pattern, RefFilter};
 
 /// Which refs to act on.
 #[derive(Clone, Debug, Default, Args)]

@@ -13,7 +13,7 @@ use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;
 use surehook_core::manual;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::telemetry::logs::{self, Style};
 use surehook_outbox::{Database, error_chain};
 use tokio::signal::unix::{Signal, SignalKind, signal};

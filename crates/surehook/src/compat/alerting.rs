@@ -7,7 +7,7 @@ pub mod monitor {
 }
 
 pub mod runbook {
-    pub use surehook_core::model::runbook::{
+    pub use surehook_core::model::alerts::runbook::{
         DATABASE_UNAVAILABLE, DATABASE_UNAVAILABLE as DATABASE_AWAY, Entry, FREQUENT_LOOPS,
         FREQUENT_LOOPS as MUST_COME_ROUND, Severity, advice, database_unavailable,
         database_unavailable as database_away, link, severity,

@@ -12,7 +12,7 @@ use surehook_capture::capture::capturer::{CaptureError, Capturer};
 use surehook_capture::capture::directory;
 use surehook_capture::repository::hosted::Storage;
 use surehook_capture::repository::maintenance::Preemption;
-use surehook_core::model::problem::{self, LocalProblems};
+use surehook_core::model::alerts::problem::{self, LocalProblems};
 use surehook_git::backend::{
     Access, Credentials, GitBackend, Granted, NotedPush, ObjectFormat, Origin, PushOutcome, Refusal, RepositoryOnDisk,
 };

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use surehook_capture::capture::waits::CaptureWaits;
 use surehook_core::config::timings::Timings;
-use surehook_core::model::problem::{Cause, Kind, LocalProblems, Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Member, Problem};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::{repositories, watches};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_capture::repository::remote::{PollMode, Poller, Synced};
-use surehook_core::model::budget::Priority;
+use surehook_core::model::forges::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
 use surehook_outbox::internal::ScheduleChanges;

@@ -13,7 +13,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 use surehook_capture::capture::storage::STORAGE_ID_FILE;
 use surehook_capture::repository::hosted::Storage;
-use surehook_core::model::self_check::SelfCheckStatus;
+use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
 };

@@ -16,8 +16,8 @@ use surehook_capture::repository::hosted::{DatabaseComparison, Storage, StorageC
 use surehook_capture::repository::maintenance::{Maintenance, MaintenanceService, Preemption};
 use surehook_capture::routing::EventRouter;
 use surehook_core::config::file::Config;
-use surehook_core::model::problem::LocalProblems;
-use surehook_core::model::self_check::SelfCheckStatus;
+use surehook_core::model::alerts::problem::LocalProblems;
+use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::Git;
 use surehook_outbox::admin::jobs::JobSettings;

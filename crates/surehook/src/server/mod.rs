@@ -44,7 +44,7 @@ use surehook_capture::payload::facts::Limits;
 use surehook_capture::repository::hosted::{HostingError, Storage};
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_core::config::file::Config;
-use surehook_core::model::problem::LocalProblems;
+use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::{Git, GitError, GitSettings};
 use surehook_outbox::internal::{Listener, WorkerParts};

@@ -23,7 +23,7 @@ fn own_tests(directory: &Path) -> String {
 
 #[test]
 fn each_kind_that_alerts_has_a_case_or_its_own_test() {
-    let rows = include_str!("../../../surehook-core/src/model/problem/kinds.rs")
+    let rows = include_str!("../../../surehook-core/src/model/alerts/problem/kinds.rs")
         .lines()
         .filter(|line| line.contains("\", Some("));
     let mut kinds = Vec::from_iter(rows.filter_map(|row| row.split('"').nth(1)));

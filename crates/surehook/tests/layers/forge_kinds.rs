@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 use super::source::Source;
 use super::{PRODUCT, assert_none, is_within};

@@ -7,7 +7,7 @@ use super::PRODUCT;
 use super::source::{crate_directory, files};
 
 /// The module that locates pages, and the one that builds the `runbook` field of alerts, which receivers see.
-const EXEMPT: [&str; 2] = ["surehook-core/src/manual.rs", "surehook-core/src/model/runbook.rs"];
+const EXEMPT: [&str; 2] = ["surehook-core/src/manual.rs", "surehook-core/src/model/alerts/runbook.rs"];
 
 /// The pages in `text` that follow neither a directory nor the call that locates them.
 fn bare_pages(text: &str) -> Vec<&str> {

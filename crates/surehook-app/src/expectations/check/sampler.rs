@@ -6,11 +6,11 @@ use std::sync::atomic::Ordering;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads;
-use surehook_core::model::build::Report;
-use surehook_core::model::build::sample::{BranchCommit, RepositorySample, SampledHead, is_conclusive};
-use surehook_core::model::filter::{DeliveredChange, Demand};
-use surehook_core::model::forge::ForgeError;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::builds::Report;
+use surehook_core::model::builds::sample::{BranchCommit, RepositorySample, SampledHead, is_conclusive};
+use surehook_core::model::endpoints::filter::{DeliveredChange, Demand};
+use surehook_core::model::forges::ForgeError;
 use surehook_forge::{Client, ListedPull};
 use surehook_outbox::DatabaseError;
 use surehook_store::build_samples::SampledRepository;

@@ -1,7 +1,7 @@
 //! The words of a check's report, for the command line and the dashboard. Pure.
 
 use surehook_core::message;
-use surehook_core::model::build::sample::{SampleFindings, UnbuiltHead};
+use surehook_core::model::builds::sample::{SampleFindings, UnbuiltHead};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 
@@ -141,7 +141,7 @@ fn shortened(all: &[String], count_max: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use surehook_core::model::forge::ForgeError;
+    use surehook_core::model::forges::ForgeError;
 
     use super::*;
 

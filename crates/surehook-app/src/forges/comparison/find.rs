@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::budget::{Backlog, Priority, PullSweep};
-use surehook_core::model::comparison::{ListedVerdict, judge_listed};
+use surehook_core::model::forges::budget::{Backlog, Priority, PullSweep};
+use surehook_core::model::forges::comparison::{ListedVerdict, judge_listed};
 use surehook_forge::ListedPull;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::comparisons::{self, ComparedRepository};

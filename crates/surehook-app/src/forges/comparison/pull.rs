@@ -3,7 +3,7 @@
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::EventRouter;
-use surehook_core::model::comparison::{
+use surehook_core::model::forges::comparison::{
     PullAction, PullComparison, PullSelection, PullSource, PullState, PullVerdict, RecordedPull,
 };
 use surehook_forge::{PullDetails, parse_outline};

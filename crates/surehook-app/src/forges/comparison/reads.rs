@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::RemoteProblem;
-use surehook_core::model::schedule::{Schedule, Work};
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::RemoteProblem;
+use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_forge::Profile;
 use surehook_store::forges::pull_reads::{self, PullRead};
 use surehook_store::forges::pull_requests;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::capture::capturer::{CaptureError, Capturer};
 use surehook_capture::capture::holds::{HoldPlan, Resolution};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 use surehook_core::text::text;
 use surehook_outbox::error_chain;
 use surehook_store::forges::members::{self, Stopped};

@@ -5,7 +5,7 @@
 //! [`surehook_core::model::unproven`] compares this with the other places that decide whether a ref was pushed.
 
 use gix::ObjectId;
-use surehook_core::model::unproven::UNPROVEN_REFS_MAX;
+use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Attempt;
 
 use crate::capture::order::NANOS_PER_SECOND;

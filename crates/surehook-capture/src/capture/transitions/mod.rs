@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 
 use gix::ObjectId;
-pub use surehook_core::model::cursor::Cursor;
+pub use surehook_core::model::repositories::cursor::Cursor;
 
 use super::order::{self, Step};
 use super::reflog::{Begins, Identity, Log, Position};

@@ -2,9 +2,9 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_core::model::event::{Commit, PushEvent};
-use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
-use surehook_core::model::reports::ReportKind;
+use surehook_core::model::forges::reports::ReportKind;
+use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
+use surehook_core::model::pushes::payload::{Commit, PushEvent};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
 use surehook_store::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_core::model::event::{Commit, Person};
+use surehook_core::model::pushes::payload::{Commit, Person};
 use surehook_outbox::model::routing::Webhook;
 
 use super::forge::{ForgeEvent, Push, fill, rfc3339};

@@ -1,7 +1,7 @@
 //! GitHub's `push`, `create`, `delete` and `ping` webhooks. Octokit's schema forbids unknown fields, so add none.
 
 use serde_json::{Value, json};
-use surehook_core::model::event::{Commit, Person};
+use surehook_core::model::pushes::payload::{Commit, Person};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
 

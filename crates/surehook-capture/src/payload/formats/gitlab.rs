@@ -1,8 +1,8 @@
 //! GitLab's `Push Hook` and `Tag Push Hook`.
 
 use serde_json::{Value, json};
-use surehook_core::model::event::Commit;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::pushes::payload::Commit;
 use surehook_forge::hooks::Subject;
 use surehook_outbox::model::routing::Webhook;
 

@@ -10,7 +10,7 @@ pub(crate) mod sample;
 pub(crate) mod slack;
 pub mod template;
 
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 pub(crate) use self::forge::ForgeFormat;
 pub use self::forge::{ForgeEvent, Push};

@@ -1,7 +1,7 @@
 //! Sample pushes, for validating templates and for test requests.
 
 use jiff::Timestamp;
-use surehook_core::model::event::{Commit, Person, PushEvent, Repository};
+use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
 use surehook_store::identity::RepositoryIdentity;
 
 use super::Push;

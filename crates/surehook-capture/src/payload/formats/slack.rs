@@ -1,7 +1,7 @@
 //! Messages for Slack's incoming webhooks and for the chat servers that accept the same body.
 
 use serde_json::{Value, json};
-use surehook_core::model::runbook;
+use surehook_core::model::alerts::runbook;
 use surehook_core::telemetry::terminal;
 use surehook_core::text::shortened;
 use surehook_outbox::model::routing::Webhook;

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::backend::ObjectFormat;
 use surehook_git::hosted::{HostedError, NewRepository, failed};
 use surehook_git::owner::hand_over;

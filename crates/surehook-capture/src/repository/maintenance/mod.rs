@@ -20,7 +20,7 @@ pub use preemption::Preemption;
 pub use service::MaintenanceService;
 use surehook_core::blocking;
 use surehook_core::config::file::MaintenanceConfig;
-pub use surehook_core::model::maintenance::{Ended, Task};
+pub use surehook_core::model::repositories::maintenance::{Ended, Task};
 use surehook_git::command::{Git, GitError, GitMaintenance};
 use surehook_git::lock::{self, Locked};
 use surehook_git::owner::Owner;

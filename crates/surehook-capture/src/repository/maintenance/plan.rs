@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use surehook_core::config::file::MaintenanceConfig;
 use surehook_core::files::if_exists;
-use surehook_core::model::maintenance::Task;
+use surehook_core::model::repositories::maintenance::Task;
 
 /// The modification time of this file records the last full repack.
 pub const STAMP_FILE: &str = "surehook-upkeep";

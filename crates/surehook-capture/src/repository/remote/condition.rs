@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use surehook_core::model::cursor::HighWater;
+use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::remote::{FETCHER_EMAIL, RefValues};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::cursors;

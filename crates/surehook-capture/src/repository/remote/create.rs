@@ -6,7 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use secrecy::SecretString;
-use surehook_core::model::remote::{PollError, RemoteSettings};
+use surehook_core::model::forges::remote::{PollError, RemoteSettings};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::name::RepoName;

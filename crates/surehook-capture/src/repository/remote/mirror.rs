@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use gix::hash::Kind;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::PollError;
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::remote::PollError;
 use surehook_git::command::{Git, GitError};
 use surehook_git::lock::{self, Locked};
 use surehook_git::remote::{self, Listing, RefValues, Upstream};

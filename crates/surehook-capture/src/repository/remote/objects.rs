@@ -6,8 +6,8 @@ use std::io;
 use std::path::Path;
 
 use gix::ObjectId;
-use surehook_core::model::remote::PollError;
-use surehook_core::model::reports::MirrorObjects;
+use surehook_core::model::forges::remote::PollError;
+use surehook_core::model::forges::reports::MirrorObjects;
 use surehook_git::remote::{RefValues, Upstream};
 use uuid::Uuid;
 

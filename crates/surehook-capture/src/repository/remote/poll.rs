@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use secrecy::SecretString;
-use surehook_core::model::budget::GIT_REFUSAL_HOLD;
-use surehook_core::model::problem::Cause;
-use surehook_core::model::remote::{PollError, RemoteProblem};
+use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::forges::budget::GIT_REFUSAL_HOLD;
+use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};

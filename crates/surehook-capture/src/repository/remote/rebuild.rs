@@ -8,7 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use surehook_core::files::if_exists;
-use surehook_core::model::remote::PollError;
+use surehook_core::model::forges::remote::PollError;
 use surehook_git::command::Git;
 use surehook_git::hosted::{GoneRepository, NewRepository};
 use surehook_git::lock::{self, Locked};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use surehook_core::config::timings::Timings;
-use surehook_core::model::event::PushEvent;
-use surehook_core::model::forge::ForgeKind;
-use surehook_core::model::remote::PollError;
-use surehook_core::model::reports::{ReplayPlan, ReplayStep, ReportAudit, ReportKind, UpdateShape};
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::forges::remote::PollError;
+use surehook_core::model::forges::reports::{ReplayPlan, ReplayStep, ReportAudit, ReportKind, UpdateShape};
+use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::text::text;
 use surehook_forge::Profile;
 use surehook_git::command::Git;

@@ -5,7 +5,7 @@ use std::fs::{self, DirEntry};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use surehook_core::model::filter::Pattern;
+use surehook_core::model::endpoints::filter::Pattern;
 use surehook_git::name::{NameError, RepoName, SEGMENTS_MAX};
 use surehook_store::watches::{Member, Watch};
 

@@ -13,7 +13,7 @@ use std::fmt;
 pub use self::reason::ReasonCode;
 pub use self::setting::Setting;
 pub use self::warning::{Warning, WarningCode};
-use super::problem::Cause;
+use super::alerts::problem::Cause;
 
 /// Builds a [`Message`] from text, settings, parts and other messages.
 #[macro_export]

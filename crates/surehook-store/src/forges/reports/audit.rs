@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gix::ObjectId;
 use jiff::Timestamp;
-use surehook_core::model::forge::ForgeKind;
-use surehook_core::model::reports::{
+use surehook_core::model::forges::ForgeKind;
+use surehook_core::model::forges::reports::{
     AwaitedValue, CapturedUpdate, RefEvidence, RefReport, ReplayPlan, ReplayStep, ReportKind,
 };
 use surehook_git::remote::RefValues;

@@ -6,8 +6,8 @@
 use std::collections::HashMap;
 
 use jiff::Timestamp;
-use surehook_core::model::forge::{ForgeKind, RepositoryFacts};
-use surehook_core::model::reports::ReportKind;
+use surehook_core::model::forges::reports::ReportKind;
+use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;

@@ -7,7 +7,7 @@ pub mod bodies;
 pub mod captured;
 
 use gix::ObjectId;
-use surehook_core::model::reports::ReportKind;
+use surehook_core::model::forges::reports::ReportKind;
 use surehook_forge::hooks::{BodyClaims, PushHook};
 use surehook_git::remote::is_mirrored;
 use surehook_outbox::store::{DatabaseError, Sql};

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::alerts::{self, AlertQuery, AlertView};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 
 use super::ui::{self, Tone};
 use super::{PageResult, Screen, Visit};

@@ -6,7 +6,7 @@ use surehook_app::deliveries::DeliveryStatus;
 use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::events::{EventDetail, EventQuery, EventView};
 use surehook_app::wording::count;
-use surehook_core::model::event::PushEvent;
+use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;
 
 use super::pushes::{self, PushRow};

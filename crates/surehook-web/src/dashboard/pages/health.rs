@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::health::{self, HealthProblem, HealthState};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 
 use super::links;
 use super::ui::{self, Tone};

@@ -7,7 +7,7 @@ use surehook_app::health::{HealthProblem, causes};
 use surehook_app::overview::{self, EndpointSummary, Overview, ProblemView};
 use surehook_app::wording::count;
 use surehook_app::{AppError, PageRequest};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Tone};

@@ -9,7 +9,7 @@ use clap::builder::PossibleValue;
 use surehook_app::endpoints::{EndpointPatch, OptionsView};
 use surehook_capture::payload::formats::template::SOURCE_BYTES_MAX;
 use surehook_core::config::input::displayed_secret_path;
-use surehook_core::model::filter::Pattern;
+use surehook_core::model::endpoints::filter::Pattern;
 use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
 use surehook_outbox::model::endpoint::OnDead;
 use surehook_outbox::store::options::CA_BYTES_MAX;

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use secrecy::ExposeSecret as _;
 use surehook_app::forges::{AUTOMATIC_INTERVAL, AddForge, RemoveForge, SyncForge, UpdateForge};
-use surehook_core::model::forge::{CloneUrlFrom, ForgeKind, PushBodyFrom};
+use surehook_core::model::forges::{CloneUrlFrom, ForgeKind, PushBodyFrom};
 
 use self::fetches::WaitArgs;
 pub(super) use self::fetches::wait_for_fetches;

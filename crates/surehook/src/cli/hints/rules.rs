@@ -2,7 +2,7 @@
 
 use clap::{Arg, ArgAction, Command};
 use surehook_app::mask::is_url;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 use super::line::{Line, find_option, value_name, visible_children};
 use super::table::SIMILAR_VERBS;

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use surehook_core::config::{node_name, process_name};
-use surehook_core::model::problem::{Cause, DATABASE_SUBJECT, Kind, LocalProblems, Problem};
-use surehook_core::model::self_check::{Dependency, Step};
+use surehook_core::model::alerts::problem::{Cause, DATABASE_SUBJECT, Kind, LocalProblems, Problem};
+use surehook_core::model::installation::self_check::{Dependency, Step};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
 use surehook_store::blockers::{self, Blocker};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use surehook_capture::repository::write_test::test_account;
 use surehook_core::config::timings::Timings;
-use surehook_core::model::problem::Cause;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec, resume_panic};
 use surehook_outbox::{Database, DatabaseError};

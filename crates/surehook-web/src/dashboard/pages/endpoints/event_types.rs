@@ -5,7 +5,7 @@ use surehook_app::AppError;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure;
-use surehook_core::model::forge::ForgeKind;
+use surehook_core::model::forges::ForgeKind;
 
 use crate::dashboard::params::Params;
 use crate::dashboard::ui::Field;

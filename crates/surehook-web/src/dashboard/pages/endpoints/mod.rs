@@ -14,7 +14,7 @@ use surehook_app::health::{HealthProblem, HealthState, summary};
 use surehook_app::mask::Mask;
 use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
-use surehook_core::model::problem::Kind;
+use surehook_core::model::alerts::problem::Kind;
 
 use super::statistics::{self, Backlog};
 use super::ui::{self, Field, Tone};

@@ -1,0 +1,259 @@
+//! Decides which statuses of a commit belong to one update, when several updates name that commit.
+//!
+//! A status that the forge attributes to a ref counts only there. Any other counts if its build started after the earliest
+//! time at which the update can have happened: the push, the last poll before it, or a pull request's `updated_at`.
+
+use std::collections::{HashMap, HashSet};
+
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use super::precedent::Precedents;
+use super::rivals::{Rivals, SharedPush};
+use super::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
+use super::{Progress, Update, UpdateKind, short_ref_name};
+
+/// The start of the names of the branches on which GitHub's merge queue builds.
+const MERGE_QUEUE: &str = "gh-readonly-queue/";
+
+/// A status, with what its forge says about it.
+#[derive(Clone, Debug)]
+pub struct Report {
+    pub status: CommitStatus,
+    pub origin: StatusOrigin,
+}
+
+/// A record that a repository had a commit.
+#[derive(Clone, Debug)]
+pub struct Sighting {
+    pub event_id: Uuid,
+    pub at: Timestamp,
+    pub kind: SightingKind,
+    /// The endpoints that expect a build of that event.
+    pub expected_by: Vec<Uuid>,
+}
+
+/// How a commit was seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SightingKind {
+    /// A push set this ref to it.
+    Pushed { ref_name: String },
+    /// It was the head of a pull request. `branch` is the source, unless that is in a fork.
+    PullRequest { branch: Option<String> },
+    /// It was inside a push, or on a branch that predates surehook.
+    Present,
+}
+
+/// A report, and when its build started.
+#[derive(Clone, Copy)]
+pub(super) struct Dated<'a> {
+    pub(super) report: &'a Report,
+    pub(super) started_at: Timestamp,
+}
+
+/// The source and the context. A newer status of a check replaces an older one.
+pub(super) type Check<'a> = (&'a str, String);
+
+/// One update, seen by one endpoint, with the other sightings of its commit.
+pub(super) struct Attribution<'u, 'a> {
+    pub(super) update: &'u Update,
+    pub(super) sightings: &'a [Sighting],
+    pub(super) shared: &'a [SharedPush],
+    pub(super) endpoint_id: Uuid,
+    /// See [`super::Reports::has_own_webhook`].
+    pub(super) has_own_webhook: bool,
+    /// See [`super::Reports::shares_builds`].
+    pub(super) shares_builds: bool,
+    /// The repository's precedents, if the endpoint expects only usual builds and the update has one.
+    pub(super) precedents: Option<&'a Precedents>,
+}
+
+impl Report {
+    pub(super) fn check(&self) -> Check<'_> {
+        (&self.origin.source, self.status.context.to_lowercase())
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.status.state == StatusState::Pending
+    }
+
+    /// What the forge says has started the build, or else what the context names.
+    pub(super) fn trigger(&self) -> Option<Trigger> {
+        self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
+    }
+
+    /// Whether the forge says that it is a build of another ref.
+    pub(super) fn excludes(&self, update: &Update) -> bool {
+        self.origin.branch.as_ref().is_some_and(|branch| *branch != update.branch)
+    }
+}
+
+/// Finds when the build of each report started. Unless the forge says so, a result started with the pending status that
+/// has the same link, or else with one that directly precedes it. `reports` are in the order of their ids.
+pub(super) fn dated<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Vec<Dated<'a>> {
+    let mut pending_by_link = HashMap::new();
+    let mut previous_pending = HashMap::new();
+    let mut dated = Vec::new();
+    for report in reports {
+        let created_at = report.status.created_at;
+        let link = (report.check(), report.status.target_url.as_deref());
+        let pending_at = if report.is_pending() {
+            pending_by_link.insert(link, created_at);
+            previous_pending.insert(report.check(), created_at);
+            None
+        } else {
+            let previous = previous_pending.remove(&report.check());
+            pending_by_link.remove(&link).or(previous)
+        };
+        let started_at = report.origin.started_at.or(pending_at).unwrap_or(created_at).min(created_at);
+        dated.push(Dated { report, started_at });
+    }
+    dated
+}
+
+impl<'a> Attribution<'_, 'a> {
+    /// The update's own statuses, out of all those of its commit, and the rival that is assumed to have got others.
+    pub(super) fn own(&self, all: &[Dated<'a>]) -> (Vec<Dated<'a>>, Option<&'a Update>) {
+        let update = self.update;
+        let is_new = self.is_commit_new();
+        let taken = if self.has_own_webhook { 0 } else { self.taken_by_earlier_update(all) };
+        let is_own = |index: usize, dated: &Dated<'_>| match dated.report.origin.branch {
+            Some(_) => !dated.report.excludes(update),
+            // A status cannot predate its commit's arrival, however late surehook learned of that.
+            None if is_new => true,
+            None => dated.started_at >= if index < taken { update.target.pushed_at } else { update.earliest_at },
+        };
+        let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
+        let candidates = Vec::from_iter(own.map(|(_, dated)| *dated));
+        let division = Rivals::new(self).divide(all, candidates);
+        let mut own = self.until_next_push(division.first, update.target.pushed_at);
+        if let Some(first) = division.further.first() {
+            // The pushes up to that status are rivals, whose builds are already removed.
+            let from = first.report.status.created_at.max(update.target.pushed_at) + SignedDuration::from_micros(1);
+            own.extend(self.until_next_push(division.further, from));
+            own.sort_by_key(|dated| dated.report.status.status_id);
+        }
+        // An update that usually has its own build is not satisfied by that of another kind.
+        let is_for_other_kind =
+            |dated: &Dated<'_>| dated.report.trigger().is_some_and(|trigger| !update.class.fits(trigger));
+        if self.precedents.is_some() && own.iter().all(is_for_other_kind) {
+            own.clear();
+        }
+        (own, division.taken_by)
+    }
+
+    /// Whether the update is satisfied by a build that was made for another one.
+    pub(super) fn accepts_any_build(&self, all: &[Dated<'_>]) -> bool {
+        match self.update.kind {
+            UpdateKind::Advance => self.shares_builds && self.was_in_merge_queue(all),
+            UpdateKind::Tag => false,
+            UpdateKind::Reset => !self.is_commit_new(),
+            UpdateKind::NoCommits => true,
+        }
+    }
+
+    fn was_in_merge_queue(&self, all: &[Dated<'_>]) -> bool {
+        let built = all.iter().filter_map(|dated| dated.report.origin.branch.as_deref());
+        let pushed = self.others().filter_map(|other| match &other.kind {
+            SightingKind::Pushed { ref_name } => Some(short_ref_name(ref_name)),
+            SightingKind::PullRequest { .. } | SightingKind::Present => None,
+        });
+        built.chain(pushed).any(|branch| branch.starts_with(MERGE_QUEUE))
+    }
+
+    /// Whether the commit came into the repository with this update.
+    fn is_commit_new(&self) -> bool {
+        let pushed_at = self.update.target.pushed_at;
+        let brings_commit = match self.update.kind {
+            UpdateKind::Advance | UpdateKind::Reset => true,
+            // The payload of a tag lists no commits, but that of a branch in the same capture does.
+            UpdateKind::Tag => self.others().any(|other| other.at == pushed_at),
+            UpdateKind::NoCommits => false,
+        };
+        brings_commit && self.others().all(|other| other.at >= pushed_at)
+    }
+
+    /// The number of statuses that make up the commit's first build, if the endpoint owed that to an earlier update.
+    fn taken_by_earlier_update(&self, all: &[Dated<'_>]) -> usize {
+        let is_owed = |other: &Sighting| {
+            other.at < self.update.target.pushed_at
+                && other.kind != SightingKind::Present
+                && other.expected_by.contains(&self.endpoint_id)
+        };
+        if !self.others().any(is_owed) {
+            return 0;
+        }
+        let mut pending = HashSet::new();
+        for (index, Dated { report, .. }) in all.iter().enumerate() {
+            if report.is_pending() {
+                pending.insert(report.check());
+            } else {
+                pending.remove(&report.check());
+            }
+            if pending.is_empty() {
+                return index + 1;
+            }
+        }
+        all.len()
+    }
+
+    /// Removes the builds that belong to the commit's next push to another ref, from the time `from` on.
+    fn until_next_push(&self, own: Vec<Dated<'a>>, from: Timestamp) -> Vec<Dated<'a>> {
+        let target = &self.update.target;
+        let is_other_ref = |other: &&Sighting| match &other.kind {
+            SightingKind::Pushed { ref_name } => *ref_name != target.ref_name && *ref_name != self.source_ref(),
+            SightingKind::PullRequest { .. } | SightingKind::Present => false,
+        };
+        match self.others().filter(is_other_ref).map(|other| other.at).filter(|at| *at >= from).min() {
+            Some(claimed_from) => without_later_builds(own, claimed_from),
+            None => own,
+        }
+    }
+
+    fn source_ref(&self) -> String {
+        format!("refs/heads/{}", self.update.branch)
+    }
+
+    /// A push to the branch of a pull request is also an event of that pull request, which may arrive first.
+    fn others(&self) -> impl Iterator<Item = &Sighting> {
+        let Update { target, branch, .. } = self.update;
+        let is_same_push = move |other: &Sighting| {
+            !target.is_pull_request()
+                && matches!(&other.kind, SightingKind::PullRequest { branch: Some(source) } if source == branch)
+        };
+        self.sightings.iter().filter(move |other| other.event_id != target.event_id && !is_same_push(other))
+    }
+}
+
+/// Removes the builds that a push of the same commit to another ref started, where the forge does not say which are those.
+///
+/// A check's first result stays, because it may have been queued. After a failure, the other push gets one result, and the
+/// next one is a rerun.
+fn without_later_builds(own: Vec<Dated<'_>>, claimed_from: Timestamp) -> Vec<Dated<'_>> {
+    let before = Vec::from_iter(own.iter().filter(|dated| dated.report.status.created_at < claimed_from).copied());
+    let was_complete = Progress::of(&before).is_some_and(|progress| progress.has_result());
+    let reported_before: HashSet<Check<'_>> = before.iter().map(|dated| dated.report.check()).collect();
+    let mut states = HashMap::new();
+    let mut built_for_other = HashSet::new();
+    let mut kept = Vec::new();
+    for dated in own {
+        let report = dated.report;
+        let check = report.check();
+        let is_kept = match states.get(&check) {
+            _ if dated.started_at < claimed_from || report.origin.branch.is_some() => true,
+            None => !was_complete,
+            Some(StatusState::Pending) => true,
+            Some(StatusState::Success) => false,
+            Some(StatusState::Failure | StatusState::Error) => {
+                built_for_other.contains(&check) || !reported_before.contains(&check)
+            }
+        };
+        if is_kept {
+            states.insert(check, report.status.state);
+            kept.push(dated);
+        } else if !report.is_pending() {
+            built_for_other.insert(check);
+        }
+    }
+    kept
+}

@@ -1,0 +1,73 @@
+//! Decides which of a build's statuses are current: a rerun replaces a job, and a twin with the same name does not.
+
+use std::collections::HashMap;
+
+use jiff::SignedDuration;
+
+use super::attribution::{Check, Dated, Report};
+use super::status::{CommitStatus, StatusState};
+
+/// Forges round their times, so a job that starts this close to a result may have run beside it, or after it.
+const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
+
+/// `statuses` are in the order of their ids.
+pub(super) fn current<'a>(statuses: &[Dated<'a>]) -> Vec<&'a CommitStatus> {
+    let mut checks: HashMap<Check<'a>, Vec<Dated<'a>>> = HashMap::new();
+    let mut current = Vec::new();
+    for dated in statuses {
+        let runs = checks.entry(dated.report.check()).or_default();
+        if dated.report.origin.is_skipped {
+            // A job that did not run says nothing about another, so it ends only its own pending status.
+            remove_pending_of(dated.report, runs);
+            current.push(&dated.report.status);
+        } else {
+            runs.push(*dated);
+        }
+    }
+    for runs in checks.values() {
+        current.extend(current_runs(runs).into_iter().map(|report| &report.status));
+    }
+    current
+}
+
+/// Without an id, a job is known by its link, or else by the pending status that directly precedes its result.
+fn remove_pending_of(skipped: &Report, earlier: &mut Vec<Dated<'_>>) {
+    let is_same_job = |other: &Report| match skipped.origin.run_id {
+        Some(run_id) => other.origin.run_id == Some(run_id),
+        None => other.status.target_url == skipped.status.target_url,
+    };
+    let count = earlier.len();
+    earlier.retain(|other| !(other.report.is_pending() && is_same_job(other.report)));
+    if earlier.len() == count && skipped.origin.run_id.is_none() {
+        while earlier.last().is_some_and(|last| last.report.is_pending()) {
+            earlier.pop();
+        }
+    }
+}
+
+/// One check counts with its newest status in each suite, unless a suite that started after that result repeats it.
+/// A failed job also counts until a newer one starts after its end, because one that ran beside it is no rerun.
+fn current_runs<'a>(runs: &[Dated<'a>]) -> Vec<&'a Report> {
+    let rank = |dated: &Dated<'_>| (dated.report.origin.run_id, dated.report.status.status_id);
+    let mut suites: HashMap<Option<i64>, Dated<'a>> = HashMap::new();
+    for dated in runs {
+        let newest = suites.entry(dated.report.origin.suite_id).or_insert(*dated);
+        if rank(dated) > rank(newest) {
+            *newest = *dated;
+        }
+    }
+    let is_rerun = |failed: &Dated<'_>, other: &Dated<'_>| {
+        let is_same_run = other.report.origin.run_id == failed.report.origin.run_id;
+        let overlap = failed.report.status.created_at.duration_since(other.started_at);
+        rank(other) > rank(failed) && (is_same_run || overlap <= TIME_ROUNDING)
+    };
+    let failed_twins = runs.iter().filter(|dated| {
+        dated.report.status.state == StatusState::Failure
+            && dated.report.origin.run_id.is_some()
+            && !runs.iter().any(|other| is_rerun(dated, other))
+    });
+    let Some(last_start) = suites.values().map(|dated| dated.started_at).max() else { return Vec::new() };
+    let is_repeated =
+        |report: &Report| !report.is_pending() && last_start.duration_since(report.status.created_at) > TIME_ROUNDING;
+    suites.values().chain(failed_twins).map(|dated| dated.report).filter(|report| !is_repeated(report)).collect()
+}

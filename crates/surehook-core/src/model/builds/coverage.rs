@@ -1,0 +1,261 @@
+//! Combines the facts about one ref into the evidence that an update was built.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::ops::Bound;
+
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use super::attribution::{Attribution, Dated, Report, Sighting, dated};
+use super::precedent::Precedents;
+use super::rivals::SharedPush;
+use super::status::{CommitStatus, StatusState, Trigger, decisive};
+use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind, checks};
+use crate::model::endpoints::filter::Demand;
+
+/// The facts about some updates of one ref.
+#[derive(Clone, Default)]
+pub struct Reports {
+    /// The updates in question, by event.
+    pub own: HashMap<Uuid, Update>,
+    /// The updates of the ref from the first of those on, if their commits have statuses.
+    pub later: BTreeMap<PushOrder, Update>,
+    /// By commit, in the order of their ids.
+    pub statuses: HashMap<String, Vec<Report>>,
+    /// By commit.
+    pub sightings: HashMap<String, Vec<Sighting>>,
+    /// By the event of an update in question: it, and the pushes of its commit to other refs at about the same time.
+    pub shared: HashMap<Uuid, Vec<SharedPush>>,
+    /// The events that ended the ref or pull request. An update after one of them is a new subject.
+    pub endings: BTreeMap<PushOrder, Ending>,
+    /// The possible error in the difference between the times of two statuses.
+    pub time_error: SignedDuration,
+    /// By the event of an update in question, and the endpoint. Without an entry, the head needs a build.
+    pub demands: HashMap<(Uuid, Uuid), Demand>,
+    /// The CI server keeps the forge's webhook, so an update's build can start before surehook learns of the update.
+    pub has_own_webhook: bool,
+    /// The CI server builds a commit only once, so no other push competes for its builds.
+    pub shares_builds: bool,
+    /// Those of the CI server, if the endpoint expects only usual builds.
+    pub precedents: Option<Precedents>,
+    skipped_pipelines: Vec<Report>,
+    endpoint_id: Uuid,
+}
+
+/// What was reported about one update.
+#[derive(Clone, Copy)]
+pub struct Progress<'a> {
+    status: &'a CommitStatus,
+    started_at: Timestamp,
+    /// When that status began to apply to the update.
+    reported_at: Timestamp,
+    awaits_approval: bool,
+    approved_at: Option<Timestamp>,
+}
+
+/// The evidence that an update was built, or needs no build.
+#[derive(Clone, Copy)]
+pub struct Coverage<'a> {
+    /// The build that was made for the update itself.
+    pub own: Option<Progress<'a>>,
+    /// The status that decides the state. It can be that of a later push, because CI servers combine and cancel builds.
+    pub status: Option<&'a CommitStatus>,
+    pub started_at: Option<Timestamp>,
+    pub ending: Option<Ending>,
+    /// The update gave the CI server nothing new to build, and no build has started for it.
+    pub is_optional: bool,
+    /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
+    pub assumed_for: Option<&'a str>,
+    /// The forge has skipped the update's pipeline.
+    pub is_skipped: bool,
+    /// The build, or a later one that can have canceled it, waits for a person.
+    pub awaits_approval: bool,
+    /// When the build continued after such a wait.
+    pub approved_at: Option<Timestamp>,
+}
+
+/// The builds of an update's commit.
+struct Builds<'a> {
+    own: Option<Progress<'a>>,
+    /// Made for another update, and accepted by this one.
+    accepted: Option<Progress<'a>>,
+    /// Another ref that is assumed to have got a build.
+    taken_by: Option<&'a Update>,
+}
+
+impl Reports {
+    /// The facts as one endpoint sees them: only the statuses whose context matches, of builds that an update can have
+    /// started. An invalid glob matches nothing.
+    pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
+        let glob = ContextGlob::parse(glob).ok();
+        self.statuses.retain(|_, reports| {
+            reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
+            let is_skipped = |report: &mut Report| report.origin.trigger == Some(Trigger::Skipped);
+            self.skipped_pipelines.extend(reports.extract_if(.., is_skipped));
+            reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
+            !reports.is_empty()
+        });
+        self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
+        Self { endpoint_id, ..self }
+    }
+
+    /// Why the scopes or filters of an endpoint demand no build for an event.
+    pub fn exemption(&self, event_id: Uuid, endpoint_id: Uuid) -> Option<Ending> {
+        match self.demands.get(&(event_id, endpoint_id))? {
+            Demand::NoBuild(ending) => Some(*ending),
+            Demand::Build { .. } => None,
+        }
+    }
+
+    /// The commit before the head whose statuses count if the head has none.
+    pub fn earlier_commit(&self, push: &BuildTarget) -> Option<&str> {
+        self.demands.get(&(push.event_id, self.endpoint_id))?.earlier_commit()
+    }
+
+    /// Keeps, of the commits of later updates, only these.
+    pub fn limited_to(mut self, commits: &HashSet<String>) -> Self {
+        self.later.retain(|_, update| {
+            update.inner_commits.retain(|sha| commits.contains(sha));
+            commits.contains(&update.target.commit_sha)
+        });
+        self
+    }
+
+    /// The update of one of the targets in question.
+    pub fn update(&self, push: &BuildTarget) -> Update {
+        self.own.get(&push.event_id).cloned().unwrap_or_else(|| Update::of_target(push.clone()))
+    }
+
+    /// Prefers the commit's own result, then the first result of a later update, then a pending status.
+    pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
+        let update = &self.update(push);
+        let mut builds = self.builds(update);
+        builds.own = builds.own.or_else(|| self.build_of_earlier_commit(update));
+        // A rollback deploys nothing until its commit is built again.
+        let needs_own_build = update.is_forced && !self.shares_builds;
+        let accepted = builds.accepted.filter(|_| !needs_own_build);
+        let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_own_build);
+        let of_commit = builds.own.or(accepted);
+
+        let after = Bound::Excluded(push.order());
+        let end = self.endings.range((after, Bound::Unbounded)).next();
+        let later = self.later.range((after, end.map_or(Bound::Unbounded, |(order, _)| Bound::Excluded(*order))));
+        let mut later = later.filter_map(|(_, update)| self.progress_of_later(update));
+        // A build that still reports after that result was neither combined nor canceled.
+        let is_outlasted = |later: &Progress<'_>| {
+            builds.own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.time_error)
+        };
+        let result = later.clone().find(|later| later.has_result() && !is_outlasted(later));
+        let newest = later.clone().next_back();
+        let later = result.or_else(|| later.next());
+
+        let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
+        let excluded = self.exemption(push.event_id, self.endpoint_id);
+        Coverage {
+            own: builds.own,
+            status: deciding.map(|progress| progress.status),
+            started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
+            ending: excluded.or(end.map(|(_, ending)| *ending)),
+            is_optional: builds.own.is_none() && has_nothing_new,
+            assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
+            is_skipped: self
+                .skipped_pipelines
+                .iter()
+                .any(|report| push.names(&report.status.sha) && !report.excludes(update)),
+            awaits_approval: of_commit.iter().chain(&newest).any(|progress| progress.awaits_approval),
+            approved_at: of_commit.iter().chain(&newest).filter_map(|progress| progress.approved_at).max(),
+        }
+    }
+
+    fn builds(&self, update: &Update) -> Builds<'_> {
+        let BuildTarget { commit_sha, after_sha, pushed_at, .. } = &update.target;
+        let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
+        let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
+        let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
+        let shared =
+            self.shared.get(&update.target.event_id).filter(|_| !self.shares_builds).map_or(&[][..], Vec::as_slice);
+        let attribution = Attribution {
+            update,
+            sightings,
+            shared,
+            endpoint_id: self.endpoint_id,
+            has_own_webhook: self.has_own_webhook,
+            shares_builds: self.shares_builds,
+            precedents: self.precedents.as_ref().filter(|precedents| precedents.has(&update.class)),
+        };
+        let (own, taken_by) = attribution.own(&all);
+        let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build(&all));
+        Builds {
+            own: Progress::of(&own),
+            taken_by,
+            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
+        }
+    }
+
+    /// A CI server that filters each commit builds the last one that passes. Only a build that started after the push
+    /// counts, and if the commit was seen before, only one that started after its webhook can have arrived.
+    fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
+        let target = &update.target;
+        let commit = self.earlier_commit(target)?;
+        let was_seen = self.sightings.get(commit).into_iter().flatten().any(|other| other.at < target.pushed_at);
+        let from = if was_seen { self.notified_at(update) } else { update.earliest_at };
+        let mut statuses = dated(self.statuses.get(commit)?);
+        statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
+        Progress::of(&statuses)
+    }
+
+    /// A build of any commit that the update brought shows that the CI server has moved on.
+    fn progress_of_later(&self, update: &Update) -> Option<Progress<'_>> {
+        let builds = self.builds(update);
+        builds.own.or(builds.accepted).or_else(|| {
+            let mut inner = dated(self.reports_of(&update.inner_commits));
+            inner.retain(|dated| dated.started_at >= self.notified_at(update) && !dated.report.excludes(update));
+            Progress::of(&inner)
+        })
+    }
+
+    /// The earliest time at which the CI server can have got the update's webhook.
+    fn notified_at(&self, update: &Update) -> Timestamp {
+        if self.has_own_webhook { update.earliest_at } else { update.target.pushed_at }
+    }
+
+    fn reports_of<'s>(&self, commits: impl IntoIterator<Item = &'s String>) -> Vec<&Report> {
+        let mut reports = Vec::from_iter(commits.into_iter().filter_map(|sha| self.statuses.get(sha)).flatten());
+        reports.sort_by_key(|report| report.status.status_id);
+        reports
+    }
+}
+
+impl<'a> Progress<'a> {
+    pub(super) fn of(statuses: &[Dated<'a>]) -> Option<Self> {
+        let started_at = statuses.iter().map(|dated| dated.started_at).min()?;
+        let current = checks::current(statuses);
+        let awaits_approval = current.iter().any(|status| status.awaits_approval());
+        let last_wait = statuses.iter().rposition(|dated| dated.report.status.awaits_approval());
+        let after_wait = last_wait.and_then(|index| statuses.get(index + 1)).filter(|_| !awaits_approval);
+        let approved_at = after_wait.map(|dated| dated.report.status.created_at);
+        let status = decisive(current)?;
+        Some(Self { status, started_at, reported_at: status.created_at, awaits_approval, approved_at })
+    }
+
+    pub fn has_result(&self) -> bool {
+        self.status.state != StatusState::Pending
+    }
+}
+
+impl Coverage<'_> {
+    pub fn has_result(self) -> bool {
+        self.status.is_some_and(|status| status.state != StatusState::Pending)
+    }
+
+    /// Whether a later update decides the state.
+    pub fn is_by_later_commit(self, push: &BuildTarget) -> bool {
+        let is_own = |sha: &str| push.names(sha) || self.own.is_some_and(|own| own.status.sha == sha);
+        self.status.is_some_and(|status| !is_own(&status.sha))
+    }
+
+    /// The reason if [`super::Expectation::advance`] dismisses the build.
+    pub fn dismissal(self) -> Ending {
+        self.ending.unwrap_or(Ending::NoNewCommits)
+    }
+}

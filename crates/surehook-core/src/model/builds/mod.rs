@@ -1,0 +1,244 @@
+//! Decides when the build of a push or pull request is missing. Pure.
+//!
+//! The store gathers the facts as [`Reports`]. `attribution` and `rivals` decide which statuses belong to an update, and
+//! `checks` which of those are current. `coverage` adds later updates and the end of the ref. [`Expectation::advance`] applies
+//! the deadlines, and [`Queue::decide`] postpones them while the CI server works on earlier builds.
+//! `verdict` then decides what becomes of an overdue build, from the facts of `precedent` and `rescue`.
+
+mod attribution;
+mod checks;
+mod class;
+mod coverage;
+pub mod precedent;
+pub mod pull_request;
+mod queue;
+pub mod rescue;
+mod rivals;
+pub mod sample;
+pub mod status;
+#[cfg(test)]
+mod tests;
+mod update;
+pub mod verdict;
+
+use std::collections::{HashMap, HashSet};
+
+use globset::{GlobBuilder, GlobMatcher};
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+use strum::{Display, EnumString, IntoStaticStr};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+pub use self::attribution::{Report, Sighting, SightingKind};
+pub use self::class::UpdateClass;
+pub use self::coverage::{Coverage, Progress, Reports};
+pub use self::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueDecision, QueueEntry, QueuePlace};
+pub use self::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush};
+pub use self::update::{SkipRequest, Update, UpdateKind, short_ref_name};
+use super::pushes::payload::PushEvent;
+
+/// The progress of a build that an endpoint expects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Display, EnumString, IntoStaticStr, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ExpectationState {
+    Expected,
+    Running,
+    Finished,
+    Missing,
+    Dismissed,
+}
+
+/// Why a build without a result is no longer expected. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Ending {
+    RefDeleted,
+    Closed,
+    Draft,
+    Unfollowed,
+    /// The endpoint's `expect_pull_requests` leaves it out.
+    Excluded,
+    NoNewCommits,
+    OutOfScope,
+    /// The change has a skip marker, or the forge has skipped its pipeline.
+    SkipRequested,
+    /// The endpoint's filter for refs or paths leaves it out.
+    Filtered,
+    /// The CI server answered the webhook that it builds nothing.
+    Declined,
+    NoPrecedent,
+    UnknownPrecedent,
+    /// See [`SkipRequest::LastPush`].
+    MayHidePush,
+    AwaitsApproval,
+}
+
+impl Ending {
+    /// Whether surehook cannot tell if a build is still to come. A late status then counts.
+    pub fn is_unconfirmed(self) -> bool {
+        matches!(self, Self::NoPrecedent | Self::UnknownPrecedent | Self::MayHidePush | Self::AwaitsApproval)
+    }
+
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::RefDeleted => "the ref was deleted",
+            Self::Closed => "the pull request was closed",
+            Self::Draft => "the pull request is a draft",
+            Self::Unfollowed => "the repository is no longer followed",
+            Self::Excluded => "the endpoint expects no build of this pull request",
+            Self::NoNewCommits => "there was no new commit to build",
+            Self::OutOfScope => "the repository is no longer in the endpoint's scopes",
+            Self::SkipRequested => "the change asks to skip CI",
+            Self::Filtered => "the change does not pass the endpoint's filters",
+            Self::Declined => "the CI server answered that its own filters skip the change",
+            Self::NoPrecedent => "the CI server is not known to build this kind of update in this repository",
+            Self::UnknownPrecedent => "not all of this repository's earlier builds can be read; check the token",
+            Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
+            Self::AwaitsApproval => "the build waits for a person's approval",
+        }
+    }
+}
+
+/// Orders the pushes of a repository: the time, then the sequence number.
+pub(crate) type PushOrder = (Timestamp, i64);
+
+/// A push, or a head of a pull request, that a CI server can build.
+#[derive(Clone, Debug)]
+pub struct BuildTarget {
+    pub event_id: Uuid,
+    pub repository_id: Uuid,
+    pub ref_name: String,
+    /// For an annotated tag, the tag object.
+    pub after_sha: String,
+    pub commit_sha: String,
+    /// 0 for a pull request.
+    pub sequence: i64,
+    pub pushed_at: Timestamp,
+}
+
+impl BuildTarget {
+    pub fn is_pull_request(&self) -> bool {
+        self.sequence == 0
+    }
+
+    pub fn order(&self) -> PushOrder {
+        (self.pushed_at, self.sequence)
+    }
+
+    fn names(&self, sha: &str) -> bool {
+        sha == self.commit_sha || sha == self.after_sha
+    }
+}
+
+/// The descendants of commits, as far as the payloads of pushes show them.
+#[derive(Default)]
+pub struct History(HashMap<String, Vec<String>>);
+
+impl History {
+    pub fn add(&mut self, push: &PushEvent) {
+        let mut link = |from: &str, to: &str| self.0.entry(from.to_owned()).or_default().push(to.to_owned());
+        if !(push.forced || push.created || push.deleted) {
+            link(&push.before, &push.after);
+        }
+        // An annotated tag and its commit stand for each other.
+        if let Some(head) = &push.head_commit {
+            link(&head.id, &push.after);
+            link(&push.after, &head.id);
+        }
+        for commit in push.commits.iter().chain(&push.head_commit) {
+            for parent in &commit.parents {
+                link(parent, &commit.id);
+            }
+        }
+    }
+
+    /// The commits that are known to contain the pushed one.
+    pub fn containing(mut self, push: &BuildTarget) -> HashSet<String> {
+        let mut found = HashSet::new();
+        let mut next = vec![push.commit_sha.clone(), push.after_sha.clone()];
+        while let Some(sha) = next.pop() {
+            next.extend(self.0.remove(&sha).unwrap_or_default());
+            found.insert(sha);
+        }
+        found
+    }
+}
+
+/// A glob for contexts. Like contexts, it ignores case.
+pub struct ContextGlob(GlobMatcher);
+
+impl ContextGlob {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let glob = GlobBuilder::new(text).case_insensitive(true).build().map_err(|error| error.kind().to_string())?;
+        Ok(Self(glob.compile_matcher()))
+    }
+
+    /// A context such as `test [linux]` also matches itself.
+    pub fn matches(&self, context: &str) -> bool {
+        self.0.is_match(context) || self.0.glob().glob() == context
+    }
+}
+
+/// The part of an expectation that changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Expectation {
+    pub state: ExpectationState,
+    pub started_at: Option<Timestamp>,
+    /// The start of both deadlines.
+    pub counted_from: Timestamp,
+}
+
+/// The seconds allowed for a first status, and for a result.
+pub(crate) type Limits = (i32, Option<i32>);
+
+impl Expectation {
+    /// The next deadline, if one applies.
+    pub fn due_at(self, (within_s, result_within_s): Limits) -> Option<Timestamp> {
+        let first = self.started_at.is_none().then_some(within_s);
+        let seconds = first.into_iter().chain(result_within_s).min()?;
+        self.counted_from.checked_add(SignedDuration::from_secs(seconds.into())).ok()
+    }
+
+    /// Whether the change to `next` is a new miss.
+    pub fn becomes_missing(self, next: Self) -> bool {
+        !self.is_past_deadline() && next.state == ExpectationState::Missing
+    }
+
+    /// Whether its deadline has been dealt with.
+    pub fn is_past_deadline(self) -> bool {
+        matches!(self.state, ExpectationState::Missing | ExpectationState::Dismissed)
+    }
+
+    /// Applies the deadlines. A dismissed build changes only when it reports.
+    pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
+        if self.state == ExpectationState::Finished {
+            // A further stage or a rerun gets the whole time for its result.
+            let is_awaited = !coverage.has_result() && coverage.ending.is_none() && !coverage.is_optional;
+            let Some(pending) = coverage.status.filter(|_| is_awaited) else { return self };
+            return Self { state: ExpectationState::Running, counted_from: now.max(pending.created_at), ..self };
+        }
+        let mut next = Self { started_at: self.started_at.or(coverage.started_at), ..self };
+        // A build that starts late gets the whole time for its result.
+        if self.is_past_deadline() && next.started_at != self.started_at {
+            next.counted_from = now;
+        }
+        if let Some(approved_at) = coverage.approved_at {
+            next.counted_from = next.counted_from.max(approved_at);
+        }
+        if self.state == ExpectationState::Dismissed && !coverage.has_result() {
+            let has_started = next != self && coverage.ending.is_none();
+            return if has_started { Self { state: ExpectationState::Running, ..next } } else { self };
+        }
+        next.state = match next.due_at(limits) {
+            _ if coverage.has_result() => ExpectationState::Finished,
+            _ if coverage.ending.is_some() => ExpectationState::Dismissed,
+            Some(due_at) if due_at <= now && coverage.is_optional => ExpectationState::Dismissed,
+            Some(due_at) if due_at <= now => ExpectationState::Missing,
+            _ if next.started_at.is_some() => ExpectationState::Running,
+            _ => ExpectationState::Expected,
+        };
+        next
+    }
+}

@@ -1,0 +1,129 @@
+//! Learns which classes of updates a repository's CI server builds.
+//!
+//! A wrong precedent pages for ordinary work and never expires, so a build counts only if its cause is unambiguous.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::Timestamp;
+
+use super::attribution::{Check, Dated, Report, dated};
+use super::rivals::{has_tag_word, results};
+use super::status::{StatusState, Trigger};
+use super::{ContextGlob, UpdateClass};
+
+/// A CI server that has built this many families of tags is assumed to build all tags.
+const TAG_FAMILIES_FOR_ALL: usize = 2;
+
+/// Each class that a repository's CI servers have built, with each context of those builds in lowercase.
+#[derive(Clone, Debug, Default)]
+pub struct Precedents(pub BTreeSet<(UpdateClass, String)>);
+
+/// A ref or pull request that had a commit as its head, and so can have started a build of it.
+#[derive(Clone, Debug)]
+pub struct BuildCause {
+    pub class: UpdateClass,
+    /// The short name of the branch or tag.
+    pub name: String,
+    /// The earliest start of its build. `None` if it is unknown, as for a ref that predates surehook.
+    pub from: Option<Timestamp>,
+    /// A build that starts later has probably been started by hand.
+    pub until: Timestamp,
+}
+
+impl Precedents {
+    /// Those of the CI server whose contexts match the glob.
+    pub fn matching(mut self, glob: &str) -> Self {
+        let glob = ContextGlob::parse(&glob.to_lowercase()).ok();
+        self.0.retain(|(_, context)| glob.as_ref().is_some_and(|glob| glob.matches(context)));
+        self
+    }
+
+    pub fn has(&self, class: &UpdateClass) -> bool {
+        let built = BTreeSet::from_iter(self.0.iter().map(|(class, _)| class));
+        let tag_families = built.iter().filter(|class| class.is_tag()).count();
+        built.contains(class) || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
+    }
+
+    /// Adds what the statuses of one commit prove. `reports` are in the order of their ids.
+    pub fn learn(&mut self, reports: &[Report], causes: &[BuildCause]) {
+        let mut checks: BTreeMap<(Check<'_>, Option<&str>), Vec<Dated<'_>>> = BTreeMap::new();
+        for dated in dated(reports) {
+            let report = dated.report;
+            if !report.origin.is_skipped && report.trigger() != Some(Trigger::Manual) {
+                checks.entry((report.check(), report.origin.branch.as_deref())).or_default().push(dated);
+            }
+        }
+        for (((_, context), _), statuses) in checks {
+            for class in self.proven_by(&context, &statuses, causes) {
+                self.0.insert((class, context.clone()));
+            }
+        }
+    }
+
+    /// `statuses` are those of one check.
+    fn proven_by(&self, context: &str, statuses: &[Dated<'_>], causes: &[BuildCause]) -> Vec<UpdateClass> {
+        let Some(report) = statuses.first().map(|first| first.report) else { return Vec::new() };
+        let trigger = report.trigger();
+        if trigger == Some(Trigger::PullRequest) {
+            return vec![UpdateClass::PullRequest];
+        }
+        let mut unbuilt = Vec::from_iter(causes.iter().filter(|cause| {
+            trigger.is_none_or(|trigger| cause.class.fits(trigger))
+                && report.origin.branch.as_ref().is_none_or(|branch| *branch == cause.name)
+        }));
+        if trigger.is_some()
+            && let Some(class) = only_class(&unbuilt)
+        {
+            return vec![class];
+        }
+        let is_usual = |cause: &BuildCause| self.0.contains(&(cause.class.clone(), context.to_owned()));
+        let mut proven = Vec::new();
+        let mut unexplained_builds = 0;
+        for started_at in build_starts(statuses) {
+            // A build that the CI server usually makes can start late, after a queue.
+            let is_possible = |cause: &&BuildCause| {
+                let can_be_late = cause.from.is_some() && is_usual(cause);
+                cause.from <= Some(started_at) && (started_at <= cause.until || can_be_late)
+            };
+            let (possible, others): (Vec<_>, Vec<_>) = unbuilt.iter().copied().partition(is_possible);
+            unexplained_builds += 1;
+            let are_all_dated = possible.iter().all(|cause| cause.from.is_some());
+            if possible.len() == 1 || (are_all_dated && possible.len() <= unexplained_builds) {
+                proven.extend(possible.iter().map(|cause| cause.class.clone()));
+                unbuilt = others;
+                unexplained_builds = 0;
+            } else if !possible.iter().any(|cause| cause.class.is_special_branch() && is_usual(cause)) {
+                proven.extend(class_of_shared_build(context, possible));
+            }
+        }
+        proven
+    }
+}
+
+/// The first build, and each that follows a success. One that follows a failure is probably a rerun.
+fn build_starts(statuses: &[Dated<'_>]) -> Vec<Timestamp> {
+    let mut starts = Vec::from_iter(statuses.iter().map(|dated| dated.started_at).min());
+    for pair in results(statuses).windows(2) {
+        if statuses[pair[0]].report.status.state == StatusState::Success {
+            starts.push(statuses[pair[1]].started_at);
+        }
+    }
+    starts
+}
+
+/// The class that is built, whichever of these causes has started the build.
+fn class_of_shared_build(context: &str, mut causes: Vec<&BuildCause>) -> Option<UpdateClass> {
+    if has_tag_word(context) && causes.iter().any(|cause| cause.class.is_tag()) {
+        causes.retain(|cause| cause.class.is_tag());
+    }
+    // A CI server that builds ordinary branches also builds the branch that they are merged into.
+    if causes.iter().any(|cause| cause.class.is_special_branch()) {
+        causes.retain(|cause| cause.class != UpdateClass::OrdinaryBranch);
+    }
+    only_class(&causes)
+}
+
+fn only_class(causes: &[&BuildCause]) -> Option<UpdateClass> {
+    let class = &causes.first()?.class;
+    causes.iter().all(|cause| cause.class == *class).then(|| class.clone())
+}

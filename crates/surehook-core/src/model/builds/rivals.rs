@@ -1,0 +1,252 @@
+//! Divides the statuses of one commit between refs that were pushed together, such as a branch and its tag.
+//!
+//! Each ref needs its own build, but most statuses name no ref. So the builds of each check are counted, and given out in
+//! an assumed order: a branch first, then the tags. Where the order is in doubt, the update keeps its statuses.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
+
+use super::attribution::{Attribution, Check, Dated};
+use super::status::Trigger;
+use super::{BuildTarget, Update, UpdateKind};
+
+/// Pushes that are further apart are distinguished only by the times of their builds.
+pub const PUSHED_TOGETHER_WITHIN: SignedDuration = SignedDuration::from_mins(10);
+/// For a branch without earlier builds, a context with one of these words is assumed to be a tag's.
+const TAG_WORDS: [&str; 3] = ["tag", "tags", "release"];
+
+/// One of several pushes of a commit to different refs.
+#[derive(Clone, Debug)]
+pub struct SharedPush {
+    pub update: Update,
+    /// The endpoints that expect a build of this very commit for it.
+    pub expected_by: Vec<Uuid>,
+    /// When its ref next moved or was deleted.
+    pub replaced_at: Option<Timestamp>,
+    /// The contexts of the ref's recent builds whose commits had no built tag, in lowercase.
+    pub usual_contexts: Vec<String>,
+    /// The endpoints that have recently built the ref at a commit which no other ref had.
+    pub built_alone_by: Vec<Uuid>,
+}
+
+/// One update, and the pushes that compete with it for builds at one endpoint.
+pub(super) struct Rivals<'u, 'a> {
+    update: &'u Update,
+    own: Option<&'a SharedPush>,
+    others: Vec<&'a SharedPush>,
+    endpoint_id: Uuid,
+    /// The CI server is known to build the update and each of the others.
+    are_all_usual: bool,
+}
+
+/// An update's statuses, after its rivals have taken theirs.
+#[derive(Default)]
+pub(super) struct Division<'a> {
+    /// Of the checks whose first build is the update's.
+    pub(super) first: Vec<Dated<'a>>,
+    /// Of the checks whose first build is a rival's.
+    pub(super) further: Vec<Dated<'a>>,
+    /// A rival that has taken all statuses of a check.
+    pub(super) taken_by: Option<&'a Update>,
+}
+
+pub(super) fn are_pushed_together(one: &BuildTarget, other: &BuildTarget) -> bool {
+    let gap = one.pushed_at.duration_since(other.pushed_at).abs();
+    gap <= PUSHED_TOGETHER_WITHIN && !one.is_pull_request() && !other.is_pull_request()
+}
+
+impl<'u, 'a> Rivals<'u, 'a> {
+    pub(super) fn new(attribution: &Attribution<'u, 'a>) -> Self {
+        let Attribution { update, shared: pushes, sightings, endpoint_id, precedents, .. } = *attribution;
+        // An update with a precedent loses no build to one that the CI server is not known to build.
+        let is_as_likely = |other: &Update| {
+            precedents.is_none_or(|precedents| precedents.has(&other.class) && !other.skip.is_in_head())
+        };
+        let needs_own_build = |update: &Update| match update.kind {
+            UpdateKind::Advance | UpdateKind::Tag => true,
+            UpdateKind::Reset => sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
+            UpdateKind::NoCommits => false,
+        };
+        let is_rival = |other: &&SharedPush| {
+            other.update.target.ref_name != update.target.ref_name
+                && other.expected_by.contains(&endpoint_id)
+                && are_pushed_together(&other.update.target, &update.target)
+                && needs_own_build(&other.update)
+                && needs_own_build(update)
+                && is_as_likely(&other.update)
+        };
+        let own = pushes.iter().find(|push| push.update.target.event_id == update.target.event_id);
+        Self {
+            update,
+            own,
+            others: pushes.iter().filter(is_rival).collect(),
+            endpoint_id,
+            are_all_usual: precedents.is_some(),
+        }
+    }
+
+    /// `candidates` are those of `all` that are recent enough to be the update's. Both are in the order of their ids.
+    pub(super) fn divide(&self, all: &[Dated<'a>], candidates: Vec<Dated<'a>>) -> Division<'a> {
+        if self.others.is_empty() {
+            return Division { first: candidates, ..Division::default() };
+        }
+        let candidate_ids: HashSet<i64> = candidates.iter().map(|dated| dated.report.status.status_id).collect();
+        let is_candidate = |dated: &Dated<'_>| candidate_ids.contains(&dated.report.status.status_id);
+        let before_push = |dated: &&Dated<'_>| dated.report.status.created_at < self.update.target.pushed_at;
+        let earlier = Vec::from_iter(all.iter().filter(before_push).filter(|dated| !is_candidate(dated)).copied());
+        let mut division = Division::default();
+        let mut checks: BTreeMap<Check<'a>, Vec<Dated<'a>>> = BTreeMap::new();
+        for dated in candidates {
+            match dated.report.origin.branch {
+                Some(_) => division.first.push(dated),
+                None => checks.entry(dated.report.check()).or_default().push(dated),
+            }
+        }
+        for (check, statuses) in checks {
+            let ahead = self.ahead(&check, &statuses, &earlier);
+            let Some(from) = ahead.iter().map(|rival| rival.earliest_at).min() else {
+                division.first.extend(statuses);
+                continue;
+            };
+            let of_check = all.iter().filter(|dated| dated.report.check() == check);
+            let shared = of_check.filter(|dated| dated.report.origin.branch.is_none());
+            let shared =
+                Vec::from_iter(shared.filter(|dated| is_candidate(dated) || dated.started_at >= from).copied());
+            if count_builds(&shared, &ahead, self.update) <= ahead.len() {
+                division.taken_by = ahead.first().copied();
+            } else if shared.len() > statuses.len() {
+                // A rival's build started before this push, so the times have already separated the two.
+                division.further.extend(statuses);
+            } else {
+                division.further.extend(without_first_builds(&statuses, ahead.len()));
+            }
+        }
+        division.first.sort_by_key(|dated| dated.report.status.status_id);
+        division.further.sort_by_key(|dated| dated.report.status.status_id);
+        division
+    }
+
+    /// The rivals that get a build of this check first. All branches take one together, because many CI servers build a
+    /// commit only once for them. `earlier` are the commit's statuses from before the update.
+    fn ahead(&self, check: &Check<'a>, statuses: &[Dated<'a>], earlier: &[Dated<'a>]) -> Vec<&'a Update> {
+        let Some(started_at) = statuses.iter().map(|dated| dated.started_at).min() else { return Vec::new() };
+        let is_ahead = |rival: &&SharedPush| {
+            // The CI server may have combined a push with the next one, or canceled its build.
+            let is_current =
+                rival.update.earliest_at <= started_at && rival.replaced_at.is_none_or(|at| at > started_at);
+            let begun = Vec::from_iter(earlier.iter().filter(|dated| dated.started_at >= rival.update.earliest_at));
+            let of_check = Vec::from_iter(begun.iter().filter(|dated| dated.report.check() == *check));
+            // A build that had begun before this push shows which checks the rival still awaits.
+            let is_awaited = begun.is_empty() || of_check.last().is_some_and(|dated| dated.report.is_pending());
+            is_current && is_awaited && self.is_outranked(rival, &check.1)
+        };
+        let ahead = self.others.iter().copied().filter(is_ahead).map(|rival| &rival.update);
+        let (tags, branches): (Vec<&Update>, Vec<&Update>) = ahead.partition(|rival| rival.kind == UpdateKind::Tag);
+        branches.into_iter().max_by_key(|rival| rival.target.order()).into_iter().chain(tags).collect()
+    }
+
+    /// Whether the first build in this context is assumed to be the rival's.
+    fn is_outranked(&self, rival: &SharedPush, context: &str) -> bool {
+        let is_older = rival.update.target.order() < self.update.target.order();
+        let is_built_alone = |push: &SharedPush| push.built_alone_by.contains(&self.endpoint_id);
+        match (self.update.kind, rival.update.kind) {
+            (UpdateKind::Tag, UpdateKind::Tag) => is_older,
+            (UpdateKind::Tag, _) => rival.is_usual(context),
+            (_, UpdateKind::Tag) => self.own.is_some_and(|own| !own.is_usual(context)),
+            _ if self.are_all_usual => is_older,
+            // A branch that the CI server is known to build can share a build with another branch.
+            (UpdateKind::Advance, _) => {
+                self.own.is_some_and(|own| !is_built_alone(own)) && (is_built_alone(rival) || is_older)
+            }
+            (UpdateKind::Reset | UpdateKind::NoCommits, _) => false,
+        }
+    }
+}
+
+impl SharedPush {
+    /// Whether the builds of this branch have the context.
+    fn is_usual(&self, context: &str) -> bool {
+        // The commit of an earlier build can have had a tag that predates surehook.
+        if Trigger::named_in(context) == Some(Trigger::Tag) {
+            false
+        } else if self.usual_contexts.is_empty() {
+            !has_tag_word(context)
+        } else {
+            self.usual_contexts.iter().any(|usual| usual == context)
+        }
+    }
+}
+
+pub(super) fn has_tag_word(context: &str) -> bool {
+    context.split(|character: char| !character.is_alphanumeric()).any(|word| TAG_WORDS.contains(&word))
+}
+
+/// Removes the first `count` results of one check, and the pending statuses that their links show to be theirs.
+fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'a>> {
+    let own_result = results(statuses).get(count).copied().unwrap_or(statuses.len());
+    let (earlier, own) = statuses.split_at(own_result);
+    let mut kept: Vec<Dated<'a>> = Vec::new();
+    for dated in earlier {
+        let link = &dated.report.status.target_url;
+        if dated.report.is_pending() {
+            kept.push(*dated);
+        } else if link.is_some() {
+            kept.retain(|pending| pending.report.status.target_url != *link);
+        }
+    }
+    kept.extend(own);
+    kept
+}
+
+/// The number of builds that the statuses of one check prove. Pending statuses alone prove none, because a CI server can
+/// report one when it queues a build, another when it starts it, and more while it runs.
+fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
+    let is_running_again = statuses.last().is_some_and(|last| last.report.is_pending());
+    // A build asks for its approval only once.
+    let waiting = statuses.iter().map(|dated| &dated.report.status).filter(|status| status.awaits_approval());
+    let approvals: HashSet<_> = waiting.map(|status| &status.target_url).collect();
+    let reported = approvals.len().max(results(statuses).len() + usize::from(is_running_again));
+
+    // If a result has the link of a pending status, links identify builds. Those of one form are then different builds.
+    let links = |is_pending: bool| -> HashSet<&str> {
+        let selected = statuses.iter().filter(|dated| dated.report.is_pending() == is_pending);
+        selected.filter_map(|dated| dated.report.status.target_url.as_deref()).collect()
+    };
+    let pending_links = links(true);
+    if pending_links.is_disjoint(&links(false)) {
+        return reported;
+    }
+    let is_name = |part: &str| part == update.branch || rivals.iter().any(|rival| part == rival.branch);
+    let mut forms: HashMap<Vec<&str>, usize> = HashMap::new();
+    for link in pending_links {
+        let fixed = link.split('/').filter(|part| !is_name(part) && !part.bytes().any(|byte| byte.is_ascii_digit()));
+        *forms.entry(fixed.collect()).or_default() += 1;
+    }
+    forms.into_values().max().unwrap_or(0).max(reported)
+}
+
+/// The positions of the results of one check, without those that only repeat the previous one.
+pub(super) fn results(statuses: &[Dated<'_>]) -> Vec<usize> {
+    let has_pending = statuses.iter().any(|dated| dated.report.is_pending());
+    let mut positions = Vec::new();
+    let mut unanswered = 0_usize;
+    let mut previous = None;
+    for (position, dated) in statuses.iter().enumerate() {
+        let status = &dated.report.status;
+        if dated.report.is_pending() {
+            unanswered += 1;
+            continue;
+        }
+        let result = Some((status.state, &status.target_url));
+        // A CI server that reports neither links nor starts gives two builds the same status.
+        let is_repeat = unanswered == 0 && previous == result && (has_pending || status.target_url.is_some());
+        if !is_repeat {
+            positions.push(position);
+        }
+        unanswered = unanswered.saturating_sub(1);
+        previous = result;
+    }
+    positions
+}

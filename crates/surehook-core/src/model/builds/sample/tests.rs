@@ -1,0 +1,92 @@
+//! Tables of samples and their findings.
+
+use super::*;
+use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
+
+const NOW: Timestamp = Timestamp::UNIX_EPOCH;
+
+fn report(context: &str) -> Report {
+    let status = CommitStatus {
+        status_id: 1,
+        sha: String::new(),
+        state: StatusState::Success,
+        context: context.into(),
+        description: None,
+        target_url: None,
+        creator: "ci".into(),
+        created_at: NOW,
+    };
+    Report { status, origin: StatusOrigin::default() }
+}
+
+/// Each head is a kind and its contexts. `main` and `pull` are due, `new` is not yet, and the others need no build.
+fn sample(heads: &str) -> RepositorySample {
+    let mut sampled = Vec::new();
+    for (index, head) in heads.split("; ").enumerate() {
+        let (kind, contexts) = head.split_once(' ').unwrap_or((head, ""));
+        sampled.push(SampledHead {
+            branch: "main".into(),
+            pull_request: matches!(kind, "pull" | "closed").then_some(1),
+            commit: index.to_string(),
+            due_at: match kind {
+                "main" | "pull" => Some(NOW),
+                "new" => Some(Timestamp::MAX),
+                _ => None,
+            },
+            reports: contexts.split_whitespace().map(report).collect(),
+        });
+    }
+    RepositorySample::new("app", &sampled, &[])
+}
+
+fn findings(samples: &[RepositorySample], glob: &str) -> SampleFindings {
+    SampleFindings::of(samples, &ContextGlob::parse(glob).unwrap(), NOW)
+}
+
+#[test]
+fn a_head_is_unbuilt_only_if_its_kind_is_usually_built() {
+    for (glob, heads, unbuilt, suggestion) in [
+        ("*", "main ci/test", 0, None),
+        ("*", "main; parent; parent CI/test", 1, None),
+        ("*", "new; parent ci/test", 0, None),
+        ("*", "skipped; parent ci/test", 0, None),
+        ("*", "main; closed ci/test", 0, None),
+        ("*", "main; parent ci/woodpecker/pr/test", 0, None),
+        ("*", "main ci/woodpecker/cron/test; parent ci/woodpecker/push/test", 1, None),
+        ("*", "main ci/test; pull", 0, None),
+        ("*", "pull; closed ci/test", 1, None),
+        ("*", "main lint; parent lint test", 0, None),
+        ("*", "main Vercel; parent Vercel ci/test", 1, Some("ci/*")),
+        ("*", "main ci/preview ci/test lint", 0, Some("{ci/test,lint}")),
+        ("vercel", "main ci/test; parent Vercel ci/test", 1, None),
+        ("200", "main; parent ci/test deploy/netlify", 1, Some("ci/*")),
+        ("200", "main", 0, None),
+    ] {
+        let found = findings(&[sample(heads)], glob);
+        assert_eq!((found.unbuilt.len(), found.suggested_glob.as_deref()), (unbuilt, suggestion), "{glob}: {heads}");
+    }
+}
+
+#[test]
+fn a_repository_lacks_ci_only_if_everything_was_read() {
+    let named = |name: &str, heads| RepositorySample { name: name.into(), ..sample(heads) };
+    let samples = [
+        named("app", "main ci/test"),
+        named("docs", "main"),
+        named("site", "main Vercel"),
+        named("legacy", "main jenkins"),
+        RepositorySample { is_incomplete: true, ..named("hidden", "main") },
+    ];
+    let found = findings(&samples, "ci/*");
+    assert_eq!(found.without_ci, ["docs", "site"]);
+    assert_eq!(found.with_other_ci, ["legacy"]);
+}
+
+#[test]
+fn a_suggested_glob_matches_its_contexts_and_can_be_quoted() {
+    let wanted = ["CI / test (push)", "test (a, b)", "it's {odd}, [very]\\*", "é:1"];
+    let text = glob_for(&wanted, &wanted).unwrap();
+    let glob = ContextGlob::parse(&text).unwrap();
+    assert!(wanted.iter().all(|context| glob.matches(context)), "{text}");
+    assert!(!glob.matches("Vercel") && !text.contains('\''), "{text}");
+}

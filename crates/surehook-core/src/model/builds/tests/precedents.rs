@@ -1,0 +1,86 @@
+//! Which builds are precedents for which updates, and what a precedent changes.
+
+use jiff::Timestamp;
+
+use super::timeline::{at, check, row};
+use crate::model::builds::ExpectationState::{Finished, Missing};
+use crate::model::builds::UpdateClass;
+use crate::model::builds::UpdateKind::Reset;
+use crate::model::builds::precedent::{BuildCause, Precedents};
+use crate::model::builds::status::StatusState::{Failure, Success};
+
+const MAIN: &str = "heads/main";
+const TOPIC: &str = "heads/topic";
+const TAG: &str = "tags/v1";
+const PULL: &str = "pull/1/head";
+
+fn class(name: &str) -> UpdateClass {
+    UpdateClass::of(&format!("refs/{name}"), Some("edge"))
+}
+
+#[test]
+fn a_precedent_extends_only_to_similar_refs() {
+    for (built, other, is_usual) in [
+        (&[TOPIC][..], "heads/feature/login", true),
+        (&[TOPIC], "heads/123-fix-release-notes", true),
+        (&[TOPIC], "heads/gh-pages", false),
+        (&[MAIN, "heads/edge", "heads/release/1.0", "heads/7-0-stable", "heads/2.x", TAG, PULL], TOPIC, false),
+        (&["heads/release/1.0"], "heads/release/1.1", true),
+        (&["heads/release/1.0"], MAIN, false),
+        (&["heads/gh-readonly-queue/main/pr-1-ab"], "heads/gh-readonly-queue/main/pr-2-cd", true),
+        (&[TAG], "tags/v2.0.1", true),
+        (&[TAG], "tags/nightly", false),
+        (&[TAG, "tags/api-1.0"], "tags/nightly", true),
+        (&[PULL], "merge-requests/2/head", true),
+    ] {
+        let precedents = Precedents(built.iter().map(|name| (class(name), "ci".into())).collect());
+        assert_eq!(precedents.has(&class(other)), is_usual, "{built:?} {other}");
+        assert!(!precedents.matching("other").has(&class(other)));
+    }
+}
+
+#[test]
+fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
+    let existing = |name: &str| BuildCause { class: class(name), name: name.into(), from: None, until: Timestamp::MAX };
+    let pushed = |seconds, name| BuildCause { from: Some(at(seconds)), until: at(seconds + 300), ..existing(name) };
+    let built = |context| row("").status(10, "a", context, Success);
+    let twice = |first| row("").status(10, "a", "ci", first).status(60, "a", "ci", Success);
+    for (name, statuses, causes, expected) in [
+        ("one ref", built("ci"), vec![existing(TOPIC)], &[TOPIC][..]),
+        ("a merged branch", built("ci"), vec![pushed(0, TOPIC), pushed(5, MAIN)], &[MAIN]),
+        ("a branch that is merged later", built("ci"), vec![pushed(0, TOPIC), pushed(20, MAIN)], &[TOPIC]),
+        ("a branch with a pull request", built("ci"), vec![pushed(0, TOPIC), pushed(0, PULL)], &[]),
+        ("a build for each", twice(Success), vec![pushed(0, TOPIC), pushed(0, PULL)], &[TOPIC, PULL]),
+        ("a rerun", twice(Failure), vec![pushed(0, TOPIC), pushed(0, PULL)], &[]),
+        ("a context for pull requests", built("buildbot/pull_request/test"), vec![existing(TOPIC)], &[PULL]),
+        ("an existing tag on main", twice(Success), vec![existing(MAIN), existing(TAG)], &[]),
+        ("a context for branches", built("ci/woodpecker/push/x"), vec![existing(MAIN), existing(TAG)], &[MAIN]),
+        ("a context for tags", built("ci/woodpecker/tag/x"), vec![existing(MAIN), existing(TAG)], &[TAG]),
+        ("the forge names the ref", built("ci").of(TAG), vec![existing(MAIN), existing(TAG)], &[TAG]),
+        ("a second build after a tag", twice(Success), vec![pushed(0, MAIN), pushed(50, TAG)], &[MAIN, TAG]),
+        ("a manual run", built("ci/woodpecker/manual/x"), vec![pushed(0, TOPIC)], &[]),
+        ("a build long after the push", built("ci"), vec![pushed(-900, TOPIC)], &[]),
+        ("a scheduled run", built("Nightly / test (schedule)"), vec![existing(MAIN)], &[]),
+        ("a skipped job", built("ci").skipped(), vec![existing(MAIN)], &[]),
+    ] {
+        let mut precedents = Precedents::default();
+        precedents.learn(&statuses.reports().statuses["a"], &causes);
+        let learned = Vec::from_iter(precedents.0.into_iter().map(|(class, _)| class));
+        assert_eq!(learned, Vec::from_iter(expected.iter().copied().map(class)), "{name}");
+    }
+}
+
+#[test]
+fn a_shared_build_belongs_to_the_ref_with_a_precedent() {
+    let merged = |name| row(name).rival(-20, "refs/heads/topic", Reset).status(10, "a", "ci", Success);
+    let reviewed = |name| row(name).status(10, "a", "ci/pr/test", Success);
+    check([
+        merged("only main is built").with_precedents(&[class(MAIN)]).expect(300, Finished),
+        merged("both are built")
+            .usually("main", &["ci"])
+            .with_precedents(&[class(MAIN), class(TOPIC)])
+            .expect(300, Missing),
+        reviewed("a pull request's build is not the usual one").with_precedents(&[class(MAIN)]).expect(300, Missing),
+        reviewed("unless the branch has no other").with_precedents(&[class(PULL)]).expect(300, Finished),
+    ]);
+}

@@ -1,0 +1,158 @@
+//! The facts about one push or pull request that decide which statuses count for it.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::{BuildTarget, UpdateClass};
+use crate::model::endpoints::filter::{SKIP_OPTION, has_skip_marker};
+use crate::model::pushes::payload::{Commit, OPTIONS_SHORTENED, PushEvent};
+
+/// The most commits before its head that are considered as the heads of pushes which an event combines.
+const INNER_HEADS_MAX: usize = 20;
+
+/// What an update asks of a CI server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UpdateKind {
+    /// A fast-forward, or a new head of a pull request. It needs its own build.
+    Advance,
+    /// It needs its own build, although its commit is usually old.
+    Tag,
+    /// A branch that is created or forced, or a pull request that is reopened or leaves draft. Any build of its commit
+    /// will do, unless it is forced.
+    Reset,
+    /// A reset that lists no commits, so a CI server may rightly build nothing, unless it is forced.
+    NoCommits,
+}
+
+/// A [`BuildTarget`] with the facts that decide which statuses count for it.
+#[derive(Clone, Debug)]
+pub struct Update {
+    pub target: BuildTarget,
+    pub kind: UpdateKind,
+    pub class: UpdateClass,
+    /// It discards commits, as a rollback does.
+    pub is_forced: bool,
+    /// A tag has none, because many CI servers build the tag of a marked commit.
+    pub skip: SkipRequest,
+    /// The name by which a forge attributes a build to it: its branch or tag, or a pull request's source branch.
+    pub branch: String,
+    pub is_from_fork: bool,
+    /// It happened between this time and `target.pushed_at`, when surehook learned of it.
+    pub earliest_at: Timestamp,
+    /// The other commits that it brought.
+    pub inner_commits: Vec<String>,
+    /// Those of them that are first parents of its head, and so can have been the head of the branch.
+    pub inner_heads: Vec<String>,
+    /// The commit that its branch had before.
+    pub previous_head: Option<String>,
+}
+
+impl Update {
+    /// `None` for a deletion, and for a ref that leads to no commit.
+    pub fn of_push(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
+        let is_complete = push.incomplete.iter().all(|reason| reason == OPTIONS_SHORTENED);
+        let kind = match push.total_commits {
+            _ if push.tag().is_some() => UpdateKind::Tag,
+            _ if !push.created && !push.forced => UpdateKind::Advance,
+            0 if is_complete => UpdateKind::NoCommits,
+            _ => UpdateKind::Reset,
+        };
+        let branch = push.short_name().to_owned();
+        let class = UpdateClass::of(&push.name, push.repository.default_branch.as_deref());
+        let skip = if class.is_tag() { SkipRequest::None } else { SkipRequest::of(&push) };
+        let inner_heads = inner_heads(&push);
+        let previous_head = (!push.created && !class.is_tag()).then_some(push.before);
+        let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
+        let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
+        let inner_commits = push.commits.into_iter().map(|commit| commit.id).filter(|id| *id != commit_sha).collect();
+        let target = BuildTarget {
+            event_id,
+            repository_id: push.repository.id,
+            ref_name: push.name,
+            after_sha: push.after,
+            commit_sha,
+            sequence: push.sequence,
+            pushed_at,
+        };
+        let is_forced = push.forced && !push.created;
+        Some(Self {
+            kind,
+            class,
+            is_forced,
+            skip,
+            branch,
+            inner_commits,
+            inner_heads,
+            previous_head,
+            ..Self::of_target(target)
+        })
+    }
+
+    /// For a target of which nothing more is known, as after its event has expired. Only the statuses that follow it count.
+    pub fn of_target(target: BuildTarget) -> Self {
+        Self {
+            kind: UpdateKind::Tag,
+            class: UpdateClass::of(&target.ref_name, None),
+            is_forced: false,
+            skip: SkipRequest::None,
+            branch: short_ref_name(&target.ref_name).to_owned(),
+            is_from_fork: false,
+            earliest_at: target.pushed_at,
+            inner_commits: Vec::new(),
+            inner_heads: Vec::new(),
+            previous_head: None,
+            target,
+        }
+    }
+
+    /// Its commit, and the others that a CI server can have built for it.
+    pub fn possible_heads(&self) -> impl Iterator<Item = &str> {
+        [&self.target.commit_sha].into_iter().chain(&self.inner_heads).map(String::as_str)
+    }
+
+    /// Every object whose statuses can concern it.
+    pub fn commits(&self) -> impl Iterator<Item = &String> {
+        [&self.target.commit_sha, &self.target.after_sha].into_iter().chain(&self.inner_commits)
+    }
+}
+
+/// Whether the author of an update has asked for no build.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SkipRequest {
+    None,
+    Whole,
+    /// The head has a marker, but the event may combine its push with an earlier one that has none.
+    LastPush,
+    /// The head has no marker, but the event may combine its push with an earlier one that has.
+    EarlierPush,
+}
+
+impl SkipRequest {
+    pub(super) fn is_in_head(self) -> bool {
+        matches!(self, Self::Whole | Self::LastPush)
+    }
+
+    pub fn of(push: &PushEvent) -> Self {
+        let is_marked = |commit: &Commit| has_skip_marker(&commit.message);
+        let has_option = push.push_options.iter().any(|option| option == SKIP_OPTION);
+        if !has_option && !push.head_commit.as_ref().is_some_and(is_marked) {
+            let heads = inner_heads(push);
+            let has_marked_head = push.commits.iter().any(|commit| heads.contains(&commit.id) && is_marked(commit));
+            return if push.reconstructed && has_marked_head { Self::EarlierPush } else { Self::None };
+        }
+        let mut earlier = push.commits.iter().filter(|commit| commit.id != push.after);
+        let are_all_marked = !push.commits_truncated && earlier.all(is_marked);
+        if push.reconstructed && !are_all_marked { Self::LastPush } else { Self::Whole }
+    }
+}
+
+/// The name of a branch or tag without its prefix.
+pub fn short_ref_name(name: &str) -> &str {
+    name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(name)
+}
+
+fn inner_heads(push: &PushEvent) -> Vec<String> {
+    let first_parent = |commit: &&Commit| push.commits.iter().find(|other| Some(&other.id) == commit.parents.first());
+    let heads = std::iter::successors(push.head_commit.as_ref(), first_parent);
+    heads.skip(1).take(INNER_HEADS_MAX).map(|commit| commit.id.clone()).collect()
+}

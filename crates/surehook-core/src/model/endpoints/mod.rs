@@ -1,0 +1,3 @@
+//! Endpoints.
+
+pub mod filter;

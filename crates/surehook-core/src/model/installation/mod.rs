@@ -1,0 +1,3 @@
+//! Installation.
+
+pub mod self_check;

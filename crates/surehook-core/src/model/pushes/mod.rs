@@ -1,0 +1,4 @@
+//! Pushes.
+
+pub mod payload;
+pub mod running;

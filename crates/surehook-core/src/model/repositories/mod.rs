@@ -1,0 +1,5 @@
+//! Repositories.
+
+pub mod cursor;
+pub mod maintenance;
+pub mod unproven;
