@@ -24,7 +24,7 @@ use surehook_outbox::internal::periodic::{
 };
 use surehook_outbox::supervision::liveness::LoopLiveness;
 use surehook_outbox::{Database, DatabaseError, Wake};
-use surehook_store::outages;
+use surehook_store::alerts::outages;
 use tokio_util::sync::CancellationToken;
 
 use self::monitor::WatchSettings;

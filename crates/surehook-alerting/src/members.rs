@@ -8,7 +8,7 @@ use std::time::Duration;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, Member, Problem};
 use surehook_outbox::internal::failures::{self, FailureGroup, Undelivered};
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::alert_changes;
+use surehook_store::alerts::changes;
 use uuid::Uuid;
 
 use crate::delivery_text::{NAME_CHARS_MAX, describe};
@@ -90,7 +90,7 @@ async fn read_earlier(
     if !problems.iter().any(|problem| kinds.contains(&problem.kind)) {
         return Ok(HashMap::new());
     }
-    let stored = alert_changes::open_of_kinds(client, kinds).await?;
+    let stored = changes::open_of_kinds(client, kinds).await?;
     Ok(stored.into_iter().map(|problem| ((problem.kind, problem.subject.clone()), problem)).collect())
 }
 

@@ -14,9 +14,9 @@ use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::monitor::{self, Progress};
 use surehook_outbox::store::routing::enqueue_routed;
 use surehook_outbox::{Database, DatabaseError, NewEvent, Rendering, Transaction};
-use surehook_store::alert_changes::{self, Scope};
-use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_monitors, alerts};
+use surehook_store::alerts::changes::{self, Scope};
+use surehook_store::alerts::outages::{self, Continuity};
+use surehook_store::alerts::{self, monitors};
 
 use crate::{members, pages};
 
@@ -82,7 +82,7 @@ pub(super) async fn check(
 ) -> Result<Watched, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    if alert_monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
+    if monitors::is_earlier_release_deciding(&transaction).await? || !alerts::try_lock(&transaction).await? {
         return Ok(Watched::default());
     }
     surehook_outbox::internal::mark_outdated_letters(&transaction, subject_of).await?;
@@ -94,18 +94,18 @@ pub(super) async fn check(
         Some(Problem { is_tentative: found.is_recovering, ..problem })
     }));
     members::add(&transaction, &mut problems, pending_max).await?;
-    for problem in alert_changes::unrecovered_endpoints(&transaction).await? {
+    for problem in changes::unrecovered_endpoints(&transaction).await? {
         if !problems.iter().any(|other| other.has_key_of(&problem)) {
             problems.push(Problem { is_tentative: true, ..problem });
         }
     }
     // During an outage, no work was done and no process could renew its alerts.
     if outages::continuity(&transaction).await? == Continuity::Steady {
-        alert_changes::expire(&transaction, settings.drift_quiet_s).await?;
+        changes::expire(&transaction, settings.drift_quiet_s).await?;
     } else {
         problems.iter_mut().for_each(Problem::excuse_delay);
     }
-    alert_changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
+    changes::reconcile(&transaction, Scope::Kinds(&WATCHED), &problems).await?;
     let due = pages::update(&transaction, &settings.mute).await?;
     if !due.is_empty() {
         enqueue(&transaction, &due, render).await?;

@@ -7,34 +7,34 @@ use surehook_core::model::alerts::problem::OpenProblem;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage};
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
-use surehook_store::{alert_changes, alert_pages, alert_scopes, alerts};
+use surehook_store::alerts::{self, changes, pages, scopes};
 
 use crate::planner::{self, FLAPPING_QUIET, Facts, HISTORY};
 
 /// Opens and resolves pages, and returns their messages. Needs the monitor's lock.
 pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Result<Vec<PageMessage>, DatabaseError> {
-    alert_pages::take_over(transaction).await?;
-    let mut problems = alert_changes::list_open(transaction).await?;
-    let pages = alert_pages::list_recent(transaction, HISTORY).await?;
+    pages::take_over(transaction).await?;
+    let mut problems = changes::list_open(transaction).await?;
+    let pages = pages::list_recent(transaction, HISTORY).await?;
     if problems.is_empty() && !pages.iter().any(Page::is_open) {
         return Ok(Vec::new());
     }
-    let now = alert_pages::now(transaction).await?;
+    let now = pages::now(transaction).await?;
     let known: HashSet<_> = problems.iter().map(|open| (open.problem.kind, open.problem.subject.clone())).collect();
-    for problem in alert_scopes::early_failures(transaction).await? {
+    for problem in scopes::early_failures(transaction).await? {
         if !known.contains(&(problem.kind, problem.subject.clone())) {
             problems.push(OpenProblem::unstored(problem, now));
         }
     }
     let subjects = Vec::from_iter(problems.iter().map(|open| open.problem.subject.as_str()));
-    let scopes = &alert_scopes::read(transaction, &subjects).await?;
-    let numbers = &alert_pages::numbers(transaction).await?;
+    let scopes = &scopes::read(transaction, &subjects).await?;
+    let numbers = &pages::numbers(transaction).await?;
     let plan = planner::plan(Facts { problems: &problems, scopes, numbers, mute, quiet: FLAPPING_QUIET, now }, &pages);
     for page in &plan.opened {
-        alert_pages::insert(transaction, page).await?;
+        pages::insert(transaction, page).await?;
     }
     for page in plan.changed.iter().chain(&plan.resolved) {
-        alert_pages::update(transaction, page).await?;
+        pages::update(transaction, page).await?;
     }
     Ok(plan.opened.into_iter().chain(plan.resolved).map(|page| page.message).collect())
 }
@@ -46,7 +46,7 @@ pub(crate) async fn replay_lost(transaction: &Transaction<'_>) -> Result<usize, 
     if !letters.iter().any(|letter| letter.is_due) || !alerts::try_lock(transaction).await? {
         return Ok(0);
     }
-    let pages = alert_pages::list_recent(transaction, HISTORY).await?;
+    let pages = pages::list_recent(transaction, HISTORY).await?;
     let open = || pages.iter().filter(|page| page.is_open());
     let bodies = letters.iter().map(|letter| serde_json::from_slice::<Value>(&letter.payload).unwrap_or_default());
     let letters = Vec::from_iter(letters.iter().zip(bodies));

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::process_starts::{self, Crashes};
+use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
+use surehook_store::alerts::process_starts::{self, Crashes};
 use uuid::Uuid;
 
 /// All hosts share one alert, because a container may get a new name at each start.
@@ -54,7 +54,7 @@ impl PeriodicTask for RestartCheck {
         if let Some(crashes) = crashes.filter(|crashes| crashes.restarts >= RESTARTS_MIN) {
             // With this source, the alert also resolves when no process renews it.
             let source = format!("{PROCESS_SOURCE}{SUBJECT}");
-            alert_changes::reconcile(&session, Scope::Source(&source), problem(crashes).as_slice()).await?;
+            changes::reconcile(&session, Scope::Source(&source), problem(crashes).as_slice()).await?;
         }
         if self.started_at.elapsed() >= STABLE_AFTER {
             process_starts::remove(&session, self.process_id).await?;

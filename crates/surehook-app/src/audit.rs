@@ -7,8 +7,8 @@ use std::fmt::Display;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use surehook_store::audit::AuditEntry;
-use surehook_store::audit::{self, Filter, NewEntry};
+pub use surehook_store::access::audit::AuditEntry;
+use surehook_store::access::audit::{self, Filter, NewEntry};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

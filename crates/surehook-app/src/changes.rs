@@ -8,8 +8,8 @@ use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
-use surehook_store::pull_request_changes;
-use surehook_store::push_list::{self, PushKey};
+use surehook_store::builds::pull_request_changes;
+use surehook_store::pushes::list::{self, PushKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -76,8 +76,7 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
     let repository_ids = filters::aggregate_ids(app, query.repository, None).await?;
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(PushKey::before));
-    let mut keys =
-        push_list::keys(&app.database, repository_ids.as_deref(), after.as_ref(), page.rows_to_read()).await?;
+    let mut keys = list::keys(&app.database, repository_ids.as_deref(), after.as_ref(), page.rows_to_read()).await?;
     keys.retain(|key| Some(key.created_at) >= since);
     let Page { items: ids, next_cursor } = page.page(keys, PushKey::clone).map(|key| key.event_id);
     Ok(Page { items: events::with_ids(app, &ids).await?, next_cursor })

@@ -11,7 +11,7 @@ use surehook_outbox::internal::{admission, endpoints};
 use surehook_outbox::store::MasterKeys;
 use surehook_outbox::store::encryption::{self, IfUnreadable, Rekey};
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::remotes::secrets::{self as remote_secrets, Table};
+use surehook_store::forges::remotes::secrets::{self as remote_secrets, Table};
 use utoipa::ToSchema;
 
 use super::{App, AppError, WithWarnings};

@@ -12,8 +12,8 @@ use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventKey, EventSelection};
 use surehook_outbox::store::operate::{DeliveryStatus, Event};
-use surehook_store::expected_builds;
-use surehook_store::push_search::{self, PushFilter};
+use surehook_store::builds::expected;
+use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -116,7 +116,7 @@ impl EventCounts {
                 DeliveryStatus::Cancelled => counts.cancelled = count,
             }
         }
-        Ok(Self { statuses, missing_builds: expected_builds::count_missing(&app.database, event_ids).await? })
+        Ok(Self { statuses, missing_builds: expected::count_missing(&app.database, event_ids).await? })
     }
 }
 
@@ -176,7 +176,7 @@ pub async fn list(app: &App, query: EventQuery, page: PageRequest) -> Result<Pag
     let keys = if filter == PushFilter::default() {
         history::event_keys(&app.database, &selection).await?
     } else {
-        push_search::keys(&app.database, &filter, &selection).await?
+        search::keys(&app.database, &filter, &selection).await?
     };
     read_page(app, keys, &page, query.outcomes).await
 }

@@ -2,7 +2,7 @@
 
 use surehook_outbox::internal;
 use surehook_outbox::store::endpoints;
-use surehook_store::lookup;
+use surehook_store::repositories::lookup;
 use uuid::Uuid;
 
 use super::{App, AppError};

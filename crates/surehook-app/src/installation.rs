@@ -10,7 +10,7 @@ use surehook_capture::repository::hosted::{
 use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::internal::has_own_workers;
-use surehook_store::{installation, rewinds};
+use surehook_store::installation::{self, rewinds};
 
 use super::{App, AppError, WithWarnings};
 
@@ -122,7 +122,7 @@ pub async fn require_connections(database: &Database) -> Result<(), AppError> {
     const CONNECTIONS_MIN: i32 = 4;
     // Behind a pooler, the process's connections share those of the server. A role may also be unable to read the limit.
     let is_direct = database.pooler() == surehook_outbox::Pooler::None;
-    match surehook_store::capacity::connection_limit(database).await {
+    match surehook_store::alerts::capacity::connection_limit(database).await {
         Ok(Some(limit)) if is_direct && limit < CONNECTIONS_MIN => {
             let message = format!("PostgreSQL allows {limit} connections, but a worker needs {CONNECTIONS_MIN}.");
             Err(AppError::unavailable(message).hint("Raise the CONNECTION LIMIT of the role and of the database."))

@@ -70,7 +70,7 @@ use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::model::forges::schedule::PUSH_WAIT_MAX;
 use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
-use surehook_store::leases::Lease;
+use surehook_store::installation::leases::Lease;
 pub use warnings::WithWarnings;
 
 /// The resources of the use cases, and the permission to run them (see [`access`]). Cheap to clone.

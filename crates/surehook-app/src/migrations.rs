@@ -62,7 +62,7 @@ async fn report_waits(database: &Database, mut warn: impl FnMut(&str)) -> Infall
     tokio::time::sleep(BLOCKER_CHECK_DELAY).await;
     let mut reported = HashSet::new();
     // The migration itself reports a database that fails.
-    while let Ok(blockers) = store::blockers::of_migration(database).await {
+    while let Ok(blockers) = store::alerts::blockers::of_migration(database).await {
         for blocker in blockers {
             if reported.insert(blocker.clone()) {
                 warn(&format!(

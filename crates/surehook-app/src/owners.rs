@@ -5,7 +5,7 @@ use serde_json::json;
 use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
 use surehook_outbox::internal::{admission, purges};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_store::{audit, tokens};
+use surehook_store::access::{audit, tokens};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

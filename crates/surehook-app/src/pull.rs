@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::json::Document;
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_store::push_search::{self, NumberedPush};
+use surehook_store::pushes::search::{self, NumberedPush};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -71,7 +71,7 @@ pub(crate) async fn events(app: &App, repository: &str, query: PullQuery) -> Res
     }
     let id = filters::repository_id(app, repository).await?;
     // Read first: every event up to this number has then committed, so one that is absent was removed.
-    let newest = push_search::high_water(&app.database, id).await?;
+    let newest = search::high_water(&app.database, id).await?;
     if after > newest.sequence || query.epoch.is_some_and(|epoch| epoch != newest.epoch) {
         let HighWater { sequence, epoch } = newest;
         return Err(AppError::conflict(format!(
@@ -82,7 +82,7 @@ pub(crate) async fn events(app: &App, repository: &str, query: PullQuery) -> Res
     }
     let range = after + 1..=newest.sequence;
     let rows = i64::from(limit) + 1;
-    let pushes = push_search::in_sequence(&app.database, id, range, rows, BYTES_MAX).await?;
+    let pushes = search::in_sequence(&app.database, id, range, rows, BYTES_MAX).await?;
     Ok(page(pushes, after, limit as usize, newest))
 }
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::history;
-use surehook_store::push_search::{self, PushFilter};
+use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 
 use super::endpoints::{self, EndpointView};
@@ -54,10 +54,10 @@ pub(crate) async fn events(app: &App, query: SearchQuery, page: PageRequest) -> 
     }
     let selection = events::selection(filters::aggregate_ids(app, None, None).await?, &page)?;
     let by_ref = PushFilter { ref_name: Some(term.into()), ..PushFilter::default() };
-    let mut keys = push_search::keys(&app.database, &by_ref, &selection).await?;
+    let mut keys = search::keys(&app.database, &by_ref, &selection).await?;
     if let Ok(commit) = parse_commit(term) {
         let by_commit = PushFilter { commit: Some(commit), ..PushFilter::default() };
-        keys.extend(push_search::keys(&app.database, &by_commit, &selection).await?);
+        keys.extend(search::keys(&app.database, &by_commit, &selection).await?);
     }
     if let Some(id) =
         Prefix::parse(term).filter(|_| term.bytes().filter(u8::is_ascii_hexdigit).count() >= ID_DIGITS_MIN)

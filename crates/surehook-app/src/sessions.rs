@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
-use surehook_store::sessions;
+use surehook_store::access::sessions;
 
 use super::access::{self, Channel};
 use super::{App, AppError, Caller};

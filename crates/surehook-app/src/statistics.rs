@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::store::history::statistics::{self, Series};
-use surehook_store::build_rescues::{self, BuildCounts};
-use surehook_store::build_times::{self, BuildStarts};
+use surehook_store::builds::rescues::{self, BuildCounts};
+use surehook_store::builds::start_times::{self, BuildStarts};
 use utoipa::ToSchema;
 
 use super::{App, AppError, filters};
@@ -96,8 +96,8 @@ pub async fn show(app: &App, query: StatisticsQuery) -> Result<Statistics, AppEr
     };
     let endpoint_id = filters::endpoint_id(app, query.endpoint).await?;
     let buckets = statistics::read(&app.database, series, endpoint_id).await?;
-    let build_start = build_times::read(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
-    let builds = build_rescues::recent_counts(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
+    let build_start = start_times::read(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
+    let builds = rescues::recent_counts(&app.database.session().await?, hours * 3_600, endpoint_id).await?;
     let view = |bucket: &statistics::Bucket| Bucket {
         start: bucket.start,
         backlog: bucket.backlog,

@@ -9,10 +9,10 @@ use surehook_core::blocking;
 pub use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::admission::MemoryRefusal;
 use surehook_outbox::store::history::EventSelection;
-use surehook_store::push_search::{self, PushFilter};
+pub use surehook_store::builds::statuses::StatusRepository;
+use surehook_store::builds::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
+use surehook_store::pushes::search::{self, PushFilter};
 use surehook_store::repositories;
-pub use surehook_store::statuses::StatusRepository;
-use surehook_store::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
@@ -77,7 +77,7 @@ impl Reporter {
             let filter = PushFilter { commit: Some(sha), ..PushFilter::default() };
             for repository in &found {
                 let selection = EventSelection::new(Some(vec![repository.repository_id.to_string()]), 1);
-                if !push_search::keys(&self.app.database, &filter, &selection).await?.is_empty() {
+                if !search::keys(&self.app.database, &filter, &selection).await?.is_empty() {
                     return Ok(Some(repository.clone()));
                 }
             }
@@ -111,7 +111,7 @@ impl Reporter {
         let creator = self.name();
         let description = description.as_deref();
         let status = NewStatus { sha: &sha, state: report.state, context, description, target_url, creator: &creator };
-        surehook_store::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
+        surehook_store::builds::unknown_statuses::make_room(&self.app.database, repository.repository_id).await?;
         statuses::insert(&self.app.database, repository.repository_id, &status).await?.ok_or_else(|| {
             AppError::invalid(format!(
                 "A commit can have at most {CONTEXTS_MAX} contexts, each with at most {PER_CONTEXT_MAX} statuses."

@@ -5,7 +5,7 @@ use serde_json::json;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::internal::forget_lost_workers;
 use surehook_store::alerts;
-use surehook_store::storages::{self, StorageStatus};
+use surehook_store::installation::storages::{self, StorageStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

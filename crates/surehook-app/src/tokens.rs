@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::config::input;
 use surehook_core::model::message::Message;
-use surehook_store::scopes;
-use surehook_store::tokens::{self, NewToken, Revoked, Token, TokenError, TokenExtras};
+use surehook_store::access::tokens::{self, NewToken, Revoked, Token, TokenError, TokenExtras};
+use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

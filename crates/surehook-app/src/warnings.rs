@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use surehook_core::message;
 use surehook_core::model::message::{Message, Setting, Warning, WarningCode};
-use surehook_store::scopes::UnmatchedEndpoint;
+use surehook_store::endpoints::scopes::UnmatchedEndpoint;
 use utoipa::ToSchema;
 
 /// The result of an operation that succeeded but may need attention.

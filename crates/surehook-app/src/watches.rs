@@ -15,8 +15,8 @@ use surehook_core::model::endpoints::filter::Pattern;
 use surehook_core::model::message::Warning;
 use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
-use surehook_store::watches::{self, Watch, WriteTest};
-use surehook_store::{links, repositories};
+use surehook_store::repositories::watches::{self, Watch, WriteTest};
+use surehook_store::repositories::{self, links};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

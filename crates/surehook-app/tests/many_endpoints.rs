@@ -3,7 +3,7 @@
 use surehook_app::endpoints::{self, EndpointQuery};
 use surehook_app::{PageRequest, overview};
 use surehook_outbox::internal::endpoints::{EndpointColumns, all_batches};
-use surehook_store::scopes;
+use surehook_store::endpoints::scopes;
 use surehook_test_app::TestApp;
 
 const COUNT: i64 = 100;

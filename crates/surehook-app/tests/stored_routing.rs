@@ -2,7 +2,8 @@
 
 use surehook_outbox::Database;
 use surehook_outbox::store::migrate::{Component, migrate_all};
-use surehook_store::{COMPONENTS, duplicate_ids};
+use surehook_store::COMPONENTS;
+use surehook_store::alerts::duplicate_ids;
 use surehook_testkit::postgres::{self, TestDatabase};
 
 /// Runs statements on the schema of 0.6.0, and then migrates it.

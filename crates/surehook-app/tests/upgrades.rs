@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 use surehook_app::migrations;
 use surehook_outbox::Database;
 use surehook_outbox::store::migrate::{Component, migrate_all};
+use surehook_store::COMPONENTS;
+use surehook_store::alerts::{monitors, outages, pages};
 use surehook_store::postgres::Role;
-use surehook_store::{COMPONENTS, alert_monitors, alert_pages, outages};
 use surehook_testkit::postgres::{self, Client, TestDatabase};
 
 /// The migrations of a release have names that sort before these.
@@ -175,7 +176,7 @@ async fn retention_keeps_the_alerts_of_0_4_0_whether_or_not_0_5_0_has_run() {
         }
         installation.migrate(THIS_RELEASE, ALL_SETS).await;
         installation.execute("UPDATE alerts SET opened_at = '2020-01-01', resolved_at = '2020-01-02'").await;
-        alert_pages::prune(&installation.database.session().await.unwrap(), 30).await.unwrap();
+        pages::prune(&installation.database.session().await.unwrap(), 30).await.unwrap();
         let kept = installation.sql.query_one("SELECT subject FROM alerts", &[]).await.unwrap();
         assert_eq!(kept.get::<_, &str>(0), RELEASE_0_4_0);
     }
@@ -198,7 +199,7 @@ async fn an_earlier_release_decides_about_alerts_only_while_it_checks_for_them()
     ] {
         installation.execute(change).await;
         outages::record_check(&session, Duration::from_secs(600)).await.unwrap();
-        assert_eq!(alert_monitors::is_earlier_release_deciding(&session).await.unwrap(), expected, "{change}");
+        assert_eq!(monitors::is_earlier_release_deciding(&session).await.unwrap(), expected, "{change}");
     }
 }
 

@@ -9,8 +9,8 @@ use surehook_app::{ErrorCode, forges, remotes, repositories as views, storages a
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::message::ReasonCode;
+use surehook_store::installation::storages;
 use surehook_store::repositories::{self, Reason, Repository, RepositoryState};
-use surehook_store::storages;
 use surehook_test_app::{ForgeSite, TestApp, request, view};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -71,9 +71,9 @@ async fn a_locked_mirror_is_recognized_by_its_code_or_by_the_released_wording() 
     let reworded = PollError { message: "reworded".into(), ..PollError::mirror_locked() };
     for (error, expected) in [(reworded, true), (PollError::unreachable("connection refused"), false)] {
         let session = test.database.session().await.unwrap();
-        let remote = surehook_store::remotes::find(&session, repository_id).await.unwrap().unwrap();
+        let remote = surehook_store::forges::remotes::find(&session, repository_id).await.unwrap().unwrap();
         let alert_after = Duration::from_secs(300);
-        surehook_store::remotes::polls::record(&test.database, storage_id, &remote, Err(&error), alert_after)
+        surehook_store::forges::remotes::polls::record(&test.database, storage_id, &remote, Err(&error), alert_after)
             .await
             .unwrap();
         assert_eq!(is_taken().await, expected, "{error}");

@@ -30,7 +30,7 @@ fn assert_function_exists(function: &str, file: &str) {
 #[test]
 fn capture_model_steps_name_product_functions() {
     let steps = [
-        (Action::ReadRefs(0), "surehook-store/src/cursors.rs"),
+        (Action::ReadRefs(0), "surehook-store/src/repositories/cursors.rs"),
         (Action::ReadLog(0), "surehook-capture/src/capture/snapshot.rs"),
         (Action::ReadLoose(0), "surehook-capture/src/capture/refs.rs"),
         (Action::LogStamp(0), "surehook-capture/src/capture/snapshot.rs"),
@@ -52,8 +52,8 @@ fn capture_model_steps_name_product_functions() {
         ("arrange", "surehook-capture/src/capture/reservation.rs"),
         ("round", "surehook-capture/src/capture/run.rs"),
         ("take", "surehook-capture/src/capture/queue.rs"),
-        ("advance_refs", "surehook-store/src/cursors.rs"),
-        ("move_positions", "surehook-store/src/cursors.rs"),
+        ("advance_refs", "surehook-store/src/repositories/cursors.rs"),
+        ("move_positions", "surehook-store/src/repositories/cursors.rs"),
     ] {
         assert_function_exists(name, file);
     }
@@ -107,9 +107,9 @@ fn staging_model_steps_name_product_functions() {
 #[test]
 fn lease_model_steps_name_product_functions() {
     for (step, file) in [
-        (lease::Step::Acquire(0), "surehook-store/src/leases.rs"),
-        (lease::Step::AbortCaptures(0), "surehook-store/src/leases.rs"),
-        (lease::Step::Renew(0), "surehook-store/src/leases.rs"),
+        (lease::Step::Acquire(0), "surehook-store/src/installation/leases.rs"),
+        (lease::Step::AbortCaptures(0), "surehook-store/src/installation/leases.rs"),
+        (lease::Step::Renew(0), "surehook-store/src/installation/leases.rs"),
         (lease::Step::Lock(0), "surehook-capture/src/capture/capturer.rs"),
         (lease::Step::RuleOutStaleCopy(0), "surehook-capture/src/capture/marks.rs"),
         (lease::Step::Accept(0), "surehook-capture/src/capture/commit.rs"),

@@ -13,7 +13,7 @@ use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{PollMode, Poller};
 use surehook_core::config::file::FollowConfig;
 use surehook_store::forges::budgets;
-use surehook_store::remotes::polls;
+use surehook_store::forges::remotes::polls;
 use surehook_testkit::forge::{MockForge, TOKEN};
 
 use crate::{TestApp, request, view};

@@ -20,8 +20,11 @@ use surehook_core::telemetry::{builds, endpoints, problems, storage, unmatched};
 use surehook_outbox::internal::unmatched_events;
 use surehook_outbox::store::{endpoint_gauges, maintenance, retention};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::leases::Lease;
-use surehook_store::{alerts, build_times, remotes, watches};
+use surehook_store::alerts;
+use surehook_store::builds::start_times;
+use surehook_store::forges::remotes;
+use surehook_store::installation::leases::Lease;
+use surehook_store::repositories::watches;
 use uuid::Uuid;
 
 /// Probes and scrapes must not hang when the database does. The limit applies to getting a connection and to each
@@ -156,7 +159,7 @@ async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
     let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
     let gauges = with_timeout(maintenance::gauges(&session)).await?;
     let bloat = with_timeout(maintenance::bloat(&session, &BUSY_TABLES)).await?;
-    let starts = with_timeout(build_times::read(&session, builds::PERIOD_S, None)).await?;
+    let starts = with_timeout(start_times::read(&session, builds::PERIOD_S, None)).await?;
     let watches = with_timeout(watches::gauges(&session)).await?;
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;
     let per_endpoint = with_timeout(endpoint_gauges::read(&session, health.endpoints_max)).await?;

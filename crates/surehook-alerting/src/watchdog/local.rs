@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, LocalProblems, Member, Problem};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::{capacity, repositories};
+use surehook_store::alerts::capacity;
+use surehook_store::repositories;
 
 use super::situation::Situation;
 use super::timer::FailureTimer;

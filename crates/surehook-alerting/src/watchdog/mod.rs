@@ -31,8 +31,8 @@ use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_outbox::model::clock::DatabaseClock;
 use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_changes, alert_pages, alert_scopes};
+use surehook_store::alerts::outages::{self, Continuity};
+use surehook_store::alerts::{changes, pages, scopes};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
@@ -175,13 +175,13 @@ impl Watchdog {
     async fn refresh(&self, outlet: &mut Outlet) -> Result<(), DatabaseError> {
         let session = self.database.session().await?;
         // A page that opens during these reads must not be missing while its number is already taken.
-        let numbers = alert_pages::numbers(&session).await?;
-        let problems = alert_changes::list_open(&session).await?;
-        let pages = alert_pages::list_recent(&session, HISTORY).await?;
+        let numbers = pages::numbers(&session).await?;
+        let problems = changes::list_open(&session).await?;
+        let pages = pages::list_recent(&session, HISTORY).await?;
         let local = self.problems.all();
         let all = problems.iter().map(|open| &open.problem).chain(&local);
         let subjects = Vec::from_iter(all.map(|problem| problem.subject.as_str()));
-        let scopes = alert_scopes::read(&session, &subjects).await?;
+        let scopes = scopes::read(&session, &subjects).await?;
         let stored = Arc::new(Stored { problems, pages, numbers, scopes });
         outlet.continuity = outages::continuity(&session).await?;
         // Without the master key no endpoint can be read, so those in memory must report it.
@@ -205,7 +205,7 @@ impl Watchdog {
         for recipient in outlet.recipients.values_mut() {
             for position in (0..recipient.retired.len()).rev() {
                 let (alert, number) = &recipient.retired[position];
-                if alert_pages::retire_number(&self.database.session().await?, alert, *number).await? {
+                if pages::retire_number(&self.database.session().await?, alert, *number).await? {
                     recipient.retired.remove(position);
                 }
             }

@@ -19,7 +19,7 @@ use surehook_outbox::store::encryption;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, Pooler, error_chain};
 use surehook_store::postgres::{EmbeddedError, dump};
-use surehook_store::watches;
+use surehook_store::repositories::watches;
 use utoipa::ToSchema;
 
 use self::manifest::{BackupManifest, FORMAT};

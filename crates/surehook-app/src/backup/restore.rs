@@ -60,8 +60,8 @@ impl Restore {
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
         surehook_store::installation::set_paused(database, is_paused).await?;
-        surehook_store::leases::release_all(database).await?;
-        surehook_store::self_checks::remove_all(database).await?;
+        surehook_store::installation::leases::release_all(database).await?;
+        surehook_store::installation::self_checks::remove_all(database).await?;
         repeats::note_database_restored(database).await?;
         if let Err(error) = encryption::require_key(database).await {
             self.manifest.warnings.push(error.with_hint().into());

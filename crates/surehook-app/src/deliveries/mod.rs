@@ -15,7 +15,7 @@ use surehook_outbox::internal::event_webhooks::withheld_among;
 use surehook_outbox::store::history::{DeliverySelection, EventSelection};
 pub use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
-use surehook_store::push_search::{self, PushFilter};
+use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 pub(crate) use views::has_withheld;
@@ -76,7 +76,7 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
         // `since` does not apply to the events, because a recent replay can belong to an old one.
         let events = EventSelection::new(selection.aggregate_ids.clone(), i64::MAX);
         let filter = PushFilter { commit: Some(parse_commit(commit)?), ..PushFilter::default() };
-        let ids = push_search::keys(&app.database, &filter, &events).await?.into_iter().map(|(_, event_id)| event_id);
+        let ids = search::keys(&app.database, &filter, &events).await?.into_iter().map(|(_, event_id)| event_id);
         selection.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
     }
     let after = page.after()?.or(until.map(|until| (until, i64::MAX, 0)));

@@ -3,8 +3,10 @@
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::store::diagnostics;
-use surehook_store::lookup::Health;
-use surehook_store::{capacity, installation, privileges};
+use surehook_store::access::database_roles;
+use surehook_store::alerts::capacity;
+use surehook_store::installation;
+use surehook_store::repositories::lookup::Health;
 
 use super::{Finding, Purpose, duplicate_ids};
 use crate::AppError;
@@ -50,7 +52,7 @@ async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppErr
         members.push(Member::new("PUBLIC", "PUBLIC"));
         found.push("PUBLIC can call or influence functions that run as the owner of the outbox".to_owned());
     }
-    let (roles, statements): (Vec<_>, Vec<_>) = privileges::exposed_roles(database).await?.into_iter().unzip();
+    let (roles, statements): (Vec<_>, Vec<_>) = database_roles::exposed_roles(database).await?.into_iter().unzip();
     if !roles.is_empty() {
         found.push(format!("other roles have privileges on surehook's tables: {}", roles.join(", ")));
     }

@@ -6,7 +6,7 @@ use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::{partition_roles, workers_before};
 use surehook_outbox::store::diagnostics;
-use surehook_store::lookup::Health;
+use surehook_store::repositories::lookup::Health;
 
 use super::{Finding, Purpose};
 use crate::AppError;

@@ -8,7 +8,8 @@ use std::path::PathBuf;
 
 use surehook_core::files::Space;
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
-use surehook_store::{capacity, lookup};
+use surehook_store::alerts::capacity;
+use surehook_store::repositories::lookup;
 use uuid::Uuid;
 
 use super::Finding;

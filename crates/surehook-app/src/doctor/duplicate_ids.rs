@@ -3,7 +3,7 @@
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::DELETE_SHARED_LANES;
-use surehook_store::duplicate_ids::{self, DuplicateIds};
+use surehook_store::alerts::duplicate_ids::{self, DuplicateIds};
 
 use super::Finding;
 use crate::AppError;

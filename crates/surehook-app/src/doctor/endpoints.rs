@@ -18,9 +18,9 @@ use surehook_outbox::internal::endpoints::{
 };
 use surehook_outbox::store::operate::{DeliveryFilter, list_deliveries};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::departures::{self, Departure};
-use surehook_store::lookup::Health;
-use surehook_store::scopes::{self, FormerName, UnmatchedEndpoint};
+use surehook_store::endpoints::scopes::{self, FormerName, UnmatchedEndpoint};
+use surehook_store::repositories::departures::{self, Departure};
+use surehook_store::repositories::lookup::Health;
 use uuid::Uuid;
 
 use super::{Finding, owners};

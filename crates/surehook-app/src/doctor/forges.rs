@@ -2,9 +2,9 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::internal::endpoints;
-use surehook_store::forge_statuses::{self, Undecided};
+use surehook_store::builds::forge_statuses::{self, Undecided};
 use surehook_store::forges;
-use surehook_store::remotes::waits::{PUSH_WAITS, WaitingPush};
+use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
 
 use super::overdue::allow_catching_up;
 use super::parts::{about, combine};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::outages::{self, Continuity};
-use surehook_store::remotes::waits::{self, WaitingPush};
+use surehook_store::alerts::outages::{self, Continuity};
+use surehook_store::forges::remotes::waits::{self, WaitingPush};
 use uuid::Uuid;
 
 /// The attempt at the end of the wait gets this long, because it may hang.

@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline, SendMode};
-use surehook_store::missing_builds::{self, Misses};
+use surehook_store::builds::missing::{self, Misses};
 
 use super::Finding;
 use super::missing_builds_text::describe;
@@ -20,7 +20,7 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if deadlines.is_empty() {
         return Ok(Vec::new());
     }
-    let misses = missing_builds::list(&database.session().await?, &deadlines).await?;
+    let misses = missing::list(&database.session().await?, &deadlines).await?;
     let by_endpoint = Vec::from_iter(misses.chunk_by(|one, other| one.endpoint_id == other.endpoint_id));
     let mut findings = Vec::new();
     for misses in &by_endpoint {

@@ -8,8 +8,8 @@ use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
-use surehook_store::expected_builds::{self, ExpectedBuild};
-use surehook_store::missing_builds::Misses;
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::missing::Misses;
 
 use super::without_ci;
 use crate::AppError;
@@ -36,7 +36,7 @@ pub(super) async fn describe(
 ) -> Result<String, AppError> {
     let mut report = format!("a build is missing at endpoint {}", deadline.name);
     if let Some(newest) = misses.iter().max_by_key(|group| group.newest_delivered_at) {
-        let builds = expected_builds::of_event(database, newest.newest_event_id).await?;
+        let builds = expected::of_event(database, newest.newest_event_id).await?;
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
             let total = misses.iter().map(|group| group.builds).sum();
             let sentences = explain_missing_build(database, deadline, build, true).await?;
@@ -170,7 +170,7 @@ async fn likely_causes(
     if build.expectation.started_at.is_some() {
         return Ok("the build hangs, or the CI server lost it or has no runner for it".into());
     }
-    let contexts = expected_builds::contexts(database, &build.push).await?;
+    let contexts = expected::contexts(database, &build.push).await?;
     if !build.is_sent && contexts.is_empty() {
         return Ok(
             "the forge's webhook was lost, no job matches the change, or the CI server cannot report statuses".into()

@@ -50,7 +50,7 @@ use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
 use surehook_store::conditions::{
     HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_WATCHES,
 };
-use surehook_store::lookup::{self, Health};
+use surehook_store::repositories::lookup::{self, Health};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 

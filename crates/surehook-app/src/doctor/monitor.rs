@@ -6,10 +6,10 @@ use strum::IntoEnumIterator as _;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions;
-use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::lookup::{self, Health};
-use surehook_store::outages::{self, Continuity};
-use surehook_store::{alert_monitors, capacity};
+use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
+use surehook_store::alerts::outages::{self, Continuity};
+use surehook_store::alerts::{capacity, monitors};
+use surehook_store::repositories::lookup::{self, Health};
 use uuid::Uuid;
 
 use super::{Check, Purpose};
@@ -82,7 +82,7 @@ impl Monitor {
         if storage_id.is_some() && storage_id != self.inherited_from {
             // A new server is no evidence that they are gone. Only a capture or a push is.
             let kinds = [Kind::CaptureFailing, Kind::PushesFailing];
-            for problem in alert_changes::open_problems(&session, &source, &kinds).await? {
+            for problem in changes::open_problems(&session, &source, &kinds).await? {
                 if problem.subject.parse::<Uuid>().is_ok() || problem.subject == surehook_core::config::node_name() {
                     app.problems.inherit(problem);
                 }
@@ -91,7 +91,7 @@ impl Monitor {
         self.inherited_from = storage_id;
         let reported = app.problems.reported();
         if round.needs_update(&source, &reported) {
-            alert_changes::reconcile(&session, Scope::Source(&source), &reported).await?;
+            changes::reconcile(&session, Scope::Source(&source), &reported).await?;
         }
         Ok(())
     }
@@ -108,7 +108,7 @@ impl Round {
     async fn read(app: &App, storage_id: Option<Uuid>) -> Result<Self, DatabaseError> {
         let health = lookup::health(&app.database).await?;
         let mut session = app.database.session().await?;
-        let open_sources = alert_changes::open_sources(&session).await?;
+        let open_sources = changes::open_sources(&session).await?;
         let (optional, preconditions): (Vec<Check>, Vec<String>) =
             Check::iter().filter_map(|check| Some((check, check.precondition()?.to_owned()))).unzip();
         // After an error, every check runs.
@@ -186,15 +186,15 @@ async fn run_check(app: &App, check: Check, round: &Round) -> Result<(), AppErro
     }
     let session = app.database.session().await?;
     // Every process runs a check that is not local, so two releases could undo each other's results.
-    if !check.is_local() && alert_monitors::is_earlier_release_deciding(&session).await? {
+    if !check.is_local() && monitors::is_earlier_release_deciding(&session).await? {
         return Ok(());
     }
     if !unchecked.is_empty() {
-        let mut kept = alert_changes::open_problems(&session, &source, &unchecked).await?;
+        let mut kept = changes::open_problems(&session, &source, &unchecked).await?;
         kept.retain(|old| !problems.iter().any(|new| new.kind == old.kind && new.subject == old.subject));
         problems.extend(kept);
     }
-    Ok(alert_changes::reconcile(&session, Scope::Source(&source), &problems).await?)
+    Ok(changes::reconcile(&session, Scope::Source(&source), &problems).await?)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_store::public_urls::{self, PublicUrl};
+use surehook_store::alerts::public_urls::{self, PublicUrl};
 use uuid::Uuid;
 
 use super::Finding;

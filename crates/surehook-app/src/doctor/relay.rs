@@ -10,7 +10,7 @@ use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints;
 use surehook_store::forges::comparisons;
 use surehook_store::forges::pull_requests::{self, UnsentPull};
-use surehook_store::relay::{self, RelayHealth};
+use surehook_store::forges::relay::{self, RelayHealth};
 
 use super::Finding;
 use super::overdue::allow_catching_up;

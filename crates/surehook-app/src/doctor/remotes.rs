@@ -3,8 +3,8 @@
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::forges::schedule::Work;
 use surehook_core::telemetry::remotes::RemoteGauges;
-use surehook_store::remotes::waits::{PUSH_WAITS, WaitingPush};
-use surehook_store::remotes::{self, Remote, polls};
+use surehook_store::forges::remotes::waits::{PUSH_WAITS, WaitingPush};
+use surehook_store::forges::remotes::{self, Remote, polls};
 
 use super::overdue::allow_catching_up;
 use super::{Finding, late_pushes};

@@ -3,13 +3,12 @@
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_core::text::text;
 use surehook_outbox::Database;
-use surehook_store::evidence::{self, HeldRefs};
-use surehook_store::installation::{self, UnservedStorage};
-use surehook_store::leases::{self, Standby};
-use surehook_store::lookup::{self, Unfinished};
-use surehook_store::rewinds::{self, RecordedRepository};
-use surehook_store::storages;
-use surehook_store::watches::{self, Watch};
+use surehook_store::installation::leases::{self, Standby};
+use surehook_store::installation::rewinds::{self, RecordedRepository};
+use surehook_store::installation::{self, UnservedStorage, storages};
+use surehook_store::repositories::evidence::{self, HeldRefs};
+use surehook_store::repositories::lookup::{self, Unfinished};
+use surehook_store::repositories::watches::{self, Watch};
 
 use super::{Finding, Purpose};
 use crate::AppError;

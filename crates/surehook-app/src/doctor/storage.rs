@@ -9,9 +9,8 @@ use surehook_capture::capture::storage::read_id;
 use surehook_core::blocking;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_outbox::Database;
-use surehook_store::lookup::{self, Storage};
-use surehook_store::repositories::{self, Origin};
-use surehook_store::watches;
+use surehook_store::repositories::lookup::{self, Storage};
+use surehook_store::repositories::{self, Origin, watches};
 
 use super::{Finding, Level, imported, locks};
 use crate::storage::StorageAccess;

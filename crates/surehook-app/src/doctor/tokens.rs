@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_store::token_expiry::{self, ExpiringToken};
+use surehook_store::access::token_expiry::{self, ExpiringToken};
 
 use super::{Finding, Level};
 use crate::AppError;

@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_store::watches::{self, Watch, WriteFailure, WriteTest};
+use surehook_store::repositories::watches::{self, Watch, WriteFailure, WriteTest};
 
 use super::Finding;
 use crate::AppError;

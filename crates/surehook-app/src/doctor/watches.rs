@@ -6,7 +6,7 @@ use std::path::Path;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::hooks;
 use surehook_git::imported::logs_branches;
-use surehook_store::watches::{Member, Watch};
+use surehook_store::repositories::watches::{Member, Watch};
 
 use super::{Finding, Level};
 use crate::watches::{OnlyWorkTrees, only_work_trees};

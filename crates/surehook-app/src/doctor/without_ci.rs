@@ -2,8 +2,9 @@
 
 use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector, SendMode};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::expected_builds::ExpectedBuild;
-use surehook_store::{scopes, statuses};
+use surehook_store::builds::expected::ExpectedBuild;
+use surehook_store::builds::statuses;
+use surehook_store::endpoints::scopes;
 
 use crate::wording::shell_quote;
 

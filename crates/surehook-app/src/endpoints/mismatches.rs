@@ -6,7 +6,7 @@ use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{Selector, StoredEndpoint, recent_aggregates};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::{branches, scopes};
+use surehook_store::endpoints::{branches, scopes};
 use uuid::Uuid;
 
 /// A setting that is valid, and may match later, but is more probably a mistake.

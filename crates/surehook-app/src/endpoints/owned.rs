@@ -5,7 +5,7 @@ use surehook_capture::routing::Routing;
 use surehook_core::message;
 use surehook_core::model::message::{Setting, Warning};
 use surehook_outbox::internal::endpoints::{self, Selector, StoredEndpoint};
-use surehook_store::scopes;
+use surehook_store::endpoints::scopes;
 
 use crate::{App, AppError};
 

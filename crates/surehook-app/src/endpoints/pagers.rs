@@ -5,7 +5,7 @@ use secrecy::ExposeSecret as _;
 use surehook_capture::routing::configure::is_for_alerts;
 use surehook_outbox::internal::endpoints::{self, StoredEndpoint, alert_endpoints};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_store::alert_pages;
+use surehook_store::alerts::pages;
 
 use crate::wording::count;
 use crate::{App, AppError};
@@ -16,7 +16,7 @@ pub(crate) async fn open_pages_warning(
     is_replaced: impl Fn(&StoredEndpoint) -> bool,
 ) -> Result<Option<String>, AppError> {
     let session = app.database.session().await?;
-    let mut pages = alert_pages::list_recent(&session, SignedDuration::ZERO).await?;
+    let mut pages = pages::list_recent(&session, SignedDuration::ZERO).await?;
     if pages.is_empty() {
         return Ok(None);
     }

@@ -16,8 +16,8 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_store::build_rescues::{self, BuildCounts};
-use surehook_store::scopes;
+use surehook_store::builds::rescues::{self, BuildCounts};
+use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -185,7 +185,7 @@ pub async fn summarize_page<T>(
 
 /// The first `limit` endpoints whose scopes include a repository, without their `ca_subjects`, and the number of all of them.
 pub async fn list_of(app: &App, repository_id: Uuid, limit: usize) -> Result<(Vec<EndpointView>, usize), AppError> {
-    let ids = surehook_store::routes::endpoints_of(&app.database.session().await?, repository_id).await?;
+    let ids = surehook_store::endpoints::routes::endpoints_of(&app.database.session().await?, repository_id).await?;
     let mut found = Vec::new();
     for batch in endpoints::batches(&app.database, &ids[..ids.len().min(limit)], true).await? {
         found.extend(views(app, &batch).await?);
@@ -268,7 +268,7 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     patterns.extend(glob_aggregates(session, std::slice::from_ref(&endpoint)).await?.into_iter().map(Warning::from));
     patterns.extend(super::owned::missing_builds_warning(&endpoint));
     let builds = match endpoint.settings.expect_status {
-        Some(_) => Some(build_rescues::counts(session, id).await?),
+        Some(_) => Some(rescues::counts(session, id).await?),
         None => None,
     };
     let endpoint = reader.view(endpoint, routing, &backlog).await?;

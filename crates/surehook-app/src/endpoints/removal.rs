@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_outbox::internal::endpoints::{self, EndpointError, StoredEndpoint};
 use surehook_outbox::internal::purges;
-use surehook_store::audit;
+use surehook_store::access::audit;
 use utoipa::ToSchema;
 
 use super::{EndpointRecord, find, pagers};

@@ -16,7 +16,7 @@ use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::model::target::PAGERDUTY;
 use surehook_outbox::store::jobs::Backfill;
 use surehook_outbox::store::undelivered;
-use surehook_store::departures;
+use surehook_store::repositories::departures;
 use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;

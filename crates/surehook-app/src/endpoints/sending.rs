@@ -6,7 +6,7 @@ use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
 use surehook_outbox::Sql;
 use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};
 use surehook_outbox::model::target::NATIVE;
-use surehook_store::relay;
+use surehook_store::forges::relay;
 
 use super::{EndpointPatch, receiver_needs_secret};
 use crate::AppError;

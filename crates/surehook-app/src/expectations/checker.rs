@@ -12,9 +12,9 @@ use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
 use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_checks::{self, BuildCheck};
-use surehook_store::expected_builds::{self, Delivered, ExpectedBuild};
-use surehook_store::{build_queues, build_reports, build_rescues, status_reads};
+use surehook_store::builds::deadline_checks::{self, BuildCheck};
+use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};
+use surehook_store::builds::{facts, queues, rescues, status_reads};
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -64,7 +64,9 @@ impl Checker {
         let result = self.check().await;
         self.was_interrupted = result.is_err();
         result?;
-        if self.prune_at <= Instant::now() && !build_checks::prune(&self.database, self.retention_days.into()).await? {
+        if self.prune_at <= Instant::now()
+            && !deadline_checks::prune(&self.database, self.retention_days.into()).await?
+        {
             self.prune_at = Instant::now() + PRUNE_EVERY;
         }
         Ok(())
@@ -78,18 +80,18 @@ impl Checker {
     async fn check(&mut self) -> Result<(), DatabaseError> {
         let deadlines = self.deadlines().await?;
         if !(self.is_idle && deadlines.is_empty()) {
-            build_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
+            deadline_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
         }
         self.is_idle = deadlines.is_empty();
         let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(()) };
         let first_cursor = serde_json::json!(feed_cursor_at(enabled_at)).to_string();
         let mut check =
-            build_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
+            deadline_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
         self.beat_at = Instant::now();
         let is_complete = self.read_deliveries(&mut check).await?;
         let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
         let period = (since, check.alive_at);
-        let builds = expected_builds::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
+        let builds = expected::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
         let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
         Box::pin(self.review_rescues(&deadlines, &check)).await?;
         // Only now are the queues up to date, with the progress of the builds ahead.
@@ -99,7 +101,7 @@ impl Checker {
         if is_complete {
             check.checked_at = check.alive_at;
         }
-        build_checks::save(&self.database, self.storage_id, &check).await
+        deadline_checks::save(&self.database, self.storage_id, &check).await
     }
 
     /// Expects a build for each new delivery of a push or pull request. Returns whether it has read all attempts up to the present.
@@ -137,7 +139,7 @@ impl Checker {
             return Ok(());
         }
         let event_ids = Vec::from_iter(attempts.iter().map(|attempt| attempt.event_id));
-        let updates = build_reports::updates(&self.database, &event_ids).await?;
+        let updates = facts::updates(&self.database, &event_ids).await?;
         for attempt in attempts {
             let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
                 continue;
@@ -154,9 +156,9 @@ impl Checker {
                 is_sent: has_delivered(&attempt.attempt),
                 push: &update.target,
             };
-            expected_builds::expect(&self.database, &delivered).await?;
+            expected::expect(&self.database, &delivered).await?;
             if delivered.is_sent && is_declined(&self.database, attempt, update).await? {
-                expected_builds::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
+                expected::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
             }
             self.keep_alive(check).await?;
         }
@@ -164,8 +166,8 @@ impl Checker {
     }
 
     async fn review_rescues(&mut self, deadlines: &[BuildDeadline], check: &BuildCheck) -> Result<(), DatabaseError> {
-        for (endpoint_id, event_id) in build_rescues::unsent(&self.database, self.storage_id).await? {
-            if let Some(build) = expected_builds::find(&self.database, endpoint_id, event_id).await? {
+        for (endpoint_id, event_id) in rescues::unsent(&self.database, self.storage_id).await? {
+            if let Some(build) = expected::find(&self.database, endpoint_id, event_id).await? {
                 let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == endpoint_id);
                 Rescues { database: &self.database, check }.review(&build, deadline).await?;
             }
@@ -208,7 +210,7 @@ impl Checker {
             let limits = (deadline.within_s, deadline.result_within_s);
             let coverage = reports.coverage(&build.push);
             if let Some(status) = coverage.status {
-                build_queues::record_progress(&self.database, build, status.created_at).await?;
+                queues::record_progress(&self.database, build, status.created_at).await?;
             }
             let known_until = build.known_until(check.alive_at);
             let mut next = build.expectation.advance(coverage, limits, known_until);
@@ -223,7 +225,7 @@ impl Checker {
                 let overdue = Overdue { build, update: reports.update(&build.push), deadline, coverage, missing: next };
                 Box::pin(overdue.settle(&self.database, check)).await?;
             } else if next != build.expectation {
-                expected_builds::save(&self.database, build, next, coverage, None).await?;
+                expected::save(&self.database, build, next, coverage, None).await?;
             }
             self.keep_alive(check).await?;
         }
@@ -243,7 +245,7 @@ impl Checker {
     /// Keeps a long run from counting as an interruption.
     async fn keep_alive(&mut self, check: &BuildCheck) -> Result<(), DatabaseError> {
         if self.beat_at.elapsed() >= BEAT_EVERY {
-            build_checks::beat(&self.database, self.storage_id, false, &check.feed_cursor).await?;
+            deadline_checks::beat(&self.database, self.storage_id, false, &check.feed_cursor).await?;
             self.beat_at = Instant::now();
         }
         Ok(())

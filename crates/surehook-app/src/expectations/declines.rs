@@ -5,7 +5,7 @@ use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::store::history::RecordedAttempt;
 use surehook_outbox::store::operate;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_demands;
+use surehook_store::builds::demands;
 
 /// Woodpecker's response if a pipeline's conditions, a skip marker or a missing pipeline file leave nothing to build.
 const WOODPECKER_HEADER: &str = "pipeline-filtered: true";
@@ -33,7 +33,7 @@ pub(super) async fn is_declined(
         // A new branch without commits takes the result of its commit instead.
         UpdateKind::NoCommits => update.is_forced,
         UpdateKind::Advance | UpdateKind::Reset => {
-            build_demands::lists_no_commits(database, &update.target, attempt.endpoint_id).await?
+            demands::lists_no_commits(database, &update.target, attempt.endpoint_id).await?
         }
     };
     if !lists_no_commits {

@@ -7,7 +7,7 @@ use surehook_capture::repository::heads;
 use surehook_core::model::builds::rescue::RescueEvidence;
 use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_rescues;
+use surehook_store::builds::rescues;
 
 use super::heads::read_repository;
 
@@ -20,7 +20,7 @@ pub(super) async fn surroundings(
     database: &Database,
     push: &BuildTarget,
 ) -> Result<Option<RescueEvidence>, DatabaseError> {
-    let mut neighbors = build_rescues::with_neighbors(database, push, ROLLBACK_DEPTH_MAX).await?;
+    let mut neighbors = rescues::with_neighbors(database, push, ROLLBACK_DEPTH_MAX).await?;
     let Some(own) = neighbors.iter().position(|update| update.target.event_id == push.event_id) else {
         return Ok(None);
     };

@@ -11,9 +11,10 @@ use surehook_core::model::builds::{ExpectationState, Reports};
 use surehook_forge::Client;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::forge_statuses::{self, DueRead};
-use surehook_store::status_reads::{self, ForgeSource};
-use surehook_store::{build_demands, build_reports, build_rescues, forges, installation};
+use surehook_store::builds::forge_statuses::{self, DueRead};
+use surehook_store::builds::status_reads::{self, ForgeSource};
+use surehook_store::builds::{demands, facts, rescues};
+use surehook_store::{forges, installation};
 use uuid::Uuid;
 
 use super::reader::{DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, read_now};
@@ -49,7 +50,7 @@ pub async fn read_forges(database: &Database, storage_id: Uuid) -> Result<(), Da
 /// A result is always read again, because a rerun may have replaced it. A pending build is read only every few seconds,
 /// together with the newest commit of its ref, whose result can end it.
 pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: bool) -> Result<ExtraRead, DatabaseError> {
-    let Some(update) = build_reports::updates(database, &[event_id]).await?.pop() else {
+    let Some(update) = facts::updates(database, &[event_id]).await?.pop() else {
         return Ok(ExtraRead::Unneeded);
     };
     let push = update.target;
@@ -67,7 +68,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
     let read = read_now(database, client.clone(), &source, &push.commit_sha, interval).await?;
     if read == ExtraRead::Stored {
-        for earlier in build_demands::earlier_commits(database, &push).await? {
+        for earlier in demands::earlier_commits(database, &push).await? {
             if read_now(database, client.clone(), &source, &earlier, interval).await? == ExtraRead::Failed {
                 return Ok(ExtraRead::Failed);
             }
@@ -186,7 +187,7 @@ async fn read_build(
         }
         // A rescue requests the evidence after its poll, which restores a lost mirror.
         if evidence.is_some() || read.is_evidence_requested {
-            build_rescues::record_evidence(database, &read.build).await?;
+            rescues::record_evidence(database, &read.build).await?;
         }
     }
     // The deadline check examines an unconfirmed build only after a requested read.

@@ -7,8 +7,9 @@ use surehook_core::blocking;
 use surehook_core::model::endpoints::filter::has_skip_marker;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, with_filters};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::expected_builds::ExpectedBuild;
-use surehook_store::{pull_request_changes, storages};
+use surehook_store::builds::expected::ExpectedBuild;
+use surehook_store::builds::pull_request_changes;
+use surehook_store::installation::storages;
 use uuid::Uuid;
 
 /// Runs a blocking read with a repository's directory and id. `None` if this server cannot read the repository.

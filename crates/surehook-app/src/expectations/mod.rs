@@ -24,8 +24,9 @@ use surehook_core::model::builds::pull_request::{ExpectedPullRequests, number_in
 use surehook_core::model::builds::{BuildTarget, Ending, QueuePlace, Reports};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode, build_deadlines};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::expected_builds::{self, ExpectedBuild, Filter};
-use surehook_store::{alerts, build_precedents, build_reports};
+use surehook_store::alerts;
+use surehook_store::builds::expected::{self, ExpectedBuild, Filter};
+use surehook_store::builds::{facts, precedents};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -170,10 +171,10 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(|until| (until, Uuid::nil(), Uuid::nil())));
     let filter = Filter { endpoint_ids, only_endpoint_id, repository_id, state: query.state, after };
-    let mut builds = expected_builds::list(&app.database, filter, page.rows_to_read()).await?;
+    let mut builds = expected::list(&app.database, filter, page.rows_to_read()).await?;
     builds.retain(|build| Some(build.delivered_at) >= since);
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
-    let endings = expected_builds::endings(&app.database, &event_ids).await?;
+    let endings = expected::endings(&app.database, &event_ids).await?;
     let places = queues::places(&app.database, &deadlines, &builds).await?;
     Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
@@ -209,7 +210,7 @@ pub async fn list_with_outcomes(
 pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuilds, AppError> {
     let change = async {
         let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
-        let (dismissed, remaining) = expected_builds::dismiss(&app.database, endpoint_id, request.event_id).await?;
+        let (dismissed, remaining) = expected::dismiss(&app.database, endpoint_id, request.event_id).await?;
         if remaining == 0 {
             alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
         }
@@ -229,7 +230,7 @@ async fn read_reports(
     pushes: &[&BuildTarget],
     deadline: &BuildDeadline,
 ) -> Result<Reports, DatabaseError> {
-    seen_by(database, build_reports::reports(database, pushes, None).await?, deadline).await
+    seen_by(database, facts::reports(database, pushes, None).await?, deadline).await
 }
 
 async fn seen_by(
@@ -240,7 +241,7 @@ async fn seen_by(
     reports.shares_builds = deadline.shares_builds;
     reports.has_own_webhook = deadline.send != SendMode::Always;
     if let Some(update) = reports.own.values().next().filter(|_| deadline.expects_only_usual) {
-        let precedents = build_precedents::of_repository(database, update.target.repository_id).await?;
+        let precedents = precedents::of_repository(database, update.target.repository_id).await?;
         reports.precedents = Some(precedents.matching(&deadline.context));
     }
     Ok(reports.for_endpoint(deadline.endpoint_id, &deadline.context))

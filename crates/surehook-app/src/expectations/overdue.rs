@@ -4,9 +4,9 @@ use surehook_core::model::builds::verdict::{BuildStart, OverdueBuild, Precedent,
 use surehook_core::model::builds::{Coverage, Expectation, ExpectationState, Update};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_checks::BuildCheck;
-use surehook_store::build_precedents;
-use surehook_store::expected_builds::{self, ExpectedBuild};
+use surehook_store::builds::deadline_checks::BuildCheck;
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::precedents;
 
 use super::rescue::{Rescues, may_be_rescued};
 
@@ -48,14 +48,13 @@ impl Overdue<'_> {
             Verdict::Rescue | Verdict::Wait => Ok(()),
             Verdict::Dismiss(ending) => {
                 let dismissed = Expectation { state: ExpectationState::Dismissed, ..missing };
-                expected_builds::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None)
-                    .await
+                expected::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None).await
             }
             Verdict::Miss(obstacle) => {
                 let endpoint = deadline.name.as_str();
                 let commit = build.push.commit_sha.as_str();
                 tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
-                expected_builds::save(database, build, missing, coverage, obstacle).await
+                expected::save(database, build, missing, coverage, obstacle).await
             }
         }
     }
@@ -77,8 +76,8 @@ impl Overdue<'_> {
             return Ok(Precedent::Unneeded);
         }
         // In this order, because a survey stores its precedents before it ends.
-        let is_survey_pending = build_precedents::is_survey_pending(database, self.build).await?;
-        let precedents = build_precedents::of_repository(database, self.build.push.repository_id).await?;
+        let is_survey_pending = precedents::is_survey_pending(database, self.build).await?;
+        let precedents = precedents::of_repository(database, self.build.push.repository_id).await?;
         let precedents = precedents.matching(&self.deadline.context);
         Ok(if precedents.has(&self.update.class) {
             Precedent::Found

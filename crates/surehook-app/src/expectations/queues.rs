@@ -7,8 +7,8 @@ use surehook_core::model::builds::{AwaitedBuild, ExpectationState, Queue, QueueP
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_queues;
-use surehook_store::expected_builds::ExpectedBuild;
+use surehook_store::builds::expected::ExpectedBuild;
+use surehook_store::builds::queues;
 use uuid::Uuid;
 
 /// One queue for each host.
@@ -37,7 +37,7 @@ impl<'a> Queues<'a> {
         for (host, period) in periods {
             let on_host = deadlines.iter().filter(|deadline| deadline.host == host);
             let endpoint_ids = Vec::from_iter(on_host.map(|deadline| deadline.endpoint_id));
-            by_host.insert(host, build_queues::read(database, &endpoint_ids, period, as_of).await?);
+            by_host.insert(host, queues::read(database, &endpoint_ids, period, as_of).await?);
         }
         Ok(Self { deadlines, by_host })
     }

@@ -10,10 +10,11 @@ use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::Client;
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::forge_statuses::{self, ReadStatus};
-use surehook_store::status_reads::{self, ForgeSource, ReadPermit};
-use surehook_store::statuses::{CONTEXTS_MAX, NewStatus};
-use surehook_store::{forges, pull_request_changes};
+use surehook_store::builds::forge_statuses::{self, ReadStatus};
+use surehook_store::builds::pull_request_changes;
+use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
+use surehook_store::builds::statuses::{CONTEXTS_MAX, NewStatus};
+use surehook_store::forges;
 use uuid::Uuid;
 
 use crate::statuses::{CONTEXT_CHARS_MAX, plain};

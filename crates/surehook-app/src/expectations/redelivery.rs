@@ -7,7 +7,7 @@ use surehook_outbox::internal::event_webhooks;
 use surehook_outbox::model::routing::Decision;
 use surehook_outbox::store::operate::{self, DeliveryStatus};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::expected_builds::{self, ExpectedBuild};
+use surehook_store::builds::expected::{self, ExpectedBuild};
 use uuid::Uuid;
 
 use crate::AppError;
@@ -23,7 +23,7 @@ pub(crate) async fn prepare_redelivery(database: &Database, id: Uuid) -> Result<
     if delivery.webhook_url.is_empty() {
         return Err(lacks_url(&delivery.endpoint_name));
     }
-    let Some(build) = expected_builds::find(database, delivery.endpoint_id, delivery.event_id).await? else {
+    let Some(build) = expected::find(database, delivery.endpoint_id, delivery.event_id).await? else {
         return Ok(vec![id]);
     };
     if build.expectation.state == ExpectationState::Missing || !build.is_sent {

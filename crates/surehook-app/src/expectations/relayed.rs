@@ -5,7 +5,7 @@ use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::{build_change, built_commit};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::{pull_request_changes, status_reads};
+use surehook_store::builds::{pull_request_changes, status_reads};
 
 /// Stores the change of a pull request, or requests a read of the commit whose build an event reports on. Call it in the
 /// transaction that stores the event. It ignores the events of a repository that has no mirror yet.

@@ -8,11 +8,11 @@ use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::internal::event_webhooks::{self, EventWebhook};
 use surehook_outbox::store::operate::{self, DeliveryStatus, LaneStatus, ReplaySettings, Replayed};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_checks::BuildCheck;
-use surehook_store::build_reports;
-use surehook_store::build_rescues::{self, RescueState};
-use surehook_store::expected_builds::{self, ExpectedBuild};
-use surehook_store::remotes::polls;
+use surehook_store::builds::deadline_checks::BuildCheck;
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::facts;
+use surehook_store::builds::rescues::{self, RescueState};
+use surehook_store::forges::remotes::polls;
 
 use super::evidence;
 use super::redelivery::use_current_name;
@@ -48,7 +48,7 @@ impl Rescues<'_> {
         if let Some(proof) = self.outdated(build).await? {
             return Ok(RescueFacts { webhooks, proof });
         }
-        let state = build_rescues::state(self.database, build, deadline.within_s).await?;
+        let state = rescues::state(self.database, build, deadline.within_s).await?;
         let proof = if webhooks != WebhookState::Withheld {
             Proof::Refuted(RescueObstacle::MayBeBuilt)
         } else if state.has_awaited_sibling {
@@ -74,7 +74,7 @@ impl Rescues<'_> {
             && build.expectation.state == ExpectationState::Expected
             && self.outdated(build).await?.is_none()
         {
-            let state = build_rescues::state(self.database, build, deadline.within_s).await?;
+            let state = rescues::state(self.database, build, deadline.within_s).await?;
             self.refresh_before_retry(build, &state).await?;
             is_needed = self.obstacle(build, deadline, &state).await?.is_none();
         }
@@ -84,7 +84,7 @@ impl Rescues<'_> {
                 let delivery_ids = Vec::from_iter(webhooks.iter().map(|webhook| webhook.delivery_id));
                 event_webhooks::withdraw(&self.database.session().await?, &delivery_ids).await
             }
-            WebhookState::Withheld | WebhookState::Other => build_rescues::forget(self.database, build).await,
+            WebhookState::Withheld | WebhookState::Other => rescues::forget(self.database, build).await,
         }
     }
 
@@ -98,7 +98,7 @@ impl Rescues<'_> {
         use_current_name(self.database, build).await?;
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
-        if !build_rescues::start(&transaction, build).await? {
+        if !rescues::start(&transaction, build).await? {
             return Ok(Verdict::Wait);
         }
         for webhook in webhooks {
@@ -124,7 +124,7 @@ impl Rescues<'_> {
         let newer =
             event_webhooks::outdating_event(&self.database.session().await?, endpoint_id, build.push.event_id).await?;
         let Some(newer) = newer else { return Ok(None) };
-        let is_awaited = match expected_builds::find(self.database, endpoint_id, newer).await? {
+        let is_awaited = match expected::find(self.database, endpoint_id, newer).await? {
             Some(newer) => newer.expectation.state == ExpectationState::Expected,
             None => {
                 let webhooks = event_webhooks::list(self.database, endpoint_id, newer).await?;
@@ -146,8 +146,8 @@ impl Rescues<'_> {
             return Ok(Some(RescueObstacle::Unreadable));
         };
         evidence.statuses =
-            build_reports::statuses_of(self.database, repository_id, &Vec::from_iter(evidence.commits())).await?;
-        evidence.samples = build_reports::latest_statuses(self.database, repository_id).await?;
+            facts::statuses_of(self.database, repository_id, &Vec::from_iter(evidence.commits())).await?;
+        evidence.samples = facts::latest_statuses(self.database, repository_id).await?;
         evidence.has_unread_source = state.has_unread_source;
         evidence.sibling_rescued_at = state.sibling_rescued_at;
         Ok(evidence.obstacle(&deadline.context, &deadline.host))
@@ -168,7 +168,7 @@ impl Rescues<'_> {
             return Ok(Some(RescueObstacle::Unfetched));
         }
         if build.is_on_forge && state.evidence_read_at < since {
-            build_rescues::request_evidence(self.database, build).await?;
+            rescues::request_evidence(self.database, build).await?;
             return Ok(Some(RescueObstacle::Unreadable));
         }
         Ok(None)

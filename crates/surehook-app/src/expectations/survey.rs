@@ -13,9 +13,9 @@ use surehook_core::model::builds::{Update, UpdateClass, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_precedents::{self, DueSurvey};
-use surehook_store::build_reports;
-use surehook_store::status_reads::{self, ForgeSource};
+use surehook_store::builds::facts;
+use surehook_store::builds::precedents::{self, DueSurvey};
+use surehook_store::builds::status_reads::{self, ForgeSource};
 use uuid::Uuid;
 
 use super::heads::read_repository;
@@ -46,7 +46,7 @@ pub(super) async fn run_due(
     if endpoint_ids.is_empty() {
         return Ok(());
     }
-    for due in build_precedents::due(database, storage_id, &endpoint_ids).await? {
+    for due in precedents::due(database, storage_id, &endpoint_ids).await? {
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
             continue;
         };
@@ -56,7 +56,7 @@ pub(super) async fn run_due(
             // The reads of the builds themselves report a forge that fails.
             Err(ReadError::Forge(_)) => false,
         };
-        build_precedents::finish(database, &due, is_complete).await?;
+        precedents::finish(database, &due, is_complete).await?;
         if started.elapsed() >= READ_TIME_MAX {
             break;
         }
@@ -66,9 +66,9 @@ pub(super) async fn run_due(
 
 /// Returns whether everything could be read.
 async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<bool, ReadError> {
-    let known = build_precedents::of_repository(database, due.repository_id).await?;
+    let known = precedents::of_repository(database, due.repository_id).await?;
     let matching = known.clone().matching(&deadline.context);
-    let mut updates = build_reports::updates(database, &due.event_ids).await?;
+    let mut updates = facts::updates(database, &due.event_ids).await?;
     updates.retain(|update| !matching.has(&update.class));
     if updates.is_empty() {
         return Ok(true);
@@ -124,9 +124,9 @@ impl Survey<'_> {
 
     async fn learn(&self, commits: &[&str], known: &Precedents) -> Result<(), DatabaseError> {
         let repository_id = self.due.repository_id;
-        let statuses = build_reports::statuses_of(self.database, repository_id, commits).await?;
+        let statuses = facts::statuses_of(self.database, repository_id, commits).await?;
         let reported = Vec::from_iter(statuses.keys().map(String::as_str));
-        let updates = build_precedents::updates_naming(self.database, repository_id, &reported).await?;
+        let updates = precedents::updates_naming(self.database, repository_id, &reported).await?;
         let mut cases = Vec::new();
         for (commit, mut reports) in statuses {
             reports.retain(|report| report.status.created_at <= self.due.captured_until);
@@ -143,7 +143,7 @@ impl Survey<'_> {
         let mut new = Vec::from_iter(learned.0.difference(&known.0));
         new.sort_by_key(|precedent| !needed.0.contains(*precedent));
         for (class, context) in new {
-            build_precedents::insert(self.database, repository_id, class, context).await?;
+            precedents::insert(self.database, repository_id, class, context).await?;
         }
         Ok(())
     }

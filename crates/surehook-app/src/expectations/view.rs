@@ -10,8 +10,8 @@ use surehook_core::model::builds::{
 };
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
-use surehook_store::expected_builds::{self, ExpectedBuild};
-use surehook_store::{build_checks, build_reports, build_rescues};
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::{deadline_checks, facts, rescues};
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
@@ -71,14 +71,14 @@ pub(crate) type Recipients = HashMap<Uuid, Vec<(Uuid, Option<Timestamp>)>>;
 /// The caller checks that the events are visible.
 pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<HashMap<BuildKey, BuildView>, AppError> {
     let event_ids = Vec::from_iter(recipients.keys().copied());
-    let updates = build_reports::updates(&app.database, &event_ids).await?;
+    let updates = facts::updates(&app.database, &event_ids).await?;
     let mut views = HashMap::new();
     if updates.is_empty() {
         return Ok(views);
     }
     let facts = BuildFacts::read(app, recipients, &event_ids).await?;
     let repository_ids = Vec::from_iter(updates.iter().map(|update| update.target.repository_id));
-    let reporting = build_reports::reporting_repositories(&app.database, &repository_ids).await?;
+    let reporting = facts::reporting_repositories(&app.database, &repository_ids).await?;
     let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
     for update in updates {
         let push = &update.target;
@@ -97,7 +97,7 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
 pub(crate) async fn missing_build_notes(app: &App, event_id: Uuid) -> Result<HashMap<Uuid, Vec<String>>, AppError> {
     let deadlines = endpoints::build_deadlines(&app.database).await?;
     let mut notes = HashMap::new();
-    for build in expected_builds::of_event(&app.database, event_id).await? {
+    for build in expected::of_event(&app.database, event_id).await? {
         let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
         let Some(deadline) = deadline.filter(|_| build.expectation.state == ExpectationState::Missing) else {
             continue;
@@ -124,11 +124,11 @@ impl<'a> BuildFacts<'a> {
     async fn read(app: &'a App, recipients: &'a Recipients, event_ids: &[Uuid]) -> Result<Self, AppError> {
         let database = &app.database;
         let deadlines = endpoints::build_deadlines(database).await?;
-        let checked_at = build_checks::checked_at(database).await?;
-        let builds = expected_builds::of_events(database, event_ids).await?;
+        let checked_at = deadline_checks::checked_at(database).await?;
+        let builds = expected::of_events(database, event_ids).await?;
         let places = queues::places(database, &deadlines, &builds).await?;
-        let endings = expected_builds::endings(database, event_ids).await?;
-        let rescued = build_rescues::rescued(database, event_ids).await?;
+        let endings = expected::endings(database, event_ids).await?;
+        let rescued = rescues::rescued(database, event_ids).await?;
         let deadlines = deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
         let builds = builds.into_iter().map(|build| ((build.push.event_id, build.endpoint_id), build)).collect();
         Ok(Self { app, recipients, deadlines, checked_at, builds, places, endings, rescued })
@@ -141,7 +141,7 @@ impl<'a> BuildFacts<'a> {
     /// Most builds have their own result, and one read serves all of those. Only the others need their ref's later pushes.
     async fn views_of_group(&self, updates: &[Update]) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let pushes = Vec::from_iter(updates.iter().map(|update| &update.target));
-        let mut own = EndpointReports::new(build_reports::own_reports(&self.app.database, &pushes).await?);
+        let mut own = EndpointReports::new(facts::own_reports(&self.app.database, &pushes).await?);
         let mut views = Vec::new();
         for update in updates {
             let push = &update.target;
@@ -170,7 +170,7 @@ impl<'a> BuildFacts<'a> {
         recipients: &[Recipient<'_>],
     ) -> Result<Vec<(BuildKey, BuildView)>, AppError> {
         let push = &update.target;
-        let all = build_reports::reports(&self.app.database, &[push], Some(LATER_MAX)).await?;
+        let all = facts::reports(&self.app.database, &[push], Some(LATER_MAX)).await?;
         let containing =
             if all.later.is_empty() { HashSet::new() } else { commits_containing(self.app, update, &all).await? };
         let mut reports = EndpointReports::new(all);
@@ -258,7 +258,7 @@ async fn commits_containing(app: &App, update: &Update, reports: &Reports) -> Re
         push.ref_name = format!("refs/heads/{}", update.branch);
         until = crate::time::now(app).await?;
     }
-    Ok(build_reports::history(&app.database, &push, until).await?.containing(&push))
+    Ok(facts::history(&app.database, &push, until).await?.containing(&push))
 }
 
 /// `coverage` counts only the commits that contain the pushed one. `any` counts every later push, as the deadline check does.

@@ -31,9 +31,9 @@ use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeSettings};
 use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::internal::admission;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, silence};
-use surehook_store::storages::{self, StorageStatus};
-use surehook_store::{remotes, repositories};
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes, silence};
+use surehook_store::installation::storages::{self, StorageStatus};
+use surehook_store::repositories;
 use uuid::Uuid;
 
 pub(crate) use self::access::expiry_notice;

@@ -20,8 +20,8 @@ use surehook_git::name::RepoName;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::listings::Listed;
 use surehook_store::forges::members::{self, Member, Stopped};
+use surehook_store::forges::remotes::{self, Remote};
 use surehook_store::forges::{self, Forge, Unfollowed, budgets, hints, identities};
-use surehook_store::remotes::{self, Remote};
 use surehook_store::repositories::{self, NewRepository, Origin};
 use uuid::Uuid;
 

@@ -13,11 +13,10 @@ use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::{DatabaseError, Sql, Transaction};
 use surehook_store::forges::pull_requests::{self, PullKey};
+use surehook_store::forges::relay::{self, ID_BYTES_MAX};
 use surehook_store::forges::reports::UpstreamKey;
 use surehook_store::forges::silence::{self, HookTopic};
-use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, waiting_events};
-use surehook_store::relay::{self, ID_BYTES_MAX};
-use surehook_store::remotes;
+use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, remotes, waiting_events};
 use uuid::Uuid;
 
 use super::{Coverage, push_hooks};

@@ -9,8 +9,8 @@ use surehook_outbox::internal::endpoints::SendMode;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitor::Backlog;
+use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use surehook_store::health as stored;
-use surehook_store::scopes::{self, UnmatchedEndpoint};
 use uuid::Uuid;
 
 use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds, rescues};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::store::{DatabaseError, Sql};
-use surehook_store::build_rescues::{self, BuiltCommit};
+use surehook_store::builds::rescues::{self, BuiltCommit};
 use uuid::Uuid;
 
 /// This many rescues in a row are no coincidence.
@@ -14,7 +14,7 @@ const BUILDS_READ_MAX: usize = 300;
 
 /// Checks an endpoint that has `--send if-missing`.
 pub(crate) async fn check(client: &impl Sql, endpoint_id: Uuid, name: &str) -> Result<Option<Problem>, DatabaseError> {
-    let commits = build_rescues::latest_built_commits(client, endpoint_id, BUILDS_READ_MAX).await?;
+    let commits = rescues::latest_built_commits(client, endpoint_id, BUILDS_READ_MAX).await?;
     let repositories = Vec::from_iter(affected_repositories(&commits));
     if repositories.is_empty() {
         return Ok(None);

@@ -12,7 +12,7 @@ use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{
     self as rows, EndpointBatch, EndpointColumns, Selector, SendMode, Settings, StoredEndpoint, endpoint_options,
 };
-use surehook_store::scopes;
+use surehook_store::endpoints::scopes;
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};

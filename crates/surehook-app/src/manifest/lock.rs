@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use surehook_store::manifest_lock::{self, DURATION};
+use surehook_store::manifest::lock::{self, DURATION};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -25,7 +25,7 @@ impl<'a> ApplyLock<'a> {
     pub(super) async fn acquire(app: &'a App) -> Result<Self, AppError> {
         let holder_id = Uuid::new_v4();
         let started = Instant::now();
-        while !manifest_lock::try_acquire(&app.database, holder_id).await? {
+        while !lock::try_acquire(&app.database, holder_id).await? {
             if started.elapsed() >= WAIT_MAX {
                 return Err(AppError::conflict("Another apply is still running.")
                     .hint("Nothing was changed. Try again when it has ended."));
@@ -42,13 +42,13 @@ impl<'a> ApplyLock<'a> {
             never = self.keep_renewing() => match never {},
         };
         // A lock that is not released expires.
-        let _ = timeout(RELEASE_TIMEOUT, manifest_lock::release(&self.app.database, self.holder_id)).await;
+        let _ = timeout(RELEASE_TIMEOUT, lock::release(&self.app.database, self.holder_id)).await;
         result
     }
 
     /// Fails if this process has stalled for so long that another apply took the lock.
     pub(super) async fn confirm(&self) -> Result<(), AppError> {
-        if manifest_lock::renew(&self.app.database, self.holder_id).await? {
+        if lock::renew(&self.app.database, self.holder_id).await? {
             return Ok(());
         }
         Err(AppError::conflict("This apply stalled, and another one has started since."))

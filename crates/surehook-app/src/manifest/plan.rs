@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use surehook_outbox::internal::admission;
-use surehook_store::former_names::{self, FormerNames};
+use surehook_store::repositories::former_names::{self, FormerNames};
 use uuid::Uuid;
 
 use super::document::Entry;

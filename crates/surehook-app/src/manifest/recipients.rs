@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use surehook_core::model::forges::remote::RemoteUrl;
-use surehook_store::manifest_references::{self, ReferenceUse};
+use surehook_store::manifest::references::{self, ReferenceUse};
 
 use super::document::Entry;
 use super::references::{is_sent, server};
@@ -44,7 +44,7 @@ impl Recipients {
     /// Names each reference that goes to a new server, or replaces another one.
     pub(super) async fn warnings(&self, app: &App, installation: &Installation) -> Result<Vec<String>, AppError> {
         let existing = Vec::from_iter(installation.keys().map(|(kind, name)| resource_id(*kind, name)));
-        let applied = manifest_references::list(&app.database, &existing).await?;
+        let applied = references::list(&app.database, &existing).await?;
         let known = BTreeSet::from_iter(applied.iter().map(|used| (&used.source, &used.recipient)));
         let sources = BTreeMap::from_iter(applied.iter().map(|used| ((&used.resource, &used.key), &used.source)));
         let mut warnings = Vec::new();
@@ -59,7 +59,7 @@ impl Recipients {
     }
 
     pub(super) async fn record(&self, app: &App) -> Result<(), AppError> {
-        Ok(manifest_references::replace(&app.database, &self.resources, &self.uses).await?)
+        Ok(references::replace(&app.database, &self.resources, &self.uses).await?)
     }
 }
 

@@ -6,9 +6,9 @@ use surehook_core::message;
 use surehook_core::model::forges::remote::{RemoteSettings, Transport};
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::admission;
+use surehook_store::forges::remotes::secrets::{self, SecretKind};
+use surehook_store::forges::remotes::{self as rows, Remote};
 use surehook_store::manifest;
-use surehook_store::remotes::secrets::{self, SecretKind};
-use surehook_store::remotes::{self as rows, Remote};
 
 use super::plan::{Plan, Step};
 use super::repositories::require_unused;

@@ -6,10 +6,10 @@ use serde_json::json;
 use surehook_capture::repository::hosted::{self, LifecycleError};
 use surehook_core::model::message::Warning;
 use surehook_git::head;
-use surehook_store::identity::Overrides;
 use surehook_store::manifest;
 use surehook_store::repositories::find_by_name;
-use surehook_store::repository_access::AccessSettings;
+use surehook_store::repositories::identity::Overrides;
+use surehook_store::repositories::permissions::AccessSettings;
 use uuid::Uuid;
 
 use super::plan::{Plan, Step};

@@ -5,8 +5,8 @@ use secrecy::{ExposeSecret as _, SecretString};
 use sha2::Sha256;
 use subtle::ConstantTimeEq as _;
 use surehook_forge::hooks::{FORM_PREFIX, decode_form};
-use surehook_store::remotes::secrets::{self, SecretKind};
-use surehook_store::remotes::{self, polls};
+use surehook_store::forges::remotes::secrets::{self, SecretKind};
+use surehook_store::forges::remotes::{self, polls};
 use uuid::Uuid;
 
 use crate::{App, AppError};

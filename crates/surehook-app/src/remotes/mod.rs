@@ -17,8 +17,8 @@ use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSetti
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_core::{manual, message};
 use surehook_outbox::error_chain;
-use surehook_store::remotes::secrets::{self, SecretKind};
-use surehook_store::remotes::{self, Remote};
+use surehook_store::forges::remotes::secrets::{self, SecretKind};
+use surehook_store::forges::remotes::{self, Remote};
 use surehook_store::repositories::find_by_name;
 
 pub use self::requests::{DEFAULT_INTERVAL_S, FetchRemote, FollowRemote, RemoteAccess, RemoteQuery, UpdateRemote};
@@ -171,7 +171,7 @@ pub async fn unfollow(app: &App, name: &str) -> Result<WithWarnings<RepositoryDe
         let _drained = lifecycle::drain(&storage, &repository, false, &mut warnings).await?;
         let mut session = app.database.session().await?;
         let transaction = session.transaction().await?;
-        let locked = surehook_store::lifecycle::lock(&transaction, repository.repository_id).await?;
+        let locked = surehook_store::repositories::lifecycle::lock(&transaction, repository.repository_id).await?;
         storage.require_local(locked.map_or(repository.storage_id, |row| row.storage_id), &repository.name)?;
         remotes::remove(&transaction, repository.repository_id).await?;
         transaction.commit().await.map_err(AppError::from)

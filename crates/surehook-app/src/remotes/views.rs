@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::forges::remote::RemoteProblem;
 use surehook_core::model::forges::schedule::Work;
 use surehook_store::forges::members::Stopped;
-use surehook_store::remotes::Remote;
+use surehook_store::forges::remotes::Remote;
 use surehook_store::repositories::RepositoryState;
 use utoipa::ToSchema;
 use uuid::Uuid;

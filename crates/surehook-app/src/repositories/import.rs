@@ -12,8 +12,7 @@ use surehook_core::manual;
 use surehook_core::model::message::Warning;
 use surehook_git::imported::Hook;
 use surehook_git::owner::Owner;
-use surehook_store::repositories::{Origin, Repository, RepositoryState};
-use surehook_store::watches;
+use surehook_store::repositories::{Origin, Repository, RepositoryState, watches};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

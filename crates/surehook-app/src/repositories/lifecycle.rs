@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
 use surehook_core::model::message::Warning;
-use surehook_store::lifecycle::{self, Deleted};
+use surehook_store::repositories::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
 use utoipa::ToSchema;
 use uuid::Uuid;

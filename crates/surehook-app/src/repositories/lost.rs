@@ -8,9 +8,10 @@ use serde_json::json;
 use surehook_capture::capture::storage::read_id;
 use surehook_capture::repository::hosted::{TRASH_DAYS, find_copy};
 use surehook_core::model::message::Warning;
-use surehook_store::lifecycle::{self, Deleted};
+use surehook_store::forges::remotes;
+use surehook_store::installation::storages;
+use surehook_store::repositories::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Origin, Repository};
-use surehook_store::{remotes, storages};
 use uuid::Uuid;
 
 use super::{RepositoryDetails, find, show};

@@ -17,11 +17,12 @@ use surehook_core::model::message::{Setting, Warning};
 use surehook_git::backend::ObjectFormat;
 use surehook_git::name::RepoName;
 use surehook_git::protection;
-use surehook_store::forges::identities;
-use surehook_store::identity::{self, Overrides, RepositoryIdentity};
-use surehook_store::repositories::{self, Repository, RepositoryState};
-use surehook_store::repository_access::{self, AccessSettings};
-use surehook_store::{lookup, remotes, scopes, tokens};
+use surehook_store::access::tokens;
+use surehook_store::endpoints::scopes;
+use surehook_store::forges::{identities, remotes};
+use surehook_store::repositories::identity::{self, Overrides, RepositoryIdentity};
+use surehook_store::repositories::permissions::{self, AccessSettings};
+use surehook_store::repositories::{self, Repository, RepositoryState, lookup};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -171,7 +172,7 @@ pub async fn show(app: &App, name: &str) -> Result<RepositoryDetails, AppError> 
         return Err(unknown(app, name).await);
     };
     let AccessSettings { public_read, protected_branches } =
-        repository_access::read(&app.database, repository.repository_id).await?;
+        permissions::read(&app.database, repository.repository_id).await?;
     let default_branch = hosted::default_branch(&app.database, &repository).await?;
     let summary = summaries(app, vec![repository]).await?.remove(0);
     Ok(RepositoryDetails {
@@ -204,7 +205,7 @@ pub async fn update(app: &App, name: &str, request: UpdateRepository) -> Result<
         }
         let id = repository.repository_id;
         identity::update(&app.database, id, &overrides).await?;
-        repository_access::update(&app.database, id, request.public_read, protected).await.map_err(AppError::from)
+        permissions::update(&app.database, id, request.public_read, protected).await.map_err(AppError::from)
     };
     app.audited("repository.update", &repository.name, details, change).await?;
     show(app, name).await

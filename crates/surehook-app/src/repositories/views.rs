@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_store::lifecycle::Deleted;
+use surehook_store::repositories::lifecycle::Deleted;
 use surehook_store::repositories::{Origin, Repository, RepositoryState};
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_app::{alerts, endpoints};
-use surehook_store::alert_pages;
+use surehook_store::alerts::pages;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
@@ -223,7 +223,7 @@ async fn retention_removes_only_resolved_alerts_and_pages() {
          UPDATE alert_page_numbers SET used_at = now() - interval '31 days'"
     ))
     .await;
-    assert!(!alert_pages::prune(&test.database.session().await.unwrap(), 30).await.unwrap());
+    assert!(!pages::prune(&test.database.session().await.unwrap(), 30).await.unwrap());
     for table in ["alerts", "alert_pages", "alert_page_numbers"] {
         let sql = format!("SELECT string_agg(subject, ' ' ORDER BY subject) FROM {table}");
         assert_eq!(test.sql.query_one(&sql, &[]).await.unwrap().get::<_, &str>(0), "1 2", "{table}");

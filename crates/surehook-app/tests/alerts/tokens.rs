@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use surehook_app::tokens::{self, CreatedToken};
-use surehook_store::tokens::{Access, Verdict, authorize};
+use surehook_store::access::tokens::{Access, Verdict, authorize};
 use surehook_test_app::{TestApp, request};
 
 async fn create(test: &TestApp, settings: Value) -> CreatedToken {

@@ -8,7 +8,7 @@ use surehook_app::migrations;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
-use surehook_store::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
+use surehook_store::installation::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
 use surehook_store::postgres::Role;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_capture::repository::watched::{Discovery, Pass};
-use surehook_store::watches;
+use surehook_store::repositories::watches;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::status::{StatusOrigin, StatusState};
-use surehook_store::forge_statuses::{self, ReadStatus};
-use surehook_store::statuses::NewStatus;
+use surehook_store::builds::forge_statuses::{self, ReadStatus};
+use surehook_store::builds::statuses::NewStatus;
 use surehook_test_app::TestApp;
 
 #[tokio::test]

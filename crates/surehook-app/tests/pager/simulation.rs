@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use surehook_app::expectations::Checker;
 use surehook_app::replay;
 use surehook_core::model::builds::status::StatusState;
-use surehook_store::statuses::{self, NewStatus};
+use surehook_store::builds::statuses::{self, NewStatus};
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 

@@ -7,9 +7,9 @@ use surehook_outbox::internal::{RoutedBatch, rehearsal};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::repeats::note_restored;
 use surehook_outbox::store::{DatabaseError, Transaction};
-use surehook_store::cursors::{Advance, Advanced, advance_refs};
 use surehook_store::repositories::RepositoryState;
-use surehook_store::sequence::{self, LockedRepository};
+use surehook_store::repositories::cursors::{Advance, Advanced, advance_refs};
+use surehook_store::repositories::sequence::{self, LockedRepository};
 use uuid::Uuid;
 
 use super::numbering::Numbering;

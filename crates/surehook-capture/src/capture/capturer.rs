@@ -14,11 +14,10 @@ use surehook_git::owner::Owner;
 use surehook_outbox::internal::admission;
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use surehook_store::alerts::{self, AlertKind};
-use surehook_store::cursors as store;
-use surehook_store::leases::Lease;
-use surehook_store::repositories::{self, Reason, Repository, RepositoryState};
-use surehook_store::sequence::{self, LockedRepository};
-use surehook_store::{storages, watches};
+use surehook_store::installation::leases::Lease;
+use surehook_store::installation::storages;
+use surehook_store::repositories::sequence::{self, LockedRepository};
+use surehook_store::repositories::{self, Reason, Repository, RepositoryState, cursors as store, watches};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 

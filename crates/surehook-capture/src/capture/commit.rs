@@ -6,9 +6,9 @@ use std::sync::atomic::Ordering;
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::crash::point;
 use surehook_outbox::store::{DatabaseError, Transaction};
-use surehook_store::evidence;
 use surehook_store::forges::reports::captured;
-use surehook_store::sequence::LockedRepository;
+use surehook_store::repositories::evidence;
+use surehook_store::repositories::sequence::LockedRepository;
 
 use super::accept::{Accepted, Batch, Planned, RefUpdate};
 use super::backlog::Backlog;

@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, HashSet};
 use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_git::scope::RefScope;
-use surehook_store::cursors::REF_NAME_BYTES_MAX;
-use surehook_store::evidence::Progress;
+use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
+use surehook_store::repositories::evidence::Progress;
 
 use super::order::{Chains, Step};
 use super::prepare::PrepareRequest;

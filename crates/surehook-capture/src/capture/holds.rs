@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use gix::ObjectId;
 use surehook_core::model::repositories::cursor::HighWater;
-use surehook_store::{cursors as store, remotes};
+use surehook_store::forges::remotes;
+use surehook_store::repositories::cursors as store;
 use uuid::Uuid;
 
 use super::capturer::{CaptureError, Captured, Capturer};

@@ -8,8 +8,7 @@ use surehook_core::files::if_exists;
 use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;
 use surehook_git::hooks::records::Records;
 use surehook_outbox::store::Sql;
-use surehook_store::identity;
-use surehook_store::repositories::Origin;
+use surehook_store::repositories::{Origin, identity};
 
 use super::capturer::CaptureError;
 use super::run::Run;

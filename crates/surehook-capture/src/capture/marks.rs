@@ -6,7 +6,7 @@ use std::path::Path;
 use surehook_git::owner::Owner;
 use surehook_outbox::internal::bodies::find_event;
 use surehook_store::repositories::Origin;
-use surehook_store::sequence::LockedRepository;
+use surehook_store::repositories::sequence::LockedRepository;
 
 use super::backlog::Backlog;
 use super::capturer::CaptureError;

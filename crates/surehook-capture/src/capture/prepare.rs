@@ -9,7 +9,7 @@ use gix::ObjectId;
 use surehook_git::hooks::records::Records;
 use surehook_git::imported::WATCHED_BY_KEY;
 use surehook_git::scope::RefScope;
-use surehook_store::evidence::Progress;
+use surehook_store::repositories::evidence::Progress;
 use uuid::Uuid;
 
 use super::backlog::Backlog;

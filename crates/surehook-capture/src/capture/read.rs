@@ -10,9 +10,10 @@ use surehook_git::hooks::records::Records;
 use surehook_git::owner::Owner;
 use surehook_outbox::crash::point;
 use surehook_outbox::store::{Sql, Transaction};
-use surehook_store::evidence::{self, Progress};
-use surehook_store::repositories::Origin;
-use surehook_store::{cursors as store, pushes, remotes};
+use surehook_store::forges::remotes;
+use surehook_store::pushes::running;
+use surehook_store::repositories::evidence::{self, Progress};
+use surehook_store::repositories::{Origin, cursors as store};
 use uuid::Uuid;
 
 use super::backlog::Backlog;
@@ -177,7 +178,7 @@ impl Run<'_> {
     /// Returns the repository's push records, fetching only the new ones.
     pub(super) async fn read_push_records(&self, client: &impl Sql) -> Result<PushRecords, CaptureError> {
         let known: Vec<Uuid> = self.push_records.lock().pushes.iter().map(|push| push.push_id).collect();
-        let new = pushes::noted(client, self.repository.repository_id, &known).await?;
+        let new = running::noted(client, self.repository.repository_id, &known).await?;
         let mut push_records = self.push_records.lock();
         if !new.is_empty() {
             push_records.pushes.splice(..0, new.into_iter().map(Arc::new));

@@ -10,8 +10,7 @@ use surehook_core::text::text;
 use surehook_outbox::crash::point;
 use surehook_outbox::error_chain;
 use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
-use surehook_store::cursors as store;
-use surehook_store::repositories::{self, Reason, Repository, RepositoryState, StateChange};
+use surehook_store::repositories::{self, Reason, Repository, RepositoryState, StateChange, cursors as store};
 
 use super::backlog::Backlog;
 use super::capturer::{CaptureError, Captured, Capturer};

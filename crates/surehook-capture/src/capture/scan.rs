@@ -1,7 +1,7 @@
 //! The two parts of a scan: lists the repositories of a storage, and captures those that may have changed.
 
 use surehook_core::blocking;
-use surehook_store::remotes;
+use surehook_store::forges::remotes;
 use surehook_store::repositories::{self, Repository, RepositoryState};
 use uuid::Uuid;
 

@@ -14,8 +14,10 @@ use surehook_git::command::Git;
 use surehook_git::hosted::{self, HostedRepositories};
 use surehook_git::stale;
 use surehook_outbox::store::{DatabaseError, Transaction};
-use surehook_store::leases::Lease;
-use surehook_store::{cursors, pushes, self_checks};
+use surehook_store::installation::leases::Lease;
+use surehook_store::installation::self_checks;
+use surehook_store::pushes::running;
+use surehook_store::repositories::cursors;
 use uuid::Uuid;
 
 use super::accept::{Accepted, RefUpdate, accept_push};
@@ -104,7 +106,7 @@ impl CheckRepository {
         self_checks::insert_repository(transaction, id, &format!("{GROUP}/{id}"), self.storage_id).await?;
         let updates = [(update.step.name.clone(), transition.after)].into();
         let noted = NotedPush { push_id: id, updates, ..NotedPush::default() };
-        pushes::begin(transaction, id, &noted, lease.is_active().then_some(lease)).await?;
+        running::begin(transaction, id, &noted, lease.is_active().then_some(lease)).await?;
         cursors::read_refs(transaction, id).await?;
         let was_active = lease.is_active();
         if !lease.covers(transaction, id).await? && was_active {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Resource, getrlimit};
 use surehook_git::scope::RefScope;
-use surehook_store::cursors::REF_NAME_BYTES_MAX;
+use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
 
 use super::copies::{derive_marked, is_marked};
 use super::reflog::{self, Log, Position};

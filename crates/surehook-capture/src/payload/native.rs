@@ -10,7 +10,7 @@ use gix::ObjectId;
 pub use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::pushes::payload::{self, OPTIONS_SHORTENED, PushEvent, Repository};
 use surehook_core::text::{shortened, text};
-use surehook_store::identity::RepositoryIdentity;
+use surehook_store::repositories::identity::RepositoryIdentity;
 use uuid::Uuid;
 
 use super::facts::{Commit, Facts, Limits, Person};

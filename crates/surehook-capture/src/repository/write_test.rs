@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, StatVfsMountFlags, access, statvfs};
 use surehook_core::model::alerts::problem::Cause;
 use surehook_git::owner::Owner;
-use surehook_store::watches::WriteFailure;
+use surehook_store::repositories::watches::WriteFailure;
 
 /// Tests the disk of `directory`. It does not return while that disk is frozen.
 pub fn test_disk(directory: &Path, storage_root: &Path) -> Result<(), WriteFailure> {

@@ -11,7 +11,7 @@ use surehook_outbox::model::routing::Event;
 use surehook_outbox::store::operate::show_event;
 use surehook_outbox::store::{routing, undelivered};
 use surehook_outbox::{Database, DatabaseError, Transaction};
-use surehook_store::routes;
+use surehook_store::endpoints::routes;
 use uuid::Uuid;
 
 use super::Routing;

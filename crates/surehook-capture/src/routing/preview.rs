@@ -9,7 +9,8 @@ use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::{identity, scopes};
+use surehook_store::endpoints::scopes;
+use surehook_store::repositories::identity;
 use uuid::Uuid;
 
 use super::configure::is_for_alerts;

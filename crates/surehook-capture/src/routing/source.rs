@@ -14,7 +14,7 @@ use surehook_outbox::internal::private_name;
 use surehook_outbox::model::routing::{Event, Subscription, Webhook};
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::forges::reports::bodies::{self, BodySource, EventReports, RefusedBody, ReportedWebhook};
-use surehook_store::identity::{self, RepositoryIdentity};
+use surehook_store::repositories::identity::{self, RepositoryIdentity};
 use uuid::Uuid;
 
 use crate::payload::formats::template::Context;

@@ -9,7 +9,8 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
-use surehook_store::{relay, routes, scopes};
+use surehook_store::endpoints::{routes, scopes};
+use surehook_store::forges::relay;
 use uuid::Uuid;
 
 use super::Routing;

@@ -9,7 +9,7 @@ use surehook_capture::capture::storage::read_or_create_id;
 use surehook_capture::payload::facts::Limits;
 use surehook_git::backend::NotedPush;
 use surehook_outbox::store::Database;
-use surehook_store::pushes;
+use surehook_store::pushes::running;
 use surehook_store::repositories::{self, NewRepository, Origin, Repository};
 use surehook_testkit::git::{Checkout, Sandbox};
 use surehook_testkit::postgres::{self, Client, TestDatabase};
@@ -126,7 +126,7 @@ impl World {
         let update = |(name, id): &(&str, &str)| (name.as_bytes().to_vec(), id.parse().unwrap());
         let (updates, push_options) = (updates.iter().map(update).collect(), vec![option.into()]);
         let push = NotedPush { push_id: Uuid::new_v4(), pusher: Some("ada".into()), push_options, updates };
-        pushes::note(&self.database, repo.id, &push).await.unwrap();
+        running::note(&self.database, repo.id, &push).await.unwrap();
     }
 
     pub(crate) async fn row(&self, repo: &Repo) -> Repository {

@@ -6,7 +6,7 @@ use surehook_forge::{AppKey, Credential};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
-use crate::remotes::secrets::{SecretKind, Table};
+use super::remotes::secrets::{SecretKind, Table};
 
 /// `None` if it was discarded with a lost master key.
 pub async fn read(client: &impl Sql, id: Uuid) -> Result<Option<Credential>, DatabaseError> {

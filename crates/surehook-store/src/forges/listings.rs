@@ -11,8 +11,8 @@ use surehook_core::model::forges::schedule::Streak;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
+use super::remotes::waits;
 use super::{Forge, Unfollowed, from_row, members, pull_reads};
-use crate::remotes::waits;
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
 

@@ -9,8 +9,8 @@ use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use crate::remotes::resolve_alerts;
-use crate::remotes::secrets::{self, SecretKind};
+use super::remotes::resolve_alerts;
+use super::remotes::secrets::{self, SecretKind};
 use crate::repositories::{self, Inserted, NewRepository};
 
 /// Why a connection no longer polls a repository.
@@ -165,7 +165,7 @@ pub async fn stop(client: &impl Sql, member: &Member, reason: Stopped) -> Result
          WHERE repository_id = $1 AND connection_id = $2";
     resolve_alerts(client, member.repository_id, None).await?;
     if reason != Stopped::Hidden {
-        crate::evidence::skip(client, member.repository_id).await?;
+        crate::repositories::evidence::skip(client, member.repository_id).await?;
     }
     client.execute(sql, &[&member.repository_id, &member.connection_id, &<&str>::from(reason)]).await.map(drop)
 }

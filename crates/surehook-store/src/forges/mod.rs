@@ -11,7 +11,10 @@ pub mod listings;
 pub mod members;
 pub mod pull_reads;
 pub mod pull_requests;
+pub mod relay;
+pub mod remotes;
 pub mod reports;
+pub(crate) mod schedule;
 pub mod silence;
 pub mod site_headers;
 pub mod unselected_hooks;
@@ -35,10 +38,10 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use self::budgets::ApiMeter;
-use super::identity::DEFAULT_PUBLIC_URL;
-use super::remotes::HOOKS_REJECTED_MAX;
-pub use super::remotes::secrets::SecretKind;
-use super::remotes::secrets::Table;
+use self::remotes::HOOKS_REJECTED_MAX;
+pub use self::remotes::secrets::SecretKind;
+use self::remotes::secrets::Table;
+use crate::repositories::identity::DEFAULT_PUBLIC_URL;
 
 /// Stored after the exclusions of a connection that selects repositories. See the migration `m0133_forge_selection`.
 const EXCLUDES_FOR_0_6: [&str; 2] = ["*", "../needs surehook 0.7"];
@@ -272,9 +275,9 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
         )
         .await?;
     comparisons::restart(transaction, id).await?;
-    crate::relay::forget_delay(transaction, id).await?;
+    relay::forget_delay(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
-    crate::forge_statuses::retry_failed(transaction, id).await?;
+    crate::builds::forge_statuses::retry_failed(transaction, id).await?;
     members::retry_failing(transaction, id).await
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use surehook_app::deliveries::progress::ProgressResult::Success;
 use surehook_app::endpoints;
 use surehook_outbox::internal::endpoints::build_deadlines;
-use surehook_store::forge_statuses;
+use surehook_store::builds::forge_statuses;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver};

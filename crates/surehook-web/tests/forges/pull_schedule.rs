@@ -144,7 +144,7 @@ async fn without_a_search_each_run_lists_its_share_of_the_repositories() {
         test.run_next_comparisons().await;
         assert_eq!(pulls.new_requests().await.len(), usize::from(run == 4), "run {run}");
         assert_eq!(requests_with(&pulls.site, "merge_requests?") - before, if run == 3 { 0 } else { 1 + 8 });
-        surehook_store::clock::correct(&test.database).await.unwrap();
+        surehook_store::installation::clock::correct(&test.database).await.unwrap();
         let waiting = "SELECT count(*) FROM forge_comparisons WHERE next_run_at > now() + interval '4 minutes'";
         assert_eq!(test.count(waiting).await, i64::from(run != 2), "run {run}");
     }

@@ -22,8 +22,8 @@ pub use self::repository::{
 pub use self::{postgres as embedded, receiver as receive};
 pub use crate::server as serve;
 
-impl From<surehook_store::tokens::TokenError> for crate::cli::CliError {
-    fn from(error: surehook_store::tokens::TokenError) -> Self {
+impl From<surehook_store::access::tokens::TokenError> for crate::cli::CliError {
+    fn from(error: surehook_store::access::tokens::TokenError) -> Self {
         surehook_app::AppError::from(error).into()
     }
 }

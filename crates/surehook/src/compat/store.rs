@@ -15,21 +15,21 @@ pub mod alerts {
 
 pub mod cursors {
     pub use surehook_capture::capture::accept::{Accepted, RefUpdate as Step, accept_push};
-    pub use surehook_store::cursors::{
+    pub use surehook_store::repositories::cursors::{
         REF_NAME_BYTES_MAX, RefRow, bound_lock_waits, insert_baseline, is_contention, lock, move_positions,
         move_positions as move_places, read_refs, set_aside,
     };
 }
 
 pub mod lookup {
-    pub use surehook_store::lookup::{
+    pub use surehook_store::repositories::lookup::{
         EndpointStatus, EndpointStatus as Standing, Health, Storage, Unfinished, endpoint_status,
         endpoint_status as standing, health, repository_id, repository_names, storages, unfinished_repositories,
     };
 }
 
 pub mod pushes {
-    pub use surehook_store::pushes::{forget, note, noted};
+    pub use surehook_store::pushes::running::{forget, note, noted};
 }
 
 pub mod repositories {
@@ -42,7 +42,7 @@ pub mod repositories {
 }
 
 pub mod tokens {
-    pub use surehook_store::tokens::{
+    pub use surehook_store::access::tokens::{
         Access, NewToken, Revoked, Token, TokenError, Verdict, authorize, create, list, revoke,
     };
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alert_pages;
+use surehook_store::alerts::pages;
 
 use super::loops::{ProcessContext, RETRY_AFTER};
 
@@ -41,7 +41,7 @@ impl PeriodicTask for AlertRetention {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        let has_more = alert_pages::prune(&self.database.session().await?, self.retention_days).await?;
+        let has_more = pages::prune(&self.database.session().await?, self.retention_days).await?;
         Ok(if has_more { NextRun::Now } else { NextRun::AfterInterval })
     }
 }

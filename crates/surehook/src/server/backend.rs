@@ -20,11 +20,12 @@ use surehook_git::name::RepoName;
 use surehook_git::owner::{Owner, Relation};
 use surehook_git::{ref_lock, stale};
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::leases::Lease;
+use surehook_store::access::tokens::{self, Verdict};
+use surehook_store::installation;
+use surehook_store::installation::leases::Lease;
+use surehook_store::pushes::running;
+use surehook_store::repositories::permissions::{self, RequestedRepository};
 use surehook_store::repositories::{self, Repository, RepositoryState};
-use surehook_store::repository_access::{self, RequestedRepository};
-use surehook_store::tokens::{self, Verdict};
-use surehook_store::{installation, pushes};
 use surehook_web::dashboard;
 use surehook_web::git::{Cause, PushFailures};
 use uuid::Uuid;
@@ -128,7 +129,7 @@ impl Backend {
         let refuse =
             |error| if access == Access::Push { self.refuse_push(name, error) } else { database_unavailable(error) };
         let (verdict, requested) =
-            repository_access::authorize(&self.token_lookups, token, name.as_str(), wanted).await.map_err(refuse)?;
+            permissions::authorize(&self.token_lookups, token, name.as_str(), wanted).await.map_err(refuse)?;
         let pusher = match verdict {
             Verdict::Granted { token_id, note, .. } => note.unwrap_or_else(|| format!("token {token_id}")),
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
@@ -166,7 +167,7 @@ impl Backend {
         let found =
             repositories::find_by_name(&self.public_lookups, name.as_str()).await.map_err(database_unavailable)?;
         let Some(found) = found else { return Err(refusal) };
-        let settings = repository_access::read(&self.public_lookups, found.repository_id).await;
+        let settings = permissions::read(&self.public_lookups, found.repository_id).await;
         if !settings.map_err(database_unavailable)?.public_read {
             return Err(refusal);
         }
@@ -268,7 +269,7 @@ impl GitBackend for Backend {
 
     fn protected_branches<'a>(&'a self, granted: &'a Granted) -> BoxFuture<'a, Result<Vec<String>, Refusal>> {
         Box::pin(async move {
-            let settings = repository_access::read(&self.database, granted.repository.id).await;
+            let settings = permissions::read(&self.database, granted.repository.id).await;
             Ok(settings.map_err(database_unavailable)?.protected_branches)
         })
     }
@@ -308,7 +309,7 @@ impl GitBackend for Backend {
             // Record the push first, so that no capture sees its deletions without the request for them.
             let target = {
                 let session = self.database.session().await.map_err(refused)?;
-                pushes::begin(&session, granted.repository.id, &push, self.capturer.lease()).await.map_err(refused)?
+                running::begin(&session, granted.repository.id, &push, self.capturer.lease()).await.map_err(refused)?
             };
             // A server that was paused has not noticed yet that it lost the lease.
             if target.has_lost_lease {
@@ -316,7 +317,7 @@ impl GitBackend for Backend {
             }
             // The repository may have been removed or renamed while the push waited for a slot.
             if !target.is_followed || target.name != granted.repository.name.as_str() {
-                pushes::forget(&self.database, push.push_id).await.map_err(refused)?;
+                running::forget(&self.database, push.push_id).await.map_err(refused)?;
                 return Err(Refusal::NotFound);
             }
             let at_risk = refs_at_risk(push, &target.pending_deletions);
@@ -343,7 +344,7 @@ impl GitBackend for Backend {
                     capturing.done();
                     // An unsettled ref may belong to this push, and the next capture needs the record.
                     if result.unsettled == 0
-                        && let Err(error) = pushes::forget(&self.database, push_id).await
+                        && let Err(error) = running::forget(&self.database, push_id).await
                     {
                         tracing::debug!(repository, %error, "cannot delete the push record; it expires in a day");
                     }

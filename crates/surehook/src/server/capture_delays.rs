@@ -11,7 +11,7 @@ use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Member, Problem};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::{repositories, watches};
+use surehook_store::repositories::{self, watches};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 

@@ -31,7 +31,7 @@ impl PeriodicTask for ClockCorrection {
     }
 
     async fn run_once(&mut self, _: &LoopProgress) -> Result<NextRun, DatabaseError> {
-        surehook_store::clock::correct(&self.database).await?;
+        surehook_store::installation::clock::correct(&self.database).await?;
         Ok(NextRun::AfterInterval)
     }
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use surehook_capture::repository::write_test::test_disk;
 use surehook_core::config::timings::Timings;
-use surehook_store::watches::WriteFailure;
+use surehook_store::repositories::watches::WriteFailure;
 
 /// No new work starts below a directory whose test has run for this long.
 const AVOID_AFTER: Duration = Duration::from_secs(5);

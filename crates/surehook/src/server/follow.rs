@@ -16,9 +16,9 @@ use surehook_outbox::internal::periodic::{
 };
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::forges::budgets::{self, Reservation};
-use surehook_store::remotes::polls::{self, Due};
-use surehook_store::remotes::{self, Remote};
-use surehook_store::storages::{self, Peers};
+use surehook_store::forges::remotes::polls::{self, Due};
+use surehook_store::forges::remotes::{self, Remote};
+use surehook_store::installation::storages::{self, Peers};
 use tokio::task::{Id, JoinSet};
 use tokio::time::{sleep, sleep_until};
 use uuid::Uuid;

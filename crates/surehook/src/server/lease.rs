@@ -18,8 +18,8 @@ use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, Runner, TaskSpec, resume_panic,
 };
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::leases::{self, Candidate, Lease, TERM_S, Takeover};
-use surehook_store::outages;
+use surehook_store::alerts::outages;
+use surehook_store::installation::leases::{self, Candidate, Lease, TERM_S, Takeover};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::{AbortOnDropHandle, TaskTracker};

@@ -52,7 +52,7 @@ use surehook_outbox::{
     Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
 };
 use surehook_store as store;
-use surehook_store::leases::Lease;
+use surehook_store::installation::leases::Lease;
 use surehook_web::git::{GitHttpSettings, GitService};
 use surehook_web::health::Health;
 use tokio::task::JoinHandle;
@@ -489,7 +489,7 @@ fn git_settings(config: &Config) -> GitHttpSettings {
         fetches_max: config.git.fetches_max,
         pushes_max: config.git.pushes_max,
         pack_bytes_max: config.git.pack_bytes_max,
-        ref_name_bytes_max: store::cursors::REF_NAME_BYTES_MAX,
+        ref_name_bytes_max: store::repositories::cursors::REF_NAME_BYTES_MAX,
         hold_max: Duration::from_secs(config.git.hold_max_s),
         ..GitHttpSettings::default()
     }

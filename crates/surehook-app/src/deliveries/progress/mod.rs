@@ -15,8 +15,8 @@ use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::store::audience;
 use surehook_outbox::store::history::{self, EventSelection};
 use surehook_outbox::store::operate::{Delivery, Event};
-use surehook_store::push_search::{self, PushFilter};
-use surehook_store::{expected_builds, pull_request_changes};
+use surehook_store::builds::{expected, pull_request_changes};
+use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -120,7 +120,7 @@ async fn pushes_of(
     ref_name: Option<String>,
 ) -> Result<Vec<(Event, PushSummary)>, AppError> {
     let filter = PushFilter { commit: Some(commit.to_owned()), ref_name, sequences: None };
-    let keys = push_search::keys(&app.database, &filter, &EventSelection::new(aggregate_ids, PUSHES_MAX)).await?;
+    let keys = search::keys(&app.database, &filter, &EventSelection::new(aggregate_ids, PUSHES_MAX)).await?;
     let summaries = Pushes::load(app, keys.iter().map(|(_, event_id)| *event_id).collect()).await?;
     let mut events = history::events(&app.database, &keys).await?;
     // Pushes that were captured together have the same time.
@@ -202,7 +202,7 @@ pub(crate) async fn of_delivery(app: &App, delivery_id: Uuid) -> Result<Endpoint
 
 /// Describes the build that a delivery's endpoint expects of it. `None` unless it was delivered or withheld.
 pub(super) async fn build_of_delivery(app: &App, delivery: &Delivery) -> Result<Option<EndpointProgress>, AppError> {
-    if expected_builds::find(&app.database, delivery.endpoint_id, delivery.event_id).await?.is_none() {
+    if expected::find(&app.database, delivery.endpoint_id, delivery.event_id).await?.is_none() {
         return Ok(None);
     }
     let mut line = of_delivery(app, delivery.delivery_id).await?;

@@ -20,7 +20,7 @@ use surehook_core::model::message::Warning;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::build_samples::{self, SampledRepository};
+use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use tokio::sync::Semaphore;
 use utoipa::ToSchema;
@@ -84,7 +84,7 @@ pub async fn check(app: &App, name: &str) -> Result<BuildCheck, AppError> {
         is_installation_paused,
         is_token_rejected: AtomicBool::new(false),
     };
-    let (chosen, repositories) = build_samples::repositories(database, &endpoint, REPOSITORIES_MAX).await?;
+    let (chosen, repositories) = samples::repositories(database, &endpoint, REPOSITORIES_MAX).await?;
     let reads = Vec::from_iter(chosen.iter().map(|repository| run.read_in_time(repository)));
     let mut samples = Vec::new();
     let mut gaps = Vec::new();

@@ -13,9 +13,9 @@ use surehook_core::model::endpoints::filter::{DeliveredChange, Demand};
 use surehook_core::model::forges::ForgeError;
 use surehook_forge::{Client, ListedPull};
 use surehook_outbox::DatabaseError;
-use surehook_store::build_samples::SampledRepository;
-use surehook_store::status_reads::{self, ForgeSource};
-use surehook_store::{build_reports, statuses};
+use surehook_store::builds::samples::SampledRepository;
+use surehook_store::builds::status_reads::{self, ForgeSource};
+use surehook_store::builds::{facts, statuses};
 
 use super::CheckRun;
 use crate::expectations::heads::read_repository;
@@ -79,7 +79,7 @@ pub(super) async fn read(
         Err(ReadError::Forge(ForgeError::Rejected(reason))) => sampler.note_refusal(reason.to_string()),
         Err(ReadError::Forge(error)) => sampler.gap = Some(Gap::Failed(error)),
     }
-    let others = build_reports::latest_statuses(run.database, repository.repository_id).await?;
+    let others = facts::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &sampler.heads, &others);
     sample.is_incomplete = sampler.gap.is_some();
     Ok((sample, sampler.gap))
@@ -217,7 +217,7 @@ impl Sampler<'_> {
             Box::pin(reader.read_commit(source, commit)).await?;
             self.unreadable_runs = reader.note(repository_id).map(String::from);
         }
-        let mut stored = build_reports::statuses_of(self.run.database, repository_id, &[commit]).await?;
+        let mut stored = facts::statuses_of(self.run.database, repository_id, &[commit]).await?;
         Ok(stored.remove(commit).unwrap_or_default())
     }
 

@@ -7,9 +7,10 @@ use surehook_capture::capture::holds::{HoldPlan, Resolution};
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::text::text;
 use surehook_outbox::error_chain;
+use surehook_store::alerts;
 use surehook_store::forges::members::{self, Stopped};
-use surehook_store::repositories::{self, Repository, RepositoryState};
-use surehook_store::{alerts, evidence, remotes};
+use surehook_store::forges::remotes;
+use surehook_store::repositories::{self, Repository, RepositoryState, evidence};
 use utoipa::ToSchema;
 
 use crate::repositories::find;

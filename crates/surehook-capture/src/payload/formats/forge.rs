@@ -7,7 +7,7 @@ use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 use surehook_core::model::pushes::payload::{Commit, PushEvent};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::Webhook;
-use surehook_store::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
+use surehook_store::repositories::identity::{FALLBACK_ACCOUNT, RepositoryIdentity};
 
 use super::{gitea, github, gitlab, url_encode};
 use crate::payload::facts::Limits;

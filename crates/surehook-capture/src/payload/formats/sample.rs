@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
-use surehook_store::identity::RepositoryIdentity;
+use surehook_store::repositories::identity::RepositoryIdentity;
 
 use super::Push;
 use super::forge::rfc3339;

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::lookup::{self, Storage};
-use surehook_store::remotes;
+use surehook_store::forges::remotes;
+use surehook_store::repositories::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin, Repository};
 
 use crate::capture::storage::read_id;

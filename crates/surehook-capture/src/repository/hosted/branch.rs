@@ -6,8 +6,7 @@ use std::path::Path;
 
 use surehook_git::{backend, head};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::lookup;
-use surehook_store::repositories::{Origin, Repository};
+use surehook_store::repositories::{Origin, Repository, lookup};
 
 use super::{LifecycleError, Storage};
 use crate::capture::directory;

@@ -11,8 +11,9 @@ use surehook_git::directory_lock::DirectoryLock;
 use surehook_git::owner::Owner;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, error_chain};
-use surehook_store::rewinds::{self, DatabaseRecord};
-use surehook_store::{installation, lookup, repositories};
+use surehook_store::installation;
+use surehook_store::installation::rewinds::{self, DatabaseRecord};
+use surehook_store::repositories::{self, lookup};
 
 use super::{HostingError, Storage};
 use crate::capture::storage::read_id;

@@ -14,8 +14,8 @@ use surehook_git::directory_lock::DirectoryLock;
 use surehook_git::hosted::{HostedError, create_directories, failed, list, move_to, parent, sync};
 use surehook_git::name::RepoName;
 use surehook_git::owner::hand_over;
-use surehook_store::lifecycle::{self, Location, Relocated};
-use surehook_store::remotes;
+use surehook_store::forges::remotes;
+use surehook_store::repositories::lifecycle::{self, Location, Relocated};
 use surehook_store::repositories::{Origin, Repository, RepositoryState};
 use uuid::Uuid;
 

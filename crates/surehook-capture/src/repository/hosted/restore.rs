@@ -7,8 +7,8 @@ use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::backend::ObjectFormat;
 use surehook_git::hosted::{HostedError, NewRepository, failed};
 use surehook_git::owner::hand_over;
-use surehook_store::repositories::{self, Repository, RepositoryState};
-use surehook_store::{cursors, lifecycle, storages};
+use surehook_store::installation::storages;
+use surehook_store::repositories::{self, Repository, RepositoryState, cursors, lifecycle};
 use uuid::Uuid;
 
 use super::moves::move_directory;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use surehook_git::hosted::HostedError;
 use surehook_git::name::RepoName;
-use surehook_store::lifecycle::{self, Deleted};
+use surehook_store::repositories::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Repository, RepositoryState};
 use uuid::Uuid;
 

@@ -12,8 +12,10 @@ use surehook_git::imported::{Hook, ImportedError, ImportedRepository, NotifyComm
 use surehook_git::name::{NameError, RepoName};
 use surehook_git::owner::Owner;
 use surehook_outbox::store::{Database, DatabaseError};
-use surehook_store::repositories::{self, Inserted, NewRepository, Origin, Repository, RepositoryState};
-use surehook_store::{links, rewinds, watches};
+use surehook_store::installation::rewinds;
+use surehook_store::repositories::{
+    self, Inserted, NewRepository, Origin, Repository, RepositoryState, links, watches,
+};
 use uuid::Uuid;
 
 pub(crate) use self::resume::{Resumed, hash_kind};

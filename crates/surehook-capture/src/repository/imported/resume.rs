@@ -12,10 +12,9 @@ use surehook_git::imported::{Hook, ImportedRepository};
 use surehook_git::name::RepoName;
 use surehook_git::owner::Owner;
 use surehook_outbox::DatabaseError;
-use surehook_store::cursors::read_refs;
-use surehook_store::lifecycle::{self, Location, Relocated};
-use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
-use surehook_store::watches;
+use surehook_store::repositories::cursors::read_refs;
+use surehook_store::repositories::lifecycle::{self, Location, Relocated};
+use surehook_store::repositories::{self, Origin, Repository, RepositoryState, watches};
 
 use super::{ImportError, Imported, Importer, MARK_FILES, name_of};
 use crate::capture::capturer::{Baseline, CaptureError, Capturer};

@@ -28,7 +28,7 @@ use surehook_git::stale;
 use surehook_outbox::internal::periodic::{LoopProgress, run_unsupervised};
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::cursors::read_refs;
+use surehook_store::repositories::cursors::read_refs;
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

@@ -6,9 +6,8 @@ use std::path::Path;
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_git::remote::{FETCHER_EMAIL, RefValues};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::cursors;
 use surehook_store::forges::reports::audit;
-use surehook_store::repositories::Repository;
+use surehook_store::repositories::{Repository, cursors};
 
 use crate::capture::copies::{self, Cursors};
 use crate::capture::transitions::{Evidence, Transition};

@@ -20,11 +20,10 @@ use surehook_git::command::Git;
 use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Transaction;
+use surehook_store::forges::remotes::Remote;
 use surehook_store::forges::reports::audit::{self, EvidenceByRef};
 use surehook_store::forges::{self, identities, members, silence};
-use surehook_store::remotes::Remote;
-use surehook_store::repositories::Repository;
-use surehook_store::{evidence, lifecycle};
+use surehook_store::repositories::{Repository, evidence, lifecycle};
 use uuid::Uuid;
 
 use super::create::baseline;

@@ -12,9 +12,9 @@ use surehook_git::command::Git;
 use surehook_git::name::RepoName;
 use surehook_git::owner::Owner;
 use surehook_git::remote::Upstream;
-use surehook_store::cursors::insert_baseline;
-use surehook_store::remotes;
-use surehook_store::remotes::secrets::{self, SecretKind};
+use surehook_store::forges::remotes;
+use surehook_store::forges::remotes::secrets::{self, SecretKind};
+use surehook_store::repositories::cursors::insert_baseline;
 use surehook_store::repositories::{self, Inserted, NewRepository, Origin};
 use uuid::Uuid;
 

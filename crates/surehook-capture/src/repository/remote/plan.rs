@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use surehook_core::model::forges::reports::ReplayStep;
 use surehook_git::remote::{RefValues, is_mirrored};
-use surehook_store::cursors::REF_NAME_BYTES_MAX;
 use surehook_store::forges::silence::HookTopic;
+use surehook_store::repositories::cursors::REF_NAME_BYTES_MAX;
 
 use crate::capture::transitions::{Disappearance, judge_disappearance};
 

@@ -14,9 +14,9 @@ use surehook_git::remote::{RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;
 use surehook_store::forges::budgets::{self, Reservation};
+use surehook_store::forges::remotes::secrets::{self, SecretKind};
+use surehook_store::forges::remotes::{self, Remote, polls, waits};
 use surehook_store::forges::{self, members};
-use surehook_store::remotes::secrets::{self, SecretKind};
-use surehook_store::remotes::{self, Remote, polls, waits};
 use surehook_store::repositories::RepositoryState;
 use uuid::Uuid;
 

@@ -15,9 +15,9 @@ use surehook_git::lock::{self, Locked};
 use surehook_git::owner::hand_over;
 use surehook_git::remote::{Listing, RefValues, Upstream};
 use surehook_outbox::DatabaseError;
-use surehook_store::remotes::{self, Remote, polls};
-use surehook_store::repositories::{Repository, RepositoryState};
-use surehook_store::{lifecycle, storages};
+use surehook_store::forges::remotes::{self, Remote, polls};
+use surehook_store::installation::storages;
+use surehook_store::repositories::{Repository, RepositoryState, lifecycle};
 use uuid::Uuid;
 
 use super::condition::{Condition, Recorded};

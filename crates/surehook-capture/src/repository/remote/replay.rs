@@ -18,10 +18,10 @@ use surehook_git::command::Git;
 use surehook_git::remote::{Listing, RefValues, Upstream};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::store::Session;
-use surehook_store::cursors;
+use surehook_store::forges::remotes::Remote;
 use surehook_store::forges::reports::audit::{self, EvidenceByRef, Reporter};
 use surehook_store::forges::waiting_events;
-use surehook_store::remotes::Remote;
+use surehook_store::repositories::cursors;
 
 use super::mirror::{Mirror, Synced, in_directory};
 use super::objects::{self, OpenObjects};

@@ -14,9 +14,11 @@ use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{ImportedError, ImportedRepository};
 use surehook_git::name::NameError;
 use surehook_outbox::DatabaseError;
-use surehook_store::lifecycle::{self, Location, Relocated};
-use surehook_store::repositories::{self, NewRepository, Origin, Repository, RepositoryState};
-use surehook_store::{departures, evidence, scopes, watches};
+use surehook_store::endpoints::scopes;
+use surehook_store::repositories::lifecycle::{self, Location, Relocated};
+use surehook_store::repositories::{
+    self, NewRepository, Origin, Repository, RepositoryState, departures, evidence, watches,
+};
 use uuid::Uuid;
 
 use super::directory::{self, DirectoryStatus};

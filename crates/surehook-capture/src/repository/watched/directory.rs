@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use surehook_store::watches::Member;
+use surehook_store::repositories::watches::Member;
 
 /// The state of a repository's last known directory.
 #[derive(Debug, PartialEq, Eq)]

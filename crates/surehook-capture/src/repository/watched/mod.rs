@@ -18,7 +18,7 @@ use surehook_git::imported::ImportedError::{Git, Io, NotBare};
 use surehook_git::scope::RefScope;
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::repositories;
-use surehook_store::watches::{self, Member, Status, Watch};
+use surehook_store::repositories::watches::{self, Member, Status, Watch};
 use uuid::Uuid;
 
 use self::adopt::{AdoptError, Candidate};

@@ -6,7 +6,7 @@ use surehook_git::command::{Git, GitSettings};
 use surehook_git::hooks;
 use surehook_git::imported::ImportedRepository;
 use surehook_git::owner::Owner;
-use surehook_store::watches::Member;
+use surehook_store::repositories::watches::Member;
 
 use super::adopt::AdoptError;
 use super::{Discovery, Pass, THOROUGH_EVERY, directory, scope};

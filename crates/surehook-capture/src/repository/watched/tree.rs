@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use surehook_core::model::endpoints::filter::Pattern;
 use surehook_git::name::{NameError, RepoName, SEGMENTS_MAX};
-use surehook_store::watches::{Member, Watch};
+use surehook_store::repositories::watches::{Member, Watch};
 
 use super::directory;
 

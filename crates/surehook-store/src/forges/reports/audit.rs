@@ -14,8 +14,8 @@ use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{UpstreamKey, parse_claims, parse_kind, stored_value};
+use crate::forges::remotes::HOOKS_REJECTED_MAX;
 use crate::forges::silence::UNREPORTED_MIN;
-use crate::remotes::HOOKS_REJECTED_MAX;
 use crate::repositories::Repository;
 
 /// The pending reports `p` of the mirror `$1`.

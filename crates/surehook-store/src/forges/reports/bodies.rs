@@ -13,7 +13,7 @@ use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::{parse_claims, parse_kind};
-use crate::identity::{self, RepositoryIdentity};
+use crate::repositories::identity::{self, RepositoryIdentity};
 
 const REPLACEMENTS_READ_MAX: usize = 200;
 

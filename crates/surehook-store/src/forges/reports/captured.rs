@@ -7,7 +7,7 @@ use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::stored_value;
-use crate::cursors::Advance;
+use crate::repositories::cursors::Advance;
 
 /// What the reports of an update add to its event.
 pub struct ReportedDetails {

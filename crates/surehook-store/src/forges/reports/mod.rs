@@ -13,7 +13,7 @@ use surehook_git::remote::is_mirrored;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
-use crate::cursors::REF_NAME_BYTES_MAX;
+use crate::repositories::cursors::REF_NAME_BYTES_MAX;
 
 /// For each repository. The updates of further reports are reconstructed.
 const PENDING_MAX: i64 = 2000;

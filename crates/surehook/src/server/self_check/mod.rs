@@ -18,7 +18,7 @@ use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::{Cause, LocalProblems};
 use surehook_core::model::installation::self_check::{Dependency, RoundOutcome, SelfCheckStatus, Step};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStop, PeriodicTask, TaskSpec, resume_panic};
-use surehook_store::self_checks;
+use surehook_store::installation::self_checks;
 use tokio::task::JoinError;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;

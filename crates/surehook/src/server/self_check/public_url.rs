@@ -15,7 +15,8 @@ use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec};
 use surehook_outbox::internal::{ApiClient, ApiError};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::{installation, public_urls};
+use surehook_store::alerts::public_urls;
+use surehook_store::installation;
 use uuid::Uuid;
 
 use crate::server::loops::StorageContext;

@@ -10,9 +10,10 @@ use surehook_core::config::{node_name, process_name};
 use surehook_core::model::alerts::problem::{Cause, DATABASE_SUBJECT, Kind, LocalProblems, Problem};
 use surehook_core::model::installation::self_check::{Dependency, Step};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alert_changes::{self, PROCESS_SOURCE, Scope};
-use surehook_store::blockers::{self, Blocker};
-use surehook_store::{capacity, self_checks};
+use surehook_store::alerts::blockers::{self, Blocker};
+use surehook_store::alerts::capacity;
+use surehook_store::alerts::changes::{self, PROCESS_SOURCE, Scope};
+use surehook_store::installation::self_checks;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::round::{CheckedProcess, StepLog};
@@ -129,7 +130,7 @@ impl Reporter {
             let session = database.session().await?;
             if has_stored_alert.load(Ordering::SeqCst) {
                 let source = format!("{PROCESS_SOURCE}{id}");
-                alert_changes::reconcile(&session, Scope::Source(&source), problem.as_slice()).await?;
+                changes::reconcile(&session, Scope::Source(&source), problem.as_slice()).await?;
                 has_stored_alert.store(problem.is_some(), Ordering::SeqCst);
             }
             let Some(FailedRound { steps, failure }) = round else { return Ok(()) };

@@ -21,9 +21,9 @@ use surehook_outbox::internal::rehearsal::{EVENT_TYPE, RehearsedDelivery, Tempor
 use surehook_outbox::store::encryption::require_key;
 use surehook_outbox::store::enqueue::{NewEvent, enqueue};
 use surehook_outbox::{Database, DatabaseError, error_chain};
-use surehook_store::blockers::{self, Blocker};
-use surehook_store::leases::Lease;
-use surehook_store::self_checks;
+use surehook_store::alerts::blockers::{self, Blocker};
+use surehook_store::installation::leases::Lease;
+use surehook_store::installation::self_checks;
 use surehook_web::git::{GitHttpSettings, GitService};
 use surehook_webhook::Secret;
 use surehook_webhook::receiver::TOLERANCE_S;

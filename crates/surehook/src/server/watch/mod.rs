@@ -19,9 +19,9 @@ use surehook_git::scope::RefScope;
 use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alert_changes::{self, Scope};
+use surehook_store::alerts::changes::{self, Scope};
 use surehook_store::conditions::HAS_IMPORTS;
-use surehook_store::watches::{self, Member, Watch};
+use surehook_store::repositories::watches::{self, Member, Watch};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -139,7 +139,7 @@ impl Discoverer {
             return Ok(());
         }
         let source = format!("links:{}", self.storage.storage_id);
-        alert_changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await?;
+        changes::reconcile(&self.database.session().await?, Scope::Source(&source), &problems).await?;
         self.has_link_alerts = !problems.is_empty();
         Ok(())
     }

@@ -15,7 +15,7 @@ use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::capture::waits::CaptureWaits;
 use surehook_git::scope::RefScope;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec, resume_panic};
-use surehook_store::watches::Member;
+use surehook_store::repositories::watches::Member;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -15,7 +15,7 @@ use surehook_outbox::internal::conditions::Condition;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, PeriodicTask, TaskSpec, resume_panic};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::conditions::has_untested_watch;
-use surehook_store::watches::{self, Member, Watch, WriteFailure, WriteTest};
+use surehook_store::repositories::watches::{self, Member, Watch, WriteFailure, WriteTest};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;

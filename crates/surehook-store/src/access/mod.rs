@@ -1,0 +1,70 @@
+//! Finds a valid token and the repositories that it can read.
+
+pub mod audit;
+pub mod database_roles;
+pub mod sessions;
+pub mod token_expiry;
+pub mod tokens;
+
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+use self::tokens::{GRANT_COVERS_REPOSITORY, IS_USE_OUTDATED, IS_VALID, RECORD_USE, hash, is_well_formed};
+
+/// Identifies a token.
+#[derive(Clone, Copy)]
+pub enum TokenKey<'a> {
+    Value(&'a str),
+    Id(Uuid),
+}
+
+pub struct TokenAccess {
+    pub token_id: Uuid,
+    pub note: Option<String>,
+    /// Whether it can do nothing but report commit statuses.
+    pub is_status_only: bool,
+    /// Set for an owner token, which has no grants.
+    pub owner: Option<String>,
+    /// `None` for an admin token.
+    pub readable: Option<Readable>,
+}
+
+/// Repositories, sorted by name. Deleted ones are excluded, because their names may have new owners.
+pub struct Readable {
+    pub ids: Vec<String>,
+    pub names: Vec<String>,
+}
+
+/// Returns `None` for an unknown, expired or revoked token. Updates `last_used_at` at most once a minute.
+pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<TokenAccess>, DatabaseError> {
+    let (token_hash, token_id) = match key {
+        TokenKey::Value(text) if !is_well_formed(text) => return Ok(None),
+        TokenKey::Value(text) => (Some(hash(text)), None),
+        TokenKey::Id(id) => (None, Some(id)),
+    };
+    let sql = format!(
+        "SELECT t.token_id, t.note, t.is_admin, t.owner, {IS_USE_OUTDATED} AS is_use_outdated, readable.ids, readable.names,
+                NOT t.is_admin AND NOT EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id)
+                    AND EXISTS (SELECT FROM token_status_grants AS g WHERE g.token_id = t.token_id) AS is_status_only
+           FROM tokens AS t, LATERAL (
+                SELECT coalesce(array_agg(r.repository_id::text ORDER BY r.name), '{{}}') AS ids,
+                       coalesce(array_agg(r.name ORDER BY r.name), '{{}}') AS names
+                  FROM repositories AS r
+                 WHERE NOT t.is_admin AND r.state NOT IN ('deleted', 'detached')
+                   AND EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})
+                ) AS readable
+          WHERE (t.token_hash = $1 OR t.token_id = $2) AND {IS_VALID}"
+    );
+    let session = database.session().await?;
+    let Some(row) = session.query_opt(&sql, &[&token_hash, &token_id]).await? else { return Ok(None) };
+    let token_id: Uuid = row.try_get("token_id")?;
+    let is_admin: bool = row.try_get("is_admin")?;
+    if row.try_get("is_use_outdated")? {
+        session.execute(RECORD_USE, &[&token_id]).await?;
+    }
+    let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
+    let note = row.try_get("note")?;
+    let is_status_only = row.try_get("is_status_only")?;
+    let owner = row.try_get("owner")?;
+    Ok(Some(TokenAccess { token_id, note, is_status_only, owner, readable: (!is_admin).then_some(readable) }))
+}

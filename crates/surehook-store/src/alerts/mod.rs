@@ -1,0 +1,218 @@
+//! The `alerts` table.
+
+pub mod blockers;
+pub mod capacity;
+pub mod changes;
+pub mod duplicate_ids;
+pub mod monitors;
+pub mod outages;
+pub mod pages;
+pub mod process_starts;
+pub mod public_urls;
+pub mod scopes;
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use surehook_core::model::alerts::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
+pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
+use uuid::Uuid;
+
+/// The effect of opening or resolving an alert.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AlertChange {
+    /// A new alert was opened.
+    Opened,
+    /// Open alerts were resolved.
+    Resolved,
+    /// No state changed, although the details may have.
+    Unchanged,
+}
+
+pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
+    Ok(read_row!(row => Alert { alert_id, kind, subject, name, details, opened_at, resolved_at }))
+}
+
+/// Opens an alert, or updates the details of the open one. Idempotent.
+pub async fn open(
+    client: &impl Sql,
+    kind: AlertKind,
+    subject: &str,
+    name: &str,
+    details: &str,
+) -> Result<AlertChange, DatabaseError> {
+    let row = client
+        .query_one(
+            "INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
+             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+             DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
+             RETURNING xmax = 0",
+            &[&kind.as_str(), &subject, &name, &details],
+        )
+        .await?;
+    Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
+}
+
+/// Resolves the open alerts of these kinds about this subject. May be repeated.
+pub async fn resolve(client: &impl Sql, kinds: &[AlertKind], subject: &str) -> Result<AlertChange, DatabaseError> {
+    let kinds: Vec<&str> = kinds.iter().map(|kind| kind.as_str()).collect();
+    resolve_named(client, &kinds, subject).await
+}
+
+/// Like [`resolve`], for any of [`kind_names`].
+pub(super) async fn resolve_named(
+    client: &impl Sql,
+    kinds: &[&str],
+    subject: &str,
+) -> Result<AlertChange, DatabaseError> {
+    let resolved = client
+        .execute(
+            "UPDATE alerts SET resolved_at = greatest(now(), opened_at) WHERE kind = ANY ($1) AND subject = $2 AND resolved_at IS NULL",
+            &[&kinds, &subject],
+        )
+        .await?;
+    Ok(if resolved == 0 { AlertChange::Unchanged } else { AlertChange::Resolved })
+}
+
+/// Opens the alert of a problem that no health check detects, or updates its details. Idempotent.
+pub async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, DatabaseError> {
+    let sql = "
+        INSERT INTO alerts (kind, subject, name, details, cause, members) VALUES ($1, $2, $3, $4, $5, $6::text::jsonb)
+            ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+            DO UPDATE SET name = excluded.name, details = excluded.details, cause = excluded.cause, members = excluded.members,
+                          seen_at = now()
+        RETURNING xmax = 0";
+    let Problem { kind, subject, name, details, cause, .. } = problem;
+    let row = client
+        .query_one(sql, &[&kind.name(), subject, name, details, &cause.to_string(), &members_json(problem)])
+        .await?;
+    Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
+}
+
+/// The value of the column `members`. JSON in PostgreSQL cannot hold a NUL character.
+pub(super) fn members_json(problem: &Problem) -> String {
+    let mut members = Vec::from_iter(problem.members.iter().take(MEMBERS_MAX).cloned());
+    for member in &mut members {
+        for text in [&mut member.id, &mut member.name].into_iter().chain(&mut member.details) {
+            text.retain(|character| character != '\0');
+        }
+    }
+    if problem.listing == Listing::Partial || problem.members.len() > MEMBERS_MAX {
+        members.push(partial_marker(&problem.subject));
+    }
+    serde_json::json!(members).to_string()
+}
+
+/// The entry of the column `members` that stands for [`Listing::Partial`].
+pub(super) fn partial_marker(subject: &str) -> Member {
+    Member { is_tentative: true, ..Member::new(subject, "") }
+}
+
+/// Resolves an alert that `raise` opened. Idempotent.
+pub async fn clear(client: &impl Sql, kind: Kind, subject: &str) -> Result<AlertChange, DatabaseError> {
+    resolve_named(client, &[kind.name()], subject).await
+}
+
+/// The open alerts, oldest first.
+pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
+    list_open_except(database, &[]).await
+}
+
+/// Like [`list_open`], without the alerts that these health checks opened.
+pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
+         ORDER BY opened_at, kind, subject
+         LIMIT 1000";
+    database.session().await?.query(sql, &[&sources]).await?.iter().map(read_alert).collect()
+}
+
+/// Open and resolved alerts, newest first.
+pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         ORDER BY opened_at DESC, kind, subject
+         LIMIT 1000";
+    database.session().await?.query(sql, &[]).await?.iter().map(read_alert).collect()
+}
+
+/// The number of open alerts of every kind.
+pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
+    let rows = client.query("SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind", &[]).await?;
+    let mut counts: Vec<(&'static str, i64)> = kind_names().map(|name| (name, 0)).collect();
+    for row in rows {
+        let kind: &str = row.try_get(0)?;
+        if let Some((_, count)) = counts.iter_mut().find(|(name, _)| *name == kind) {
+            *count = row.try_get(1)?;
+        }
+    }
+    Ok(counts)
+}
+
+/// The alert with this id or with a page that has it, or else the oldest open alert of this kind.
+pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
+    let sql = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE alert_id = coalesce((SELECT alert_id FROM alert_pages WHERE page_id = $1), $1) OR (kind = $2 AND resolved_at IS NULL)
+         ORDER BY opened_at, subject
+         LIMIT 1";
+    client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
+}
+
+/// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of
+/// the previous page's last alert.
+pub async fn page(
+    client: &impl Sql,
+    include_resolved: bool,
+    (since, until): (Option<Timestamp>, Option<Timestamp>),
+    after: Option<(Timestamp, String, String)>,
+    limit: i64,
+) -> Result<Vec<Alert>, DatabaseError> {
+    let all = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE ($1::timestamptz IS NULL OR opened_at < $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+           AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
+         ORDER BY opened_at DESC, kind, subject
+         LIMIT $4";
+    let open = "
+        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+          FROM alerts
+         WHERE resolved_at IS NULL
+           AND ($1::timestamptz IS NULL OR opened_at > $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
+           AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
+         ORDER BY opened_at, kind, subject
+         LIMIT $4";
+    let sql = if include_resolved { all } else { open };
+    let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
+    client.query(sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
+}
+
+/// Like [`monitor::problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes
+/// far longer than running them, although the parameters do not affect the plan.
+pub async fn outbox_problems(
+    transaction: &Transaction<'_>,
+    pending_max: Duration,
+    lost_max: Duration,
+) -> Result<Vec<monitor::Problem>, DatabaseError> {
+    transaction.batch_execute("SET LOCAL plan_cache_mode = force_generic_plan").await?;
+    let problems = monitor::problems(transaction, pending_max, lost_max).await?;
+    transaction.batch_execute("SET LOCAL plan_cache_mode TO DEFAULT").await?;
+    Ok(problems)
+}
+
+/// Tries to take the installation's monitor lock for this transaction. Its key must not change, because the previous
+/// release takes it too during a rolling upgrade.
+pub async fn try_lock(transaction: &Transaction<'_>) -> Result<bool, DatabaseError> {
+    // A process that freezes with the lock must not stop the alerts of the others, including the one about itself.
+    transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;
+    let sql = "SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
+                 FROM pg_class WHERE oid = 'alerts'::regclass";
+    Ok(transaction.query_one(sql, &[]).await?.try_get(0)?)
+}

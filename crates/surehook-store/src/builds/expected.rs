@@ -1,0 +1,348 @@
+//! The `expected_builds` table, and why its builds were dismissed.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use surehook_core::model::builds::rescue::RescueObstacle;
+use surehook_core::model::builds::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::facts::IS_UNFOLLOWED;
+use super::statuses::read_state;
+
+/// Matches the partial index.
+pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')";
+/// See [`Ending::is_unconfirmed`].
+pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
+    AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
+        IN ('no_precedent', 'unknown_precedent', 'may_hide_push', 'awaits_approval')";
+/// Whether the server of the storage `$1` checks the repository `r`.
+pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
+    OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
+const OTHER_CONTEXTS_MAX: i64 = 5;
+
+/// A push or pull request that was delivered to, or withheld from, an endpoint with a deadline.
+#[derive(Clone, Debug)]
+pub struct ExpectedBuild {
+    pub endpoint_id: Uuid,
+    pub delivery_id: Uuid,
+    pub delivered_at: Timestamp,
+    /// Whether one of its webhooks was delivered. Otherwise `delivered_at` is when they were withheld.
+    pub is_sent: bool,
+    /// When its withheld webhooks were queued.
+    pub rescued_at: Option<Timestamp>,
+    /// Why it became missing without a rescue.
+    pub rescue_obstacle: Option<RescueObstacle>,
+    /// The repository's current name.
+    pub repository: String,
+    pub interruptions: i32,
+    /// Whether the repository belongs to a forge connection, where its statuses are reported.
+    pub is_on_forge: bool,
+    pub(crate) forge_read_at: Option<Timestamp>,
+    pub forge_error: Option<String>,
+    pub push: BuildTarget,
+    pub expectation: Expectation,
+}
+
+impl ExpectedBuild {
+    /// The time up to which its statuses are known. A later deadline cannot have been missed yet.
+    pub fn known_until(&self, now: Timestamp) -> Timestamp {
+        if self.is_on_forge && !self.expectation.is_past_deadline() {
+            self.forge_read_at.unwrap_or(Timestamp::UNIX_EPOCH).min(now)
+        } else {
+            now
+        }
+    }
+}
+
+/// A delivery of a push that has succeeded or was withheld.
+pub struct Delivered<'a> {
+    pub endpoint_id: Uuid,
+    pub delivery_id: Uuid,
+    pub delivered_at: Timestamp,
+    /// Whether it only accompanies the push webhook, as GitHub's `create` does.
+    pub is_secondary: bool,
+    pub is_sent: bool,
+    pub push: &'a BuildTarget,
+}
+
+/// Selects builds. All conditions that are set must match.
+pub struct Filter {
+    /// The endpoints that have a deadline.
+    pub endpoint_ids: Vec<Uuid>,
+    /// One of them.
+    pub only_endpoint_id: Option<Uuid>,
+    pub repository_id: Option<Uuid>,
+    pub state: Option<ExpectationState>,
+    /// The delivery time, event and endpoint of the previous page's last build.
+    pub after: Option<(Timestamp, Uuid, Uuid)>,
+}
+
+/// Expects a build, whichever server has the repository, because it may move. Idempotent.
+/// A redelivery reopens a dismissed build, unless it was withdrawn.
+pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO expected_builds AS b (endpoint_id, event_id, delivery_id, repository_id, ref, after_sha, commit_sha, sequence, pushed_at, delivered_at, is_sent)
+        SELECT $1::uuid, $2::uuid, $3::uuid, repository_id, $5::bytea, $6::text, $7::text, $8::bigint, $9::timestamptz, $10::timestamptz, $12::boolean
+          FROM repositories WHERE repository_id = $4
+            ON CONFLICT (event_id, endpoint_id) DO UPDATE
+           SET delivery_id = excluded.delivery_id, delivered_at = excluded.delivered_at,
+               state = CASE b.state WHEN 'dismissed' THEN 'expected' ELSE b.state END,
+               counted_from = CASE b.state WHEN 'missing' THEN b.counted_from ELSE excluded.counted_from END
+         WHERE b.state <> 'finished' AND b.delivered_at <= excluded.delivered_at
+           AND (b.delivery_id, b.delivered_at) <> (excluded.delivery_id, excluded.delivered_at) AND NOT $11::boolean
+           AND (excluded.is_sent OR b.delivery_id <> excluded.delivery_id)";
+    // A status can finish the build before the response is recorded.
+    let mark_sent =
+        "UPDATE expected_builds SET is_sent = true WHERE event_id = $1 AND endpoint_id = $2 AND NOT is_sent";
+    let Delivered { endpoint_id, delivery_id, delivered_at, is_secondary, is_sent, push } = new;
+    let BuildTarget { event_id, repository_id, ref_name, after_sha, commit_sha, sequence, pushed_at } = *push;
+    let name = ref_name.as_bytes();
+    let params: Params<'_> = &[
+        endpoint_id,
+        event_id,
+        delivery_id,
+        repository_id,
+        &name,
+        after_sha,
+        commit_sha,
+        sequence,
+        pushed_at,
+        delivered_at,
+        is_secondary,
+        is_sent,
+    ];
+    let session = database.session().await?;
+    session.execute(sql, params).await?;
+    if *is_sent {
+        session.execute(mark_sent, &[event_id, endpoint_id]).await?;
+    }
+    Ok(())
+}
+
+/// Dismisses a build that has not started, because the CI server has answered that it will not build. Idempotent.
+pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = format!(
+        "WITH declined AS (
+             UPDATE expected_builds AS b SET state = 'dismissed'
+              WHERE event_id = $1 AND endpoint_id = $2 AND {IS_OPEN} AND started_at IS NULL
+             RETURNING event_id, endpoint_id
+         )
+         INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, 'declined' FROM declined
+             ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason"
+    );
+    database.session().await?.execute(&sql, &[&event_id, &endpoint_id]).await.map(drop)
+}
+
+/// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
+/// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`, or a
+/// push may have brought the commits of its pull request. For a
+/// finished one, its own commit or the one that decided it was read or found pending after `since`. For an unconfirmed
+/// one, its commit was read or got a status. Ordered by endpoint, repository and ref.
+pub async fn to_examine(
+    database: &Database,
+    storage_id: Uuid,
+    deadlines: &[BuildDeadline],
+    (since, now): (Timestamp, Timestamp),
+) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    let sql = format!(
+        "WITH pending AS (
+             SELECT sha FROM commit_statuses AS s
+              WHERE created_at >= $2 AND state = 'pending' AND NOT EXISTS (
+                    SELECT FROM commit_statuses WHERE repository_id = s.repository_id AND sha = s.sha
+                       AND status_id > s.status_id AND context = s.context OFFSET 0)
+              UNION SELECT commit_sha FROM expected_builds WHERE forge_is_running AND forge_tried_at >= $2
+              UNION SELECT sha FROM status_reads WHERE changed_at >= $2
+         )
+         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
+                EXISTS (SELECT FROM remotes AS m
+                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+           FROM expected_builds AS b
+           JOIN repositories AS r USING (repository_id)
+           JOIN unnest($4::uuid[], $5::integer[], $6::integer[], $7::timestamptz[]) AS d (endpoint_id, within_s, result_within_s, updated_at)
+                USING (endpoint_id)
+          WHERE {IS_CHECKED_HERE} AND (
+                b.state = 'finished' AND (b.commit_sha = ANY (ARRAY(SELECT sha FROM pending))
+                                          OR b.decided_by = ANY (ARRAY(SELECT sha FROM pending)))
+             OR b.commit_sha = ANY (ARRAY(SELECT sha FROM pending UNION SELECT sha FROM commit_statuses WHERE created_at >= $2))
+                AND {IS_UNCONFIRMED}
+             OR {IS_OPEN}
+            AND (greatest(b.counted_from, d.updated_at) >= $2
+                 OR b.repository_id IN (SELECT repository_id FROM commit_statuses WHERE created_at >= $2)
+                 OR b.repository_id IN (SELECT repository_id FROM expected_builds AS b WHERE {IS_OPEN} AND forge_tried_at >= $2)
+                 OR b.repository_id IN (SELECT repository_id FROM status_reads WHERE changed_at >= $2)
+                 OR b.repository_id IN (SELECT repository_id FROM pull_request_changes WHERE created_at >= $2)
+                 OR b.sequence = 0 AND r.last_pushed_at >= $2
+                 OR (SELECT updated_at >= $2 OR encode(value, 'hex') !~ '[^0]' FROM repository_refs AS f
+                      WHERE f.repository_id = b.repository_id AND f.ref = b.ref)
+                 OR (SELECT {IS_UNFOLLOWED} FROM remotes AS m WHERE m.repository_id = b.repository_id)
+                 OR b.state <> 'missing' AND b.counted_from
+                    + least(CASE WHEN b.started_at IS NULL THEN d.within_s END, d.result_within_s) * interval '1 second' <= $3))
+          ORDER BY b.endpoint_id, b.repository_id, b.ref"
+    );
+    let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let first = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
+    let result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s));
+    let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
+    let params: Params<'_> = &[&storage_id, &since, &now, &ids, &first, &result, &updated];
+    Plan::Custom.query(database, &sql, params).await?.iter().map(from_row).collect()
+}
+
+/// Stores a build's next state and what decided it, unless the state has changed meanwhile.
+pub async fn save(
+    database: &Database,
+    build: &ExpectedBuild,
+    next: Expectation,
+    coverage: Coverage<'_>,
+    obstacle: Option<RescueObstacle>,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH saved AS (
+            UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7,
+                   was_missed = was_missed OR 'missing' IN (state, $4::text), rescue_obstacle = $9,
+                   survey_due_at = CASE WHEN $4::text IN ('running', 'finished') THEN now() ELSE survey_due_at END
+             WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
+        ), reopened AS (
+            DELETE FROM build_endings WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)
+        )
+        INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, $8 FROM saved WHERE $8 IS NOT NULL
+            ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason";
+    let previous: &str = build.expectation.state.into();
+    let state: &str = next.state.into();
+    let decided_by = coverage.status.map(|status| status.sha.as_str());
+    let reason = (next.state == ExpectationState::Dismissed).then(|| <&str>::from(coverage.dismissal()));
+    let params: Params<'_> = &[
+        &build.push.event_id,
+        &build.endpoint_id,
+        &previous,
+        &state,
+        &next.started_at,
+        &next.counted_from,
+        &decided_by,
+        &reason,
+        &obstacle.map(<&str>::from),
+    ];
+    database.session().await?.execute(sql, params).await.map(drop)
+}
+
+/// Why surehook dismissed the builds of these events, by event and endpoint.
+pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
+    let sql = "SELECT event_id, endpoint_id, e.reason FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
+                WHERE event_id = ANY ($1) AND b.state = 'dismissed'";
+    let mut endings = HashMap::new();
+    for row in database.session().await?.query(sql, &[&event_ids]).await? {
+        if let Ok(ending) = row.try_get::<_, &str>("reason")?.parse() {
+            endings.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), ending);
+        }
+    }
+    Ok(endings)
+}
+
+/// The builds that are expected of one push.
+pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    of_events(database, &[event_id]).await
+}
+
+pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    let sql = "
+        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
+               EXISTS (SELECT FROM remotes AS m
+                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+          FROM expected_builds AS b
+          JOIN repositories AS r USING (repository_id)
+         WHERE b.event_id = ANY ($1)";
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(from_row).collect()
+}
+
+/// The build that one endpoint expects of a push.
+pub async fn find(
+    database: &Database,
+    endpoint_id: Uuid,
+    event_id: Uuid,
+) -> Result<Option<ExpectedBuild>, DatabaseError> {
+    Ok(of_event(database, event_id).await?.into_iter().find(|build| build.endpoint_id == endpoint_id))
+}
+
+/// Lists builds, most recently delivered first.
+pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    let sql = "
+        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
+               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
+               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
+               EXISTS (SELECT FROM remotes AS m
+                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
+          FROM expected_builds AS b
+          JOIN repositories AS r USING (repository_id)
+         WHERE (b.endpoint_id = ANY ($1)) IS TRUE AND b.after_sha <> ''
+           AND ($7::uuid IS NULL OR b.endpoint_id = $7)
+           AND ($8::uuid IS NULL OR b.repository_id = $8)
+           AND ($2::text IS NULL OR b.state = $2)
+           AND ($3::timestamptz IS NULL
+                OR b.delivered_at <= $3 AND (b.delivered_at, b.event_id, b.endpoint_id) < ($3, $4, $5))
+         ORDER BY b.delivered_at DESC, b.event_id DESC, b.endpoint_id DESC
+         LIMIT $6";
+    let Filter { endpoint_ids, only_endpoint_id, repository_id, state, after } = filter;
+    let state = state.map(<&str>::from);
+    let at = after.map(|key| key.0);
+    let event_id = after.map(|key| key.1);
+    let endpoint_id = after.map(|key| key.2);
+    let params: Params<'_> =
+        &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit, &only_endpoint_id, &repository_id];
+    Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
+}
+
+/// A few of the contexts of a push's commit. A forge's statuses can be older than the poll that found the push.
+pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
+    let sql = "SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3";
+    let params: Params<'_> = &[&push.repository_id, &push.commit_sha, &OTHER_CONTEXTS_MAX];
+    database.session().await?.query(sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Dismisses an endpoint's missing builds, or that of one push. Returns how many were dismissed, and how many remain.
+pub async fn dismiss(
+    database: &Database,
+    endpoint_id: Uuid,
+    event_id: Option<Uuid>,
+) -> Result<(i64, i64), DatabaseError> {
+    let sql = "
+        WITH dismissed AS (
+            UPDATE expected_builds SET state = 'dismissed', was_missed = true
+             WHERE endpoint_id = $1 AND state = 'missing' AND ($2::uuid IS NULL OR event_id = $2) RETURNING event_id
+        )
+        SELECT (SELECT count(*) FROM dismissed), count(*) FROM expected_builds
+         WHERE endpoint_id = $1 AND state = 'missing' AND event_id NOT IN (SELECT event_id FROM dismissed)";
+    let row = database.session().await?.query_one(sql, &[&endpoint_id, &event_id]).await?;
+    Ok((row.try_get(0)?, row.try_get(1)?))
+}
+
+/// The number of endpoints at which the build of each event is missing. Events without any are left out.
+pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<Uuid, i64>, DatabaseError> {
+    let sql = "
+        SELECT event_id, count(*) FROM expected_builds
+         WHERE event_id = ANY($1) AND state = 'missing' GROUP BY event_id";
+    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
+    let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();
+    let state = read_state(row)?;
+    let push =
+        read_row!(row => BuildTarget { event_id, repository_id, after_sha, commit_sha, sequence, pushed_at; ref_name });
+    let expectation = read_row!(row => Expectation { started_at, counted_from; state });
+    let rescue_obstacle = row.try_get::<_, Option<&str>>("rescue_obstacle")?.and_then(|name| name.parse().ok());
+    Ok(read_row!(row => ExpectedBuild {
+        endpoint_id, delivery_id, delivered_at, is_sent, rescued_at, repository, interruptions, is_on_forge,
+        forge_read_at, forge_error;
+        push, expectation, rescue_obstacle
+    }))
+}

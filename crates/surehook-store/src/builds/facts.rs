@@ -1,0 +1,297 @@
+//! Gathers the facts that decide a build: updates, statuses, other sightings of their commits, and the end of the ref.
+
+use std::collections::{BTreeSet, HashMap};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::status::StatusOrigin;
+use surehook_core::model::builds::{BuildTarget, Ending, History, Report, Reports, Sighting, SightingKind, Update};
+use surehook_core::model::endpoints::filter::Demand;
+use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
+use surehook_outbox::internal::bodies::inspect_payloads;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::{demands, pull_request_changes, shared_pushes, statuses};
+use crate::forges::remotes::poll_periods;
+
+/// Whether surehook has stopped following the repository of the remote `m` for good.
+pub(crate) const IS_UNFOLLOWED: &str =
+    "(m.stopped IN ('gone', 'excluded') OR m.connection_id IS NULL AND m.upstream_id IS NOT NULL AND m.paused)";
+/// The pushes to the ref `$3` of the repository `$1`, from the time `$2` on.
+pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
+    AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
+/// Of the status `s` and its origin `o`.
+const REPORT_COLUMNS: &str =
+    "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
+    s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at";
+const LATEST_STATUSES_MAX: u32 = 200;
+const SIGHTINGS_MAX: i64 = 10_000;
+/// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
+const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
+
+/// The pushes and pull requests among these events that can be built.
+pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+    let mut updates = Vec::new();
+    let mut others = BTreeSet::from_iter(event_ids.iter().copied());
+    inspect_pushes(database, event_ids, |event_id, pushed_at, push| {
+        others.remove(&event_id);
+        updates.extend(Update::of_push(event_id, pushed_at, push));
+    })
+    .await?;
+    if !others.is_empty() {
+        updates.extend(pull_request_changes::updates(database, &Vec::from_iter(others)).await?);
+    }
+    Ok(updates)
+}
+
+/// Reads the facts about these pushes, which are to one ref. `later_max` limits the later pushes.
+pub async fn reports(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    later_max: Option<i64>,
+) -> Result<Reports, DatabaseError> {
+    let mut reports = Reports::default();
+    let Some(&first) = pushes.iter().min_by_key(|push| push.order()) else { return Ok(reports) };
+    let mut later_ids = BTreeSet::from_iter(pushes_with_statuses(database, first, later_max).await?);
+    add_endings(database, first, &mut reports).await?;
+    if number_in(&first.ref_name).is_some() {
+        later_ids.extend(pull_request_changes::add_history(database, first, &mut reports).await?);
+    }
+    with_statuses(database, pushes, &later_ids, reports).await
+}
+
+/// Like [`reports`], without later pushes and endings. That is enough for a build that has its own result. The targets
+/// are of one repository, and either all pushes or all pull requests.
+pub async fn own_reports(database: &Database, pushes: &[&BuildTarget]) -> Result<Reports, DatabaseError> {
+    with_statuses(database, pushes, &BTreeSet::new(), Reports::default()).await
+}
+
+/// Those of these repositories that have any status.
+pub async fn reporting_repositories(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT id FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS r,
+                      LATERAL (SELECT FROM commit_statuses WHERE repository_id = id LIMIT 1) AS s";
+    Plan::Indexed.query(database, sql, &[&ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Adds the updates, their statuses, and the facts that attribute those.
+async fn with_statuses(
+    database: &Database,
+    pushes: &[&BuildTarget],
+    later_ids: &BTreeSet<Uuid>,
+    mut reports: Reports,
+) -> Result<Reports, DatabaseError> {
+    let Some(first) = pushes.first() else { return Ok(reports) };
+    let own_ids = BTreeSet::from_iter(pushes.iter().map(|push| push.event_id));
+    let mut all = updates(database, &Vec::from_iter(own_ids.union(later_ids).copied())).await?;
+    undo_clock_error(pushes, &mut all, &mut reports);
+    reports.demands = demands::of_targets(database, pushes).await?;
+
+    let heads = pushes.iter().flat_map(|push| [&push.commit_sha, &push.after_sha]);
+    let commits = BTreeSet::from_iter(all.iter().flat_map(Update::commits).chain(heads).map(String::as_str));
+    add_statuses(database, first.repository_id, &Vec::from_iter(commits), &mut reports).await?;
+    // The rest only decides whose the statuses are.
+    if !reports.statuses.is_empty() {
+        poll_periods::set_earliest_times(database, first.repository_id, &mut all).await?;
+        let earlier = reports.demands.values().filter_map(Demand::earlier_commit);
+        let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
+        reports.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
+        for push in pushes {
+            let sightings = reports.sightings.get(&push.commit_sha).map_or(&[][..], Vec::as_slice);
+            reports.shared.insert(push.event_id, shared_pushes::read(database, push, sightings).await?);
+        }
+    }
+    for update in all {
+        if later_ids.contains(&update.target.event_id) {
+            reports.later.insert(update.target.order(), update.clone());
+        }
+        if own_ids.contains(&update.target.event_id) {
+            reports.own.insert(update.target.event_id, update);
+        }
+    }
+    Ok(reports)
+}
+
+/// Events keep their times after the database's clock was set back, so earlier pushes can appear to follow `pushes`.
+/// Their sequence numbers show the true order, and `pushes` have corrected times.
+fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, reports: &mut Reports) {
+    let first_sequence = pushes.iter().map(|push| push.sequence).min().unwrap_or(0);
+    updates.retain(|update| update.target.sequence >= first_sequence);
+    reports.endings.retain(|(_, sequence), _| *sequence == 0 || *sequence >= first_sequence);
+    let corrected: HashMap<Uuid, Timestamp> = pushes.iter().map(|push| (push.event_id, push.pushed_at)).collect();
+    for update in updates {
+        if let Some(&pushed_at) = corrected.get(&update.target.event_id) {
+            update.target.pushed_at = update.target.pushed_at.min(pushed_at);
+            update.earliest_at = update.earliest_at.min(pushed_at);
+        }
+    }
+}
+
+/// The history that the pushes to the same ref show, from this one up to the time `until`.
+pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
+    let sql = format!("SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4");
+    let name = push.ref_name.as_bytes();
+    let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
+    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+    let mut history = History::default();
+    inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
+    Ok(history)
+}
+
+/// Passes the pushes among these events to `inspect`, each with its id and its time.
+pub(crate) async fn inspect_pushes(
+    database: &Database,
+    event_ids: &[Uuid],
+    mut inspect: impl FnMut(Uuid, Timestamp, PushEvent),
+) -> Result<(), DatabaseError> {
+    inspect_payloads(database, event_ids, |event_id, event| {
+        // An application can publish anything under this type.
+        if event.event_type == EVENT_TYPE
+            && let Ok(push) = serde_json::from_slice(event.payload)
+        {
+            inspect(event_id, event.created_at, push);
+        }
+    })
+    .await
+}
+
+/// The pushes to the ref, from this one on, that brought a commit with a status.
+async fn pushes_with_statuses(
+    database: &Database,
+    first: &BuildTarget,
+    limit: Option<i64>,
+) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = format!(
+        "SELECT e.event_id
+           FROM (SELECT event_id, created_at, payload FROM surehook_push_events
+                  WHERE {IS_PUSH_TO_REF} AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                  ORDER BY created_at OFFSET 0) AS e,
+                LATERAL (SELECT FROM unnest(surehook_push_commits(e.payload, 64)) AS c (sha),
+                                     LATERAL (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha LIMIT 1) AS s
+                          LIMIT 1) AS reported
+          ORDER BY e.created_at
+          LIMIT $4"
+    );
+    let name = first.ref_name.as_bytes();
+    let rows = Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name, &limit]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Adds the deletions of the ref, and the end of its repository. The ref's cursor also shows a deletion whose event was
+/// skipped or has expired.
+async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Reports) -> Result<(), DatabaseError> {
+    // In a JSON string the quotes would be escaped, so the text can only be the field.
+    let sql = format!(
+        r#"SELECT created_at, padded_sequence, false AS is_unfollowed FROM surehook_push_events
+            WHERE {IS_PUSH_TO_REF} AND position('"deleted":true'::bytea IN payload) > 0
+           UNION ALL
+           SELECT NULL, NULL, false FROM repository_refs
+            WHERE repository_id = $1 AND ref = $3 AND encode(value, 'hex') !~ '[^0]' AND seq > 0
+           UNION ALL
+           SELECT NULL, NULL, true FROM remotes AS m WHERE m.repository_id = $1 AND {IS_UNFOLLOWED}"#
+    );
+    let name = first.ref_name.as_bytes();
+    for row in Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name]).await? {
+        let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
+        let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
+        let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
+        reports.endings.insert((at, sequence.unwrap_or_default()), ending);
+    }
+    Ok(())
+}
+
+/// The statuses of these commits, by commit and in the order of their ids.
+pub async fn statuses_of(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<HashMap<String, Vec<Report>>, DatabaseError> {
+    let mut reports = Reports::default();
+    add_statuses(database, repository_id, commits, &mut reports).await?;
+    Ok(reports.statuses)
+}
+
+/// The latest statuses of a repository.
+pub async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
+    let sql = format!(
+        "SELECT {REPORT_COLUMNS} FROM commit_statuses AS s LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+          WHERE s.repository_id = $1 ORDER BY s.created_at DESC LIMIT {LATEST_STATUSES_MAX}"
+    );
+    Plan::Indexed.query(database, &sql, &[&repository_id]).await?.iter().map(report).collect()
+}
+
+async fn add_statuses(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+    reports: &mut Reports,
+) -> Result<(), DatabaseError> {
+    let sql = format!(
+        "SELECT {REPORT_COLUMNS}, s.forge_key IS NOT NULL AS is_from_forge
+           FROM unnest($2::text[]) AS c (sha)
+          CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key, is_skipped
+                                FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+           LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+          ORDER BY s.status_id"
+    );
+    for row in Plan::Indexed.query(database, &sql, &[&repository_id, &commits]).await? {
+        if row.try_get("is_from_forge")? {
+            reports.time_error = FORGE_TIME_ERROR;
+        }
+        let report = report(&row)?;
+        reports.statuses.entry(report.status.sha.clone()).or_default().push(report);
+    }
+    Ok(())
+}
+
+fn report(row: &Row) -> Result<Report, DatabaseError> {
+    let trigger = row.try_get::<_, Option<&str>>("trigger")?.and_then(|trigger| trigger.parse().ok());
+    let origin = read_row!(row => StatusOrigin { source, suite_id, run_id, branch, started_at, is_skipped; trigger });
+    Ok(Report { status: statuses::from_row(row)?, origin })
+}
+
+/// The pushes and pull requests that name these commits, and the branches that had them before their first capture.
+pub(crate) async fn sightings(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<HashMap<String, Vec<Sighting>>, DatabaseError> {
+    let sql = "
+        WITH pushed AS MATERIALIZED (
+            SELECT event_id, event_type, aggregate_id, created_at, ref, surehook_push_commits(payload, 64) AS ids
+              FROM surehook_push_events WHERE short_commits && $3::text[]
+        ), seen AS (
+            SELECT c.sha, e.event_id, e.created_at, CASE WHEN c.sha = ANY (e.ids[1:2]) THEN e.ref END AS ref_name,
+                   false AS is_pull_request, NULL AS branch
+              FROM pushed AS e, LATERAL (SELECT DISTINCT unnest(e.ids) AS sha) AS c
+             WHERE e.event_type = 'RepositoryPushed' AND e.aggregate_id = $1::uuid::text AND c.sha = ANY ($2::text[])
+            UNION ALL
+            SELECT head_sha, event_id, created_at, NULL, true, CASE WHEN NOT is_from_fork THEN branch END
+              FROM (SELECT head_sha, event_id, created_at, is_from_fork, branch, repository_id
+                      FROM pull_request_changes WHERE head_sha = ANY ($2) OFFSET 0) AS heads
+             WHERE repository_id = $1
+            UNION ALL
+            SELECT encode(value, 'hex'), NULL, to_timestamp(0), NULL, false, NULL
+              FROM repository_refs
+             WHERE repository_id = $1 AND ref BETWEEN 'refs/heads/' AND 'refs/heads0' AND seq = 0
+               AND encode(value, 'hex') = ANY ($2)
+        )
+        SELECT sha, event_id, created_at, ref_name, is_pull_request, branch,
+               ARRAY(SELECT endpoint_id FROM expected_builds AS b WHERE b.event_id = seen.event_id) AS expected_by
+          FROM seen ORDER BY created_at LIMIT $4";
+    let prefixes = Vec::from_iter(commits.iter().map(|sha| sha.get(..7).unwrap_or(sha)));
+    let mut found: HashMap<String, Vec<Sighting>> = HashMap::new();
+    for row in Plan::Custom.query(database, sql, &[&repository_id, &commits, &prefixes, &SIGHTINGS_MAX]).await? {
+        let kind = match row.try_get("ref_name")? {
+            Some(ref_name) => SightingKind::Pushed { ref_name },
+            None if row.try_get("is_pull_request")? => SightingKind::PullRequest { branch: row.try_get("branch")? },
+            None => SightingKind::Present,
+        };
+        let event_id = row.try_get::<_, Option<Uuid>>("event_id")?.unwrap_or_default();
+        let sighting = read_row!(row => Sighting { expected_by; event_id, kind, at: row.try_get("created_at")? });
+        found.entry(row.try_get("sha")?).or_default().push(sighting);
+    }
+    Ok(found)
+}

@@ -1,0 +1,121 @@
+//! The `build_precedents` table, and the schedule of the surveys that fill it.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use surehook_core::model::builds::precedent::Precedents;
+use surehook_core::model::builds::{Update, UpdateClass};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::expected::{ExpectedBuild, IS_CHECKED_HERE};
+use super::facts;
+use crate::forges::remotes::poll_periods;
+
+const DUE_MAX: u32 = 100;
+/// The most precedents of one repository, and of one class in it. Whoever can report statuses chooses the contexts.
+const PRECEDENTS_MAX: u32 = 2_000;
+const CONTEXTS_PER_CLASS_MAX: u32 = 200;
+/// The most pushes and pull requests that are considered as the causes of the surveyed builds.
+const CAUSES_MAX: usize = 1_000;
+/// Whether the remote `m` was polled after the last status of the build `b`. Until then, that status may belong to a
+/// push that surehook has not seen.
+const IS_POLLED_SINCE: &str = "coalesce(b.progressed_at <= m.last_success_at, true)";
+
+/// The builds of one repository and endpoint that are new, or have reported, since their last survey.
+pub struct DueSurvey {
+    pub repository_id: Uuid,
+    pub endpoint_id: Uuid,
+    pub event_ids: Vec<Uuid>,
+    /// Every push up to this time is known.
+    pub captured_until: Timestamp,
+    pub as_of: Timestamp,
+}
+
+pub async fn of_repository(database: &Database, repository_id: Uuid) -> Result<Precedents, DatabaseError> {
+    let sql = "SELECT kind, family, context FROM build_precedents WHERE repository_id = $1";
+    let mut precedents = Precedents::default();
+    for row in database.session().await?.query(sql, &[&repository_id]).await? {
+        if let Some(class) = UpdateClass::from_stored(row.try_get("kind")?, row.try_get("family")?) {
+            precedents.0.insert((class, row.try_get("context")?));
+        }
+    }
+    Ok(precedents)
+}
+
+/// Idempotent.
+pub async fn insert(
+    database: &Database,
+    repository_id: Uuid,
+    class: &UpdateClass,
+    context: &str,
+) -> Result<(), DatabaseError> {
+    let sql = format!(
+        "INSERT INTO build_precedents (repository_id, kind, family, context)
+         SELECT $1::uuid, $2::text, $3::text, $4::text FROM build_precedents WHERE repository_id = $1
+         HAVING count(*) < {PRECEDENTS_MAX} AND count(*) FILTER (WHERE kind = $2 AND family = $3) < {CONTEXTS_PER_CLASS_MAX}
+             ON CONFLICT DO NOTHING"
+    );
+    let (kind, family) = class.to_stored();
+    database.session().await?.execute(&sql, &[&repository_id, &kind, &family, &context]).await.map(drop)
+}
+
+/// The surveys that are due for these endpoints on this storage's server, oldest first.
+pub async fn due(
+    database: &Database,
+    storage_id: Uuid,
+    endpoint_ids: &[Uuid],
+) -> Result<Vec<DueSurvey>, DatabaseError> {
+    let sql = format!(
+        "SELECT repository_id, endpoint_id, array_agg(event_id) AS event_ids,
+                coalesce(min(last_success_at), now()) AS captured_until, now() AS as_of
+           FROM (SELECT repository_id, b.endpoint_id, b.event_id, b.survey_due_at, m.last_success_at
+                   FROM expected_builds AS b
+                   JOIN repositories AS r USING (repository_id)
+                   LEFT JOIN remotes AS m USING (repository_id)
+                  WHERE b.endpoint_id = ANY ($2) AND b.survey_due_at <= now() AND {IS_POLLED_SINCE} AND {IS_CHECKED_HERE}
+                    AND r.state NOT IN ('deleted', 'detached')
+                  ORDER BY b.survey_due_at LIMIT {DUE_MAX}) AS due
+          GROUP BY repository_id, endpoint_id
+          ORDER BY min(survey_due_at)"
+    );
+    let read = |row: &Row| -> Result<DueSurvey, DatabaseError> {
+        Ok(read_row!(row => DueSurvey { repository_id, endpoint_id, event_ids, captured_until, as_of }))
+    };
+    Plan::Custom.query(database, &sql, &[&storage_id, &endpoint_ids]).await?.iter().map(read).collect()
+}
+
+/// Ends a survey, or repeats it after a minute. A build that has reported meanwhile stays due.
+pub async fn finish(database: &Database, survey: &DueSurvey, is_complete: bool) -> Result<(), DatabaseError> {
+    let sql =
+        "UPDATE expected_builds SET survey_due_at = CASE WHEN NOT $4::boolean THEN now() + interval '1 minute' END
+                WHERE event_id = ANY ($1) AND endpoint_id = $2 AND survey_due_at <= $3";
+    let DueSurvey { event_ids, endpoint_id, as_of, .. } = survey;
+    database.session().await?.execute(sql, &[event_ids, endpoint_id, as_of, &is_complete]).await.map(drop)
+}
+
+/// Whether a survey of the build's repository may still find its precedent.
+pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+    let sql = format!(
+        "SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
+                         WHERE repository_id = $1 AND b.endpoint_id = $2 AND b.survey_due_at IS NOT NULL
+                           AND {IS_POLLED_SINCE})"
+    );
+    let session = database.session().await?;
+    Ok(session.query_one(&sql, &[&build.push.repository_id, &build.endpoint_id]).await?.try_get(0)?)
+}
+
+/// The pushes and pull requests that name these commits.
+pub async fn updates_naming(
+    database: &Database,
+    repository_id: Uuid,
+    commits: &[&str],
+) -> Result<Vec<Update>, DatabaseError> {
+    let sightings = facts::sightings(database, repository_id, commits).await?;
+    let event_ids = BTreeSet::from_iter(sightings.values().flatten().map(|sighting| sighting.event_id));
+    let mut updates = facts::updates(database, &Vec::from_iter(event_ids.into_iter().take(CAUSES_MAX))).await?;
+    poll_periods::set_earliest_times(database, repository_id, &mut updates).await?;
+    Ok(updates)
+}

@@ -1,0 +1,202 @@
+//! The `pull_request_changes` table: the relayed events that start or end the expectation of a pull request's build.
+
+use jiff::Timestamp;
+use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
+use surehook_core::model::builds::{BuildTarget, Ending, Reports, SkipRequest, Update, UpdateKind};
+use surehook_core::model::endpoints::filter::PullRequestFacts;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+/// The most events of one pull request that are read, newest first.
+const HISTORY_MAX: i64 = 1_000;
+
+/// A head of a pull request that has not been read from the mirror.
+pub struct UnreadHead {
+    pub event_id: Uuid,
+    pub head_sha: String,
+    /// The tip of the target branch, as last captured.
+    pub base_sha: Option<String>,
+}
+
+/// Idempotent.
+pub async fn insert(
+    client: &impl Sql,
+    event_id: Uuid,
+    repository_id: Uuid,
+    event: &PullRequestEvent,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at,
+                                          base_branch, has_skip_marker)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp(), nullif($9::text, ''), $10)
+            ON CONFLICT (event_id) DO NOTHING";
+    let PullRequestEvent { ref_name, change, head_sha, branch, base_branch, is_from_fork, has_skip_marker, updated_at } =
+        event;
+    let change: &str = (*change).into();
+    let params: Params<'_> = &[
+        &event_id,
+        &repository_id,
+        ref_name,
+        &change,
+        head_sha,
+        branch,
+        is_from_fork,
+        updated_at,
+        base_branch,
+        has_skip_marker,
+    ];
+    client.execute(sql, params).await.map(drop)
+}
+
+/// Records that the pull request of a build was found closed or as a draft, although no event has said so.
+/// `updated_at` is by the forge's clock.
+pub async fn insert_ending(
+    client: &impl Sql,
+    build_event_id: Uuid,
+    change: PullRequestChange,
+    updated_at: Timestamp,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at)
+        SELECT gen_random_uuid(), repository_id, ref, $2::text, head_sha, branch, is_from_fork, $3::timestamptz, clock_timestamp()
+          FROM pull_request_changes WHERE event_id = $1";
+    client.execute(sql, &[&build_event_id, &<&str>::from(change), &updated_at]).await.map(drop)
+}
+
+/// For each pull request whose head has this id or prefix, the last event that asked for its build. Newest first.
+pub async fn of_commit(
+    database: &Database,
+    commit: &str,
+    aggregate_ids: Option<&[String]>,
+    limit: i64,
+) -> Result<Vec<BuildTarget>, DatabaseError> {
+    let sql = "
+        SELECT event_id, repository_id, ref, head_sha, created_at
+          FROM (SELECT DISTINCT ON (repository_id, ref) event_id, repository_id, ref, head_sha, created_at
+                  FROM pull_request_changes
+                 WHERE head_sha BETWEEN $1::text AND $1::text || 'g' AND change IN ('updated', 'resumed')
+                   AND ($2::text[] IS NULL OR repository_id::text = ANY ($2))
+                 ORDER BY repository_id, ref, created_at DESC) AS last
+         ORDER BY created_at DESC
+         LIMIT $3";
+    database.session().await?.query(sql, &[&commit, &aggregate_ids, &limit]).await?.iter().map(target).collect()
+}
+
+/// Those of these events whose heads have not been read.
+pub async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<UnreadHead>, DatabaseError> {
+    let sql = "
+        SELECT event_id, head_sha,
+               (SELECT encode(f.value, 'hex') FROM repository_refs AS f
+                 WHERE f.repository_id = c.repository_id AND f.ref = convert_to('refs/heads/' || c.base_branch, 'UTF8')) AS base_sha
+          FROM pull_request_changes AS c WHERE event_id = ANY ($1) AND NOT is_head_read";
+    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => UnreadHead { event_id, head_sha, base_sha }))).collect()
+}
+
+/// Stores what the mirror shows about the head of an event.
+pub async fn save_head(
+    database: &Database,
+    event_id: Uuid,
+    has_skip_marker: bool,
+    paths: Option<&[String]>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE pull_request_changes SET is_head_read = true, has_skip_marker = has_skip_marker OR $2, paths = $3
+                WHERE event_id = $1";
+    database.session().await?.execute(sql, &[&event_id, &has_skip_marker, &paths]).await.map(drop)
+}
+
+/// The facts that filters apply to, each with its event.
+pub(crate) async fn facts(
+    database: &Database,
+    event_ids: &[Uuid],
+) -> Result<Vec<(Uuid, PullRequestFacts)>, DatabaseError> {
+    let sql = "SELECT event_id, is_from_fork, base_branch, has_skip_marker, paths FROM pull_request_changes
+                WHERE event_id = ANY ($1)";
+    let read = |row: &Row| -> Result<(Uuid, PullRequestFacts), DatabaseError> {
+        let facts = read_row!(row => PullRequestFacts { is_from_fork, base_branch, has_skip_marker, paths });
+        Ok((row.try_get("event_id")?, facts))
+    };
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
+}
+
+/// Those of these events that ask for a build.
+pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
+    let sql = "
+        SELECT event_id, repository_id, ref, head_sha, created_at, branch, is_from_fork, change = 'resumed' AS is_resumed,
+               least(updated_at, created_at) AS earliest_at, has_skip_marker
+          FROM pull_request_changes
+         WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')";
+    let read = |row: &Row| -> Result<Update, DatabaseError> {
+        let kind = if row.try_get("is_resumed")? { UpdateKind::Reset } else { UpdateKind::Advance };
+        Ok(Update {
+            kind,
+            skip: if row.try_get("has_skip_marker")? { SkipRequest::Whole } else { SkipRequest::None },
+            branch: row.try_get("branch")?,
+            is_from_fork: row.try_get("is_from_fork")?,
+            earliest_at: row.try_get("earliest_at")?,
+            ..Update::of_target(target(row)?)
+        })
+    };
+    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
+}
+
+/// Adds the endings of a pull request, and returns its events that ask for a build, from `first` on.
+pub(crate) async fn add_history(
+    database: &Database,
+    first: &BuildTarget,
+    reports: &mut Reports,
+) -> Result<Vec<Uuid>, DatabaseError> {
+    let sql = "SELECT event_id, change, created_at FROM pull_request_changes WHERE repository_id = $1 AND ref = $2
+                ORDER BY updated_at DESC, created_at DESC LIMIT $3";
+    let rows = database.session().await?.query(sql, &[&first.repository_id, &first.ref_name, &HISTORY_MAX]).await?;
+    let mut event_ids = Vec::new();
+    // When the first of the events arrived that are newer, by the forge's clock, and ask for a build.
+    let mut restarted_at = None;
+    for row in &rows {
+        let created_at: Timestamp = row.try_get("created_at")?;
+        let ending = match row.try_get::<_, &str>("change")?.parse() {
+            Ok(PullRequestChange::Closed) => Ending::Closed,
+            Ok(PullRequestChange::Draft) => Ending::Draft,
+            Ok(PullRequestChange::Updated | PullRequestChange::Resumed) => {
+                restarted_at = Some(created_at.min(restarted_at.unwrap_or(created_at)));
+                if created_at >= first.pushed_at {
+                    event_ids.push(row.try_get("event_id")?);
+                }
+                continue;
+            }
+            Err(_) => continue,
+        };
+        // Events can arrive in any order. One that is still in effect also ends the older events that arrive after it,
+        // and one that arrives late does not end the newer ones.
+        let ended_at = restarted_at.map_or(Timestamp::MAX, |at| at.min(created_at));
+        reports.endings.entry((ended_at, 0)).or_insert(ending);
+    }
+    Ok(event_ids)
+}
+
+/// The heads that followed this one, newest first.
+pub(crate) async fn later_heads(
+    database: &Database,
+    push: &BuildTarget,
+    limit: i64,
+) -> Result<Vec<String>, DatabaseError> {
+    let sql = "SELECT head_sha FROM pull_request_changes
+                WHERE repository_id = $1 AND ref = $2 AND created_at > $3 AND change IN ('updated', 'resumed')
+                ORDER BY created_at DESC LIMIT $4";
+    let params: Params<'_> = &[&push.repository_id, &push.ref_name, &push.pushed_at, &limit];
+    database.session().await?.query(sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+fn target(row: &Row) -> Result<BuildTarget, DatabaseError> {
+    Ok(read_row!(row => BuildTarget {
+        event_id, repository_id;
+        ref_name: row.try_get("ref")?,
+        after_sha: row.try_get("head_sha")?,
+        commit_sha: row.try_get("head_sha")?,
+        sequence: 0,
+        pushed_at: row.try_get("created_at")?,
+    }))
+}

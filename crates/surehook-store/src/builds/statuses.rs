@@ -1,0 +1,175 @@
+//! The `commit_statuses` table, and the lookups that its API needs.
+
+use std::str::FromStr;
+
+use surehook_core::model::builds::status::{CommitStatus, StatusState};
+use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use crate::access::tokens::GRANT_COVERS_REPOSITORY;
+use crate::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity};
+
+/// As at GitHub.
+pub const PER_CONTEXT_MAX: i64 = 1_000;
+pub const CONTEXTS_MAX: i64 = 1_000;
+
+/// A repository whose statuses a token can read.
+#[derive(Clone, Debug)]
+pub struct StatusRepository {
+    pub repository_id: Uuid,
+    pub identity: RepositoryIdentity,
+    pub can_report: bool,
+    /// Whether the token can read its contents.
+    pub can_read: bool,
+    /// The base URL of the server that has it.
+    pub server_url: String,
+}
+
+/// A validated status.
+pub struct NewStatus<'a> {
+    pub sha: &'a str,
+    pub state: StatusState,
+    pub context: &'a str,
+    pub description: Option<&'a str>,
+    pub target_url: Option<&'a str>,
+    pub creator: &'a str,
+}
+
+/// The repositories that the token has any grant for and whose last segment is `name`, in any case.
+pub async fn repositories_named(
+    database: &Database,
+    token_id: Uuid,
+    name: &str,
+) -> Result<Vec<StatusRepository>, DatabaseError> {
+    let is_granted = |table| {
+        format!("EXISTS (SELECT FROM {table} AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})")
+    };
+    let sql = format!(
+        "WITH named AS MATERIALIZED (
+             SELECT r.repository_id, r.storage_id, t.is_admin OR {} AS can_report, t.is_admin OR {} AS can_read
+               FROM repositories AS r, tokens AS t
+              WHERE t.token_id = $1 AND r.state NOT IN ('deleted', 'detached')
+                AND lower(right('/' || r.name, length($3::text) + 1) COLLATE \"C\") = '/' || $3
+         )
+         SELECT c.repository_id, c.can_report, c.can_read, i.name, i.web_url, i.clone_url, i.ssh_url, i.forge_id, i.created_at,
+                coalesce((SELECT public_url FROM storages WHERE storage_id = c.storage_id), $2) AS server_url
+           FROM named AS c, LATERAL ({}) AS i WHERE c.can_report OR c.can_read ORDER BY i.name",
+        is_granted("token_status_grants"),
+        is_granted("token_grants"),
+        identity::SELECT.replace("$1", "c.repository_id"),
+    );
+    let session = database.session().await?;
+    let rows = session.query(&sql, &[&token_id, &DEFAULT_PUBLIC_URL, &name.to_ascii_lowercase()]).await?;
+    let read = |row: &Row| -> Result<StatusRepository, DatabaseError> {
+        let identity = identity::from_row(row)?;
+        Ok(read_row!(row => StatusRepository { repository_id, can_report, can_read, server_url; identity }))
+    };
+    rows.iter().map(read).collect()
+}
+
+/// Stores a status. Returns `None` if the commit has reached [`PER_CONTEXT_MAX`] or [`CONTEXTS_MAX`].
+pub async fn insert(
+    database: &Database,
+    repository_id: Uuid,
+    status: &NewStatus<'_>,
+) -> Result<Option<CommitStatus>, DatabaseError> {
+    let sql = "
+        INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator)
+        SELECT $1::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text
+          FROM (SELECT count(*) FILTER (WHERE lower(context) = lower($4)) AS same,
+                       count(DISTINCT lower(context)) AS contexts
+                  FROM commit_statuses WHERE repository_id = $1 AND sha = $2) AS stored
+         WHERE same < $8 AND (same > 0 OR contexts < $9)
+        RETURNING status_id, sha, state, context, description, target_url, creator, created_at";
+    let NewStatus { sha, state, context, description, target_url, creator } = status;
+    let state: &str = (*state).into();
+    let params: Params<'_> =
+        &[&repository_id, sha, &state, context, description, target_url, creator, &PER_CONTEXT_MAX, &CONTEXTS_MAX];
+    let row = database.session().await?.query_opt(sql, params).await?;
+    row.as_ref().map(from_row).transpose()
+}
+
+/// A page of a commit's statuses, newest first.
+pub async fn page(
+    database: &Database,
+    repository_id: Uuid,
+    sha: &str,
+    (offset, limit): (i64, i64),
+) -> Result<Vec<CommitStatus>, DatabaseError> {
+    let sql = "
+        SELECT status_id, sha, state, context, description, target_url, creator, created_at
+          FROM commit_statuses
+         WHERE repository_id = $1 AND sha = $2
+         ORDER BY status_id DESC
+        OFFSET $3 LIMIT $4";
+    database.session().await?.query(sql, &[&repository_id, &sha, &offset, &limit]).await?.iter().map(from_row).collect()
+}
+
+/// The newest status of each of a commit's contexts, by context.
+pub async fn latest(database: &Database, repository_id: Uuid, sha: &str) -> Result<Vec<CommitStatus>, DatabaseError> {
+    let sql = "
+        SELECT DISTINCT ON (lower(context))
+               status_id, sha, state, context, description, target_url, creator, created_at
+          FROM commit_statuses
+         WHERE repository_id = $1 AND sha = $2
+         ORDER BY lower(context), status_id DESC";
+    database.session().await?.query(sql, &[&repository_id, &sha]).await?.iter().map(from_row).collect()
+}
+
+/// The commit that a branch or tag names, or else the only commit with statuses whose id begins with `name`.
+pub async fn resolve_commit(
+    database: &Database,
+    repository_id: Uuid,
+    name: &str,
+) -> Result<Option<String>, DatabaseError> {
+    // The last push of an annotated tag names its commit.
+    let sql = format!(
+        "SELECT coalesce(CASE WHEN pushed.ids[1] = r.sha THEN pushed.ids[2] END, r.sha)
+           FROM (SELECT encode(r.value, 'hex') AS sha, n.name
+                   FROM unnest($2::text[]) WITH ORDINALITY AS n (name, rank)
+                   JOIN repository_refs AS r ON r.repository_id = $1 AND r.ref = convert_to(n.name, 'UTF8')
+                  WHERE encode(r.value, 'hex') ~ '[^0]' ORDER BY n.rank LIMIT 1) AS r
+           LEFT JOIN LATERAL (
+                SELECT surehook_push_commits(e.payload, 64) AS ids FROM surehook_push_events AS e
+                 WHERE e.event_type = '{EVENT_TYPE}' AND e.repository_ref = $1::uuid::text || ' ' || left(r.name, 500)
+                 ORDER BY e.created_at DESC LIMIT 1) AS pushed ON true"
+    );
+    let names = ["", "refs/", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{name}")).to_vec();
+    if let Some(row) = Plan::Indexed.query(database, &sql, &[&repository_id, &names]).await?.first() {
+        return Ok(row.try_get(0)?);
+    }
+    let sql = "SELECT min(sha) FROM commit_statuses
+                WHERE repository_id = $1 AND $2::text ~ '^[0-9a-f]{7,}$' AND sha BETWEEN $2 AND $2 || 'g' HAVING min(sha) = max(sha)";
+    let row = database.session().await?.query_opt(sql, &[&repository_id, &name]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
+}
+
+/// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a
+/// forge connection, whose mirror lacks the commits of pull requests from forks.
+pub async fn may_exist_elsewhere(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
+                   OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)";
+    Ok(database.session().await?.query_one(sql, &[&repository_id, &sha]).await?.try_get(0)?)
+}
+
+pub(crate) fn from_row(row: &Row) -> Result<CommitStatus, DatabaseError> {
+    let state = read_state(row)?;
+    Ok(read_row!(row => CommitStatus { status_id, sha, context, description, target_url, creator, created_at; state }))
+}
+
+/// Parses the column `state`.
+pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
+    let state: &str = row.try_get("state")?;
+    state.parse().map_err(|_| DatabaseError::Unsuitable(format!("the state {state:?} is unknown")))
+}
+
+/// Whether any status of a repository was ever stored.
+pub async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
+    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                   OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)";
+    Ok(database.session().await?.query_one(sql, &[&repository_id]).await?.try_get(0)?)
+}

@@ -1,0 +1,5 @@
+//! Endpoints.
+
+pub mod branches;
+pub mod routes;
+pub mod scopes;

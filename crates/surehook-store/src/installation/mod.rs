@@ -1,0 +1,60 @@
+//! Queries that show whether a database holds an installation, and whether that installation can deliver.
+
+pub mod clock;
+pub mod leases;
+pub mod rewinds;
+pub mod self_checks;
+pub mod storages;
+
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, diagnostics};
+use uuid::Uuid;
+
+/// Whether an embedded cluster was only ever opened by commands that stored nothing in it.
+pub async fn is_unused(database: &Database) -> Result<bool, DatabaseError> {
+    let sql = "SELECT NOT (EXISTS (SELECT FROM storages) OR EXISTS (SELECT FROM tokens)
+                        OR EXISTS (SELECT FROM pg_database WHERE datname = 'surehook_receive'))";
+    Ok(diagnostics::is_empty(database).await? && database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
+    let sql = "SELECT installation_id FROM surehook_installation";
+    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Whether the installation is a restored copy that must contact nobody.
+pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
+    Ok(database.session().await?.query_one("SELECT is_paused FROM surehook_installation", &[]).await?.try_get(0)?)
+}
+
+/// Returns whether that was a change.
+pub async fn set_paused(database: &Database, is_paused: bool) -> Result<bool, DatabaseError> {
+    let sql = "UPDATE surehook_installation SET is_paused = $1 WHERE is_paused <> $1";
+    Ok(database.session().await?.execute(sql, &[&is_paused]).await? > 0)
+}
+
+/// A storage that has repositories but no running server.
+pub struct UnservedStorage {
+    pub storage_id: Uuid,
+    pub node: String,
+    /// The name of one of its repositories.
+    pub example: String,
+    pub repositories: i64,
+}
+
+/// The storages whose server has been silent for two minutes, or that never had one although another storage has.
+pub async fn unserved_storages(database: &Database) -> Result<Vec<UnservedStorage>, DatabaseError> {
+    // Only `serve` sets public_url.
+    let sql = "SELECT storage_id, s.node, min(r.name) AS example, count(*) AS repositories
+                 FROM storages AS s JOIN repositories AS r USING (storage_id) LEFT JOIN storage_leases AS l USING (storage_id)
+                WHERE r.state = 'active' AND (l.expires_at < now() - interval '2 minutes'
+                      OR s.public_url IS NULL AND EXISTS (SELECT FROM storages WHERE public_url IS NOT NULL))
+                GROUP BY storage_id, s.node ORDER BY s.node";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => UnservedStorage { storage_id, node, example, repositories }))).collect()
+}
+
+/// Whether the server flushes to disk. No session can override this setting.
+pub async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
+    Ok(database.session().await?.query_one("SELECT current_setting('fsync')::boolean", &[]).await?.try_get(0)?)
+}

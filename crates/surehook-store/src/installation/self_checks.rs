@@ -1,0 +1,100 @@
+//! The table `self_checks`, and the rows that the self-check writes only to roll them back.
+
+use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Session, Sql, Transaction};
+use uuid::Uuid;
+
+use crate::access::tokens;
+use crate::repositories::cursors::LOCK_TIMEOUT;
+use crate::repositories::permissions;
+
+/// Longer ago than this, or as far ahead, the process of a row has ended.
+const IS_CURRENT: &str = "checked_at BETWEEN now() - interval '3 minutes' AND now() + interval '3 minutes'";
+
+/// The latest self-check of a process.
+pub struct SelfCheck {
+    pub node: String,
+    pub steps: String,
+    pub failure: Option<String>,
+    pub age_s: i64,
+}
+
+/// Commits a change of the process's row, and returns the database's time. Deletes the rows of ended processes.
+pub async fn touch(database: &Database, process_id: Uuid) -> Result<Timestamp, DatabaseError> {
+    let sql = format!(
+        "WITH ended AS (
+             DELETE FROM self_checks WHERE process_id IN (
+                 SELECT process_id FROM self_checks WHERE process_id <> $1 AND NOT ({IS_CURRENT}) FOR UPDATE SKIP LOCKED)
+         )
+         INSERT INTO self_checks (process_id, node) VALUES ($1, $2)
+             ON CONFLICT (process_id) DO UPDATE SET checked_at = now()
+         RETURNING clock_timestamp()"
+    );
+    let node = surehook_core::config::process_name();
+    Ok(database.session().await?.query_one(&sql, &[&process_id, &node]).await?.try_get(0)?)
+}
+
+/// Stores the result of a round.
+pub async fn save(
+    client: &impl Sql,
+    process_id: Uuid,
+    steps: &str,
+    failure: Option<&str>,
+) -> Result<(), DatabaseError> {
+    let sql = "INSERT INTO self_checks (process_id, node, steps, failure) VALUES ($1, $2, $3, $4)
+                   ON CONFLICT (process_id) DO UPDATE SET steps = $3, failure = $4, checked_at = now()";
+    client.execute(sql, &[&process_id, &surehook_core::config::process_name(), &steps, &failure]).await.map(drop)
+}
+
+/// Deletes the row of a process that stops.
+pub async fn remove(database: &Database, process_id: Uuid) -> Result<(), DatabaseError> {
+    database.session().await?.execute("DELETE FROM self_checks WHERE process_id = $1", &[&process_id]).await.map(drop)
+}
+
+/// Deletes the rows of all processes, which a restored backup has inherited.
+pub async fn remove_all(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.execute("DELETE FROM self_checks", &[]).await.map(drop)
+}
+
+pub async fn list(database: &Database) -> Result<Vec<SelfCheck>, DatabaseError> {
+    let sql = format!(
+        "SELECT node, steps, failure, greatest(extract(epoch FROM now() - checked_at), 0)::bigint AS age_s FROM self_checks
+          WHERE {IS_CURRENT} AND (steps <> '' OR failure IS NOT NULL) ORDER BY node LIMIT 100"
+    );
+    let rows = database.session().await?.query(&sql, &[]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => SelfCheck { node, steps, failure, age_s }))).collect()
+}
+
+/// Runs the query that authorizes a push, for a token and a repository that do not exist.
+pub async fn authorize(database: &Database, name: &str) -> Result<(), DatabaseError> {
+    permissions::authorize(database, &tokens::unissued(), name, tokens::Access::Push).await.map(drop)
+}
+
+/// Begins the transaction that is rolled back. It holds no lock for long, even if this process is suspended.
+pub async fn begin(session: &mut Session) -> Result<Transaction<'_>, DatabaseError> {
+    let transaction = session.transaction().await?;
+    let sql = format!(
+        "SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SET LOCAL idle_in_transaction_session_timeout = '{LOCK_TIMEOUT}'"
+    );
+    transaction.batch_execute(&sql).await?;
+    Ok(transaction)
+}
+
+/// Runs the checks that a commit would run, and rolls back.
+pub async fn roll_back(transaction: Transaction<'_>) -> Result<(), DatabaseError> {
+    transaction.batch_execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
+    transaction.rollback().await
+}
+
+/// Registers the internal repository, without taking a number from the sequence.
+pub async fn insert_repository(
+    transaction: &Transaction<'_>,
+    repository_id: Uuid,
+    name: &str,
+    storage_id: Uuid,
+) -> Result<(), DatabaseError> {
+    let sql = "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, number)
+               VALUES ($1, $2, $3, $4, 'hosted', 'active', 0)";
+    transaction.execute(sql, &[&repository_id, &name, &storage_id, &name.as_bytes()]).await.map(drop)
+}

@@ -1,0 +1,5 @@
+//! Pushes.
+
+pub mod list;
+pub mod running;
+pub mod search;

@@ -1,0 +1,96 @@
+//! The table `pushes`: details of in-flight pushes that cannot be recovered from the refs.
+
+use std::collections::HashSet;
+
+use gix::ObjectId;
+use surehook_core::model::pushes::running::NotedPush;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::types::ToSql;
+use uuid::Uuid;
+
+use crate::installation::leases::Lease;
+use crate::repositories::RepositoryState;
+
+/// The state of a repository at the start of a push.
+pub struct PushTarget {
+    pub name: String,
+    pub is_followed: bool,
+    /// Another server has taken the lease, so the push was not recorded.
+    pub has_lost_lease: bool,
+    /// The refs that earlier, unfinished pushes asked to delete.
+    pub pending_deletions: HashSet<Vec<u8>>,
+}
+
+/// Records a push before Git receives it, and deletes the repository's records older than a day. Idempotent.
+pub async fn note(database: &Database, repository_id: Uuid, push: &NotedPush) -> Result<(), DatabaseError> {
+    begin(&database.session().await?, repository_id, push, None).await.map(drop)
+}
+
+/// Like [`note`], and checks the lease and reads the state of the repository in the same statement.
+pub async fn begin(
+    session: &impl Sql,
+    repository_id: Uuid,
+    push: &NotedPush,
+    lease: Option<&Lease>,
+) -> Result<PushTarget, DatabaseError> {
+    let refs: Vec<&[u8]> = push.updates.keys().map(Vec::as_slice).collect();
+    let ids: Vec<&[u8]> = push.updates.values().map(ObjectId::as_slice).collect();
+    let epoch = lease.and_then(Lease::epoch);
+    let mut params: Vec<&(dyn ToSql + Sync)> =
+        vec![&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids];
+    let has_lost_lease = match lease {
+        Some(lease) => {
+            params.extend_from_slice(&[&lease.storage_id, &lease.server_id, &epoch]);
+            "NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $7 AND server_id = $8 AND epoch = $9)"
+        }
+        None => "false",
+    };
+    let sql = format!(
+        "WITH lease AS (SELECT {has_lost_lease} AS has_lost_lease),
+         expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
+         inserted AS (
+             INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids)
+             SELECT $1, $2, $3, $4, $5, $6 FROM lease WHERE NOT has_lost_lease
+             ON CONFLICT (push_id) DO NOTHING
+         )
+         SELECT name, state, has_lost_lease,
+                ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
+                       WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
+                         AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
+           FROM repositories, lease WHERE repository_id = $2"
+    );
+    let row = session.query_one(&sql, &params).await?;
+    Ok(PushTarget {
+        has_lost_lease: row.try_get("has_lost_lease")?,
+        name: row.try_get("name")?,
+        is_followed: RepositoryState::parse(row.try_get("state")?).is_some_and(RepositoryState::is_followed),
+        pending_deletions: row.try_get::<_, Vec<Vec<u8>>>("deletions")?.into_iter().collect(),
+    })
+}
+
+/// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.
+pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseError> {
+    let sql = "DELETE FROM pushes WHERE push_id = $1 RETURNING set_config('synchronous_commit', 'off', true)";
+    database.session().await?.execute(sql, &[&push_id]).await.map(drop)
+}
+
+/// The repository's push records that are not in `known`, newest first. Records older than a day are abandoned and
+/// ignored, so that they cannot justify deletions forever.
+pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Result<Vec<NotedPush>, DatabaseError> {
+    let rows = client
+        .query(
+            "SELECT push_id, pusher, push_options, refs, ids FROM pushes
+              WHERE repository_id = $1 AND noted_at > now() - interval '1 day' AND push_id <> ALL ($2) ORDER BY noted_at DESC",
+            &[&repository_id, &known],
+        )
+        .await?;
+    let mut pushes = Vec::new();
+    for row in rows {
+        let refs: Vec<Vec<u8>> = row.try_get("refs")?;
+        let ids: Vec<&[u8]> = row.try_get("ids")?;
+        let updates = refs.into_iter().zip(ids).filter_map(|(name, id)| Some((name, ObjectId::try_from(id).ok()?)));
+        pushes.push(read_row!(row => NotedPush { push_id, pusher, push_options; updates: updates.collect() }));
+    }
+    Ok(pushes)
+}

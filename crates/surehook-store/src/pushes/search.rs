@@ -1,0 +1,123 @@
+//! Finds pushes by commit, ref and sequence number, through the indexes behind the view `surehook_push_events`.
+
+use std::ops::RangeInclusive;
+
+use jiff::Timestamp;
+use surehook_core::model::pushes::payload::EVENT_TYPE;
+use surehook_core::model::repositories::cursor::HighWater;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::history::{EventKey, EventSelection};
+use surehook_outbox::store::session::Params;
+use surehook_outbox::store::{Database, DatabaseError, Plan};
+use uuid::Uuid;
+
+/// With more repositories than this, it is cheaper to filter all pushes to a ref than to read each repository's.
+pub(crate) const REPOSITORIES_PROBED_MAX: usize = 32;
+
+/// The full ref names that the name `$7` can stand for, in the form that `surehook_push_field` returns.
+const REF_NAMES: &str = "SELECT DISTINCT left(prefix || convert_from($7::bytea, getdatabaseencoding()), 500) AS name
+                           FROM unnest(ARRAY['', 'refs/', 'refs/heads/', 'refs/tags/']) AS prefix";
+
+/// Conditions on a push's payload. All that are set must match.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PushFilter {
+    /// At least 7 lowercase digits of a commit id.
+    pub commit: Option<String>,
+    /// A branch, a tag or a full ref name.
+    pub ref_name: Option<String>,
+    /// Needs a selection with aggregates.
+    pub sequences: Option<RangeInclusive<i64>>,
+}
+
+/// A push with its payload.
+pub struct NumberedPush {
+    pub sequence: i64,
+    pub event_id: Uuid,
+    pub created_at: Timestamp,
+    /// `None` beyond the size limit.
+    pub payload: Option<Vec<u8>>,
+}
+
+/// Lists the keys of matching pushes. The filter must have a condition.
+pub async fn keys(
+    database: &Database,
+    filter: &PushFilter,
+    selection: &EventSelection,
+) -> Result<Vec<EventKey>, DatabaseError> {
+    let (plan, source) = source(filter, selection);
+    let sql = format!("SELECT e.created_at, e.event_id FROM {source} ORDER BY 1 DESC, 2 LIMIT $1");
+    let (at, event_id) = selection.after.unzip();
+    let (first, last) = filter.sequences.as_ref().map(|range| (padded(*range.start()), padded(*range.end()))).unzip();
+    let EventSelection { limit, since, aggregate_ids, .. } = selection;
+    let ref_name = filter.ref_name.as_deref().map(str::as_bytes);
+    let params: Params<'_> = &[limit, &at, &event_id, since, aggregate_ids, &filter.commit, &ref_name, &first, &last];
+    plan.query(database, &sql, params).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Selects the matches `e` through the index of the narrowest condition.
+fn source(filter: &PushFilter, selection: &EventSelection) -> (Plan, String) {
+    let pushes = "SELECT e.created_at, e.event_id FROM surehook_push_events AS e
+         WHERE e.created_at BETWEEN coalesce($4::timestamptz, '-infinity') AND coalesce($2::timestamptz, 'infinity')
+           AND (e.created_at = $2 AND e.event_id <= $3) IS NOT TRUE AND ($5::text[] IS NULL OR e.aggregate_id = ANY ($5))
+           AND ($6::text IS NULL OR $6 = ANY (surehook_push_commits(e.payload, length($6))))
+           AND ($8::text IS NULL OR e.padded_sequence BETWEEN $8 AND $9)";
+    let of_ref = format!("($7::bytea IS NULL OR e.ref IN ({REF_NAMES}))");
+    if filter.commit.is_some() {
+        return (
+            Plan::Custom,
+            format!("({pushes} AND e.short_commits @> ARRAY[left($6, 7)] AND {of_ref} OFFSET 0) AS e"),
+        );
+    }
+    let pushes = format!("{pushes} AND e.event_type = '{EVENT_TYPE}'");
+    let of_each_repository = format!("unnest($5::text[]) AS id, LATERAL ({pushes}");
+    let newest = "ORDER BY e.created_at DESC FETCH FIRST ($1::bigint) ROWS WITH TIES";
+    let source = match &selection.aggregate_ids {
+        _ if filter.sequences.is_some() => {
+            format!(
+                "{of_each_repository} AND e.aggregate_id = id AND e.padded_sequence BETWEEN $8 AND $9 AND {of_ref} OFFSET 0) AS e"
+            )
+        }
+        Some(ids) if ids.len() <= REPOSITORIES_PROBED_MAX => {
+            format!(
+                "({REF_NAMES}) AS r, {of_each_repository} AND e.repository_ref = id || ' ' || r.name {newest}) AS e"
+            )
+        }
+        _ => format!("({REF_NAMES}) AS r, LATERAL ({pushes} AND e.ref = r.name {newest}) AS e"),
+    };
+    (Plan::Indexed, source)
+}
+
+/// The number and epoch of a repository's newest push.
+pub async fn high_water(database: &Database, repository_id: Uuid) -> Result<HighWater, DatabaseError> {
+    let sql = "SELECT last_sequence, sequence_epoch FROM repositories WHERE repository_id = $1";
+    let row = database.session().await?.query_one(sql, &[&repository_id]).await?;
+    Ok(HighWater { sequence: row.try_get(0)?, epoch: row.try_get(1)? })
+}
+
+/// Reads up to `limit` pushes in order. Payloads are included until their total size reaches `bytes_max`.
+pub async fn in_sequence(
+    database: &Database,
+    repository_id: Uuid,
+    sequences: RangeInclusive<i64>,
+    limit: i64,
+    bytes_max: i64,
+) -> Result<Vec<NumberedPush>, DatabaseError> {
+    let sql = format!(
+        "SELECT padded_sequence::bigint AS sequence, event_id, created_at,
+                CASE WHEN sum(octet_length(payload)) OVER (ORDER BY padded_sequence) - octet_length(payload) < $5 THEN payload END AS payload
+           FROM (SELECT DISTINCT ON (padded_sequence) padded_sequence, event_id, created_at, payload FROM surehook_push_events
+                  WHERE event_type = '{EVENT_TYPE}' AND aggregate_id = $1 AND padded_sequence BETWEEN $2 AND $3 AND padded_sequence !~ '[^0-9]'
+                  ORDER BY padded_sequence LIMIT $4) AS p
+          ORDER BY 1"
+    );
+    let first = padded(*sequences.start());
+    let last = padded(*sequences.end());
+    let params: Params<'_> = &[&repository_id.to_string(), &first, &last, &limit, &bytes_max];
+    let rows = Plan::Indexed.query(database, &sql, params).await?;
+    rows.iter().map(|row| Ok(read_row!(row => NumberedPush { sequence, event_id, created_at, payload }))).collect()
+}
+
+/// Sequence numbers are indexed as text, because casting a malformed payload's value would fail its insert.
+fn padded(sequence: i64) -> String {
+    format!("{:019}", sequence.max(0))
+}

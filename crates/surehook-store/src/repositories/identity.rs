@@ -1,0 +1,142 @@
+//! The URLs and numeric id by which receivers recognize a repository.
+
+use std::path::Path;
+
+use jiff::Timestamp;
+use serde::Serialize;
+use surehook_forge::hooks::RepositoryAddresses;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::Repository;
+
+/// The account name used where a forge requires an owner or pusher and there is none.
+pub const FALLBACK_ACCOUNT: &str = "surehook";
+
+/// The address of `serve` without options. Applies until a server records its own.
+pub(crate) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
+
+/// Reads the identity, state and numbering of the repository `$1`. `$2` is [`DEFAULT_PUBLIC_URL`].
+///
+/// The repository's own settings come first, then those of its remote or watch, then the values that hooks reported.
+pub(crate) const SELECT: &str = "
+    SELECT r.name, r.created_at, coalesce(r.forge_id, m.upstream_id, r.detected_forge_id, r.number) AS forge_id,
+           coalesce(r.web_url, m.web_url, forge.web_url, hosted.web_url) AS web_url,
+           coalesce(r.clone_url,
+                    (SELECT listed.clone_url FROM forge_identities AS listed
+                      WHERE listed.repository_id = m.repository_id AND listed.upstream_id = m.upstream_id
+                        AND (SELECT f.clone_url_from FROM forges AS f WHERE f.connection_id = m.connection_id)
+                            IS DISTINCT FROM 'connection'),
+                    m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
+           coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
+           m.url IS NOT NULL AS is_mirror
+      FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id),
+           LATERAL (SELECT coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path AS web_url,
+                           w.ssh_url || r.forge_path || '.git' AS ssh_url) AS forge,
+           LATERAL (SELECT coalesce((SELECT public_url FROM storages WHERE storage_id = r.storage_id), $2)
+                           || '/' || r.name AS web_url) AS hosted
+     WHERE r.repository_id = $1";
+
+/// A repository's identity, with defaults applied.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct RepositoryIdentity {
+    pub name: String,
+    pub web_url: String,
+    pub clone_url: String,
+    /// Has no default, because surehook does not serve SSH.
+    pub ssh_url: Option<String>,
+    /// Positive, and unchanged by a rename, move or re-import.
+    pub forge_id: i64,
+    pub created_at: Timestamp,
+}
+
+impl RepositoryIdentity {
+    /// `owner/name`. A repository outside any group takes its owner from the web URL, if that has one.
+    pub fn full_name(&self) -> &str {
+        let Self { name, web_url, .. } = self;
+        match web_url.splitn(4, '/').nth(3) {
+            Some(path) if !name.contains('/') && path.split_once('/').is_some_and(|(_, last)| last == name) => path,
+            // The name of a watched repository may have a prefix, and lacks the forge's capitalization.
+            Some(path) if path.contains('/') && Path::new(name).ends_with(path.to_lowercase()) => path,
+            _ => name,
+        }
+    }
+
+    /// The values that a forge's body must have to be passed on.
+    pub(crate) fn addresses<'a>(&'a self, fetch_url: Option<&'a str>) -> RepositoryAddresses<'a> {
+        RepositoryAddresses {
+            forge_id: self.forge_id,
+            full_name: self.full_name(),
+            web_url: &self.web_url,
+            clone_url: &self.clone_url,
+            ssh_url: self.ssh_url.as_deref(),
+            fetch_url,
+        }
+    }
+
+    pub fn owner_and_name(&self) -> (&str, &str) {
+        self.full_name().rsplit_once('/').unwrap_or((FALLBACK_ACCOUNT, &self.name))
+    }
+}
+
+/// Changes to a repository's overrides. `None` keeps a value; an empty URL or the id 0 restores its default.
+#[derive(Clone, Debug, Default)]
+pub struct Overrides {
+    pub web_url: Option<String>,
+    pub clone_url: Option<String>,
+    pub ssh_url: Option<String>,
+    pub forge_id: Option<i64>,
+}
+
+/// The identity that a forge reported to a hook.
+pub struct Detected<'a> {
+    /// The forge's base URL.
+    pub url: Option<&'a str>,
+    /// `OWNER/NAME`.
+    pub path: &'a str,
+    pub forge_id: Option<i64>,
+}
+
+impl Detected<'_> {
+    /// Saves it, unless the repository has moved since it was read. The first URL also becomes its watch's default.
+    pub async fn save(&self, client: &impl Sql, repository: &Repository) -> Result<(), DatabaseError> {
+        let sql = "
+            WITH changed AS (
+                UPDATE repositories
+                   SET forge_path = $3, detected_url = coalesce($4, detected_url), detected_forge_id = coalesce($5, detected_forge_id)
+                 WHERE repository_id = $1 AND path = $2 AND (forge_path, detected_url, detected_forge_id)
+                       IS DISTINCT FROM ($3, coalesce($4, detected_url), coalesce($5, detected_forge_id))
+                RETURNING watch_id
+            )
+            UPDATE watches SET detected_url = $4 WHERE detected_url IS NULL AND watch_id IN (SELECT watch_id FROM changed)";
+        let Repository { repository_id, path, .. } = repository;
+        client.execute(sql, &[repository_id, path, &self.path, &self.url, &self.forge_id]).await.map(drop)
+    }
+}
+
+/// Returns the identity of a repository in any state, or `None` if the id is unknown.
+pub async fn resolve(client: &impl Sql, repository_id: Uuid) -> Result<Option<RepositoryIdentity>, DatabaseError> {
+    client.query_opt(SELECT, &[&repository_id, &DEFAULT_PUBLIC_URL]).await?.as_ref().map(from_row).transpose()
+}
+
+pub(crate) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
+    Ok(read_row!(row => RepositoryIdentity { name, web_url, clone_url, ssh_url, forge_id, created_at }))
+}
+
+/// Saves overrides. They apply to payloads rendered afterwards.
+pub async fn update(database: &Database, repository_id: Uuid, changes: &Overrides) -> Result<(), DatabaseError> {
+    let session = database.session().await?;
+    session
+        .execute(
+            "UPDATE repositories
+                SET web_url = nullif(coalesce($2, web_url), ''), clone_url = nullif(coalesce($3, clone_url), ''),
+                    ssh_url = nullif(coalesce($4, ssh_url), ''), forge_id = nullif(coalesce($5, forge_id), 0),
+                    updated_at = now()
+              WHERE repository_id = $1",
+            &[&repository_id, &changes.web_url, &changes.clone_url, &changes.ssh_url, &changes.forge_id],
+        )
+        .await?;
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! SQL for renaming, re-importing, undeleting and purging repositories.
+
+use std::collections::BTreeMap;
+
+use gix::ObjectId;
+use jiff::Timestamp;
+use surehook_core::model::repositories::cursor::Position;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
+use tokio_postgres::error::SqlState;
+use uuid::Uuid;
+
+use super::{Repository, from_row};
+
+/// A deleted repository that has not been purged.
+#[derive(Clone, Debug)]
+pub struct Deleted {
+    pub repository_id: Uuid,
+    pub name: String,
+    pub storage_id: Uuid,
+    pub deleted_at: Timestamp,
+    pub purge_after: Timestamp,
+    pub is_expired: bool,
+}
+
+/// The new name and path of a repository.
+pub struct Location<'a> {
+    pub name: &'a str,
+    pub storage_id: Uuid,
+    pub path: &'a [u8],
+}
+
+/// The outcome of [`relocate`].
+#[must_use]
+pub enum Relocated {
+    Done,
+    /// Another repository has that name or path; the transaction is aborted.
+    Taken,
+}
+
+/// Locks a repository's row until the transaction ends, and returns it.
+pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Repository>, DatabaseError> {
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE repository_id = $1
+           FOR NO KEY UPDATE";
+    transaction.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Gives a locked repository a new location, and makes it active if it was deleted or detached.
+pub async fn relocate(
+    transaction: &Transaction<'_>,
+    repository: &Repository,
+    to: &Location<'_>,
+) -> Result<Relocated, DatabaseError> {
+    let updated = transaction
+        .execute(
+            "UPDATE repositories SET name = $2, storage_id = $3, path = $4, purge_after = NULL, updated_at = now(),
+                    state = CASE WHEN state IN ('deleted', 'detached') THEN 'active' ELSE state END
+              WHERE repository_id = $1",
+            &[&repository.repository_id, &to.name, &to.storage_id, &to.path],
+        )
+        .await;
+    match updated {
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => return Ok(Relocated::Taken),
+        other => other?,
+    };
+    if repository.name == to.name {
+        return Ok(Relocated::Done);
+    }
+    super::former_names::record(transaction, repository).await?;
+    super::departures::record(transaction, repository, to.name).await?;
+    for (table, key) in [("token_grants", "token_id, access"), ("token_status_grants", "token_id")] {
+        let inherit = format!("UPDATE {table} SET inherited_by = $1 WHERE repository = $2");
+        transaction.execute(&inherit, &[&repository.repository_id, &to.name]).await?;
+        // A deleted or detached repository gave up its name, so grants for that name may be meant for a successor.
+        if repository.state.is_followed() {
+            let follow = format!(
+                "WITH moved AS (DELETE FROM {table} WHERE repository = $2 AND inherited_by IS DISTINCT FROM $1 RETURNING {key})
+                 INSERT INTO {table} ({key}, repository) SELECT {key}, $3 FROM moved
+                 ON CONFLICT ({key}, repository) DO UPDATE SET inherited_by = NULL");
+            transaction.execute(&follow, &[&repository.repository_id, &repository.name, &to.name]).await?;
+        }
+    }
+    // The renames of a watch or a forge connection have no command that could warn.
+    for grant in crate::access::tokens::grants_for_name(transaction, to.name, Some(repository.repository_id)).await? {
+        tracing::warn!(repository = to.name, former_name = %repository.name, "{grant} now applies to a renamed repository");
+    }
+    Ok(Relocated::Done)
+}
+
+/// Replaces all cursors of a locked repository. Per-ref numbers continue, because event ids are derived from them.
+pub async fn reset_cursors(
+    transaction: &Transaction<'_>,
+    id: Uuid,
+    zero: ObjectId,
+    refs: &BTreeMap<Vec<u8>, (ObjectId, Position)>,
+) -> Result<(), DatabaseError> {
+    let removed =
+        transaction.query("DELETE FROM repository_refs WHERE repository_id = $1 RETURNING ref, seq", &[&id]).await?;
+    let names = removed.iter().map(|row| row.try_get(0)).collect::<Result<Vec<&[u8]>, _>>()?;
+    let numbers = removed.iter().map(|row| row.try_get(1)).collect::<Result<Vec<i64>, _>>()?;
+    super::cursors::insert_baseline(transaction, id, refs).await?;
+    transaction
+        .execute(
+            "INSERT INTO repository_refs (repository_id, ref, value, seq, log_offset)
+             SELECT $1, earlier.ref, $2, earlier.seq, 0 FROM unnest($3::bytea[], $4::bigint[]) AS earlier (ref, seq)
+             ON CONFLICT (repository_id, ref) DO UPDATE SET seq = excluded.seq",
+            &[&id, &zero.as_slice(), &names, &numbers],
+        )
+        .await?;
+    Ok(())
+}
+
+/// Lists detached repositories that had this name or path: the best match first, then the most recent.
+pub async fn detached_like(database: &Database, at: &Location<'_>) -> Result<Vec<Repository>, DatabaseError> {
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state = 'detached' AND (name = $1 OR (storage_id, path) = ($2, $3))
+         ORDER BY (storage_id, path) = ($2, $3) DESC, name = $1 DESC, updated_at DESC";
+    let rows = database.session().await?.query(sql, &[&at.name, &at.storage_id, &at.path]).await?;
+    rows.iter().map(from_row).collect()
+}
+
+/// Starts the retention period of a repository that is being deleted.
+pub async fn schedule_purge(database: &Database, id: Uuid, days: i32) -> Result<(), DatabaseError> {
+    let sql = "UPDATE repositories SET purge_after = now() + make_interval(days => $2)
+                WHERE repository_id = $1 AND state = 'deleting'";
+    database.session().await?.execute(sql, &[&id, &days]).await.map(drop)
+}
+
+/// Ends the retention period. Returns false if the repository was undeleted or purged since it was listed.
+pub async fn mark_purged(client: &impl Sql, deleted: &Deleted) -> Result<bool, DatabaseError> {
+    let sql = "UPDATE repositories SET purge_after = NULL WHERE repository_id = $1 AND purge_after = $2";
+    let purged = client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await?;
+    crate::forges::remotes::remove_purged(client).await?;
+    Ok(purged == 1)
+}
+
+/// Makes a deleted repository's server purge it at its next maintenance.
+pub async fn expire(client: &impl Sql, deleted: &Deleted) -> Result<(), DatabaseError> {
+    let sql = "UPDATE repositories SET purge_after = now() WHERE repository_id = $1 AND purge_after = $2";
+    client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await.map(drop)
+}
+
+/// Lists deleted repositories that have not been purged, the most recent first.
+pub async fn list_deleted(database: &Database) -> Result<Vec<Deleted>, DatabaseError> {
+    let sql = "SELECT repository_id, name, storage_id, updated_at AS deleted_at, purge_after, purge_after <= now() AS is_expired
+                 FROM repositories WHERE state = 'deleted' AND purge_after IS NOT NULL ORDER BY updated_at DESC";
+    let rows = database.session().await?.query(sql, &[]).await?;
+    rows.iter()
+        .map(|row| {
+            Ok(read_row!(row => Deleted { repository_id, name, storage_id, deleted_at, purge_after, is_expired }))
+        })
+        .collect()
+}

@@ -1,0 +1,225 @@
+//! Read-only lookups: repository names, storages and health.
+
+use jiff::Timestamp;
+use serde::Serialize;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::{Repository, from_row};
+
+/// The id of the repository that has this name, or else of the newest one that had it.
+pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
+    let session = database.session().await?;
+    let row = session
+        .query_opt(
+            "SELECT repository_id FROM repositories WHERE name = $1
+              ORDER BY state NOT IN ('deleted', 'detached') DESC, created_at DESC LIMIT 1",
+            &[&name],
+        )
+        .await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
+}
+
+/// The ids and names of up to 10,000 repositories, by name.
+pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached') ORDER BY name LIMIT 10000",
+            &[],
+        )
+        .await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// The conditions that are set must all hold.
+pub struct RepositoryFilter<'a> {
+    pub search: Option<&'a str>,
+    pub state: Option<&'a str>,
+    /// A mirror's origin is `followed`.
+    pub origin: Option<&'a str>,
+    pub forge: Option<&'a str>,
+}
+
+/// Up to `limit` repositories whose names sort after `name`, except deleted and detached ones.
+pub async fn repositories_after(
+    database: &Database,
+    filter: &RepositoryFilter<'_>,
+    name: &str,
+    limit: i64,
+) -> Result<Vec<Repository>, DatabaseError> {
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state NOT IN ('deleted', 'detached') AND name > $1
+           AND ($3::text IS NULL OR strpos(lower(name), lower($3)) > 0)
+           AND ($4::text IS NULL OR state = $4)
+           AND ($5::text IS NULL
+                OR $5 = CASE WHEN repository_id IN (SELECT repository_id FROM remotes) THEN 'followed' ELSE origin END)
+           AND ($6::text IS NULL OR repository_id IN (
+                SELECT repository_id FROM remotes JOIN forges AS f USING (connection_id) WHERE f.name = $6))
+         ORDER BY name
+         LIMIT $2";
+    let RepositoryFilter { search, state, origin, forge } = filter;
+    let rows = database.session().await?.query(sql, &[&name, &limit, search, state, origin, forge]).await?;
+    rows.iter().map(from_row).collect()
+}
+
+/// For each origin, the repository whose name sorts first.
+#[derive(Clone, Debug)]
+pub struct FirstRepositoryNames {
+    pub hosted: Option<String>,
+    pub followed: Option<String>,
+    pub imported: Option<String>,
+}
+
+/// Skips deleted and detached repositories.
+pub async fn first_repository_names(database: &Database) -> Result<FirstRepositoryNames, DatabaseError> {
+    let sql = "
+        SELECT min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'hosted') AS hosted,
+               min(r.name) FILTER (WHERE m.repository_id IS NOT NULL) AS followed,
+               min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'imported') AS imported
+          FROM repositories AS r
+          LEFT JOIN remotes AS m USING (repository_id)
+         WHERE r.state NOT IN ('deleted', 'detached')";
+    let row = database.session().await?.query_one(sql, &[]).await?;
+    Ok(read_row!(row => FirstRepositoryNames { hosted, followed, imported }))
+}
+
+/// A repository whose creation or deletion was interrupted.
+#[derive(Clone, Debug)]
+pub struct Unfinished {
+    /// Its name.
+    pub name: String,
+    /// `creating` or `deleting`.
+    pub state: String,
+}
+
+/// Repositories that have been `creating` or `deleting` for over 10 minutes, by name.
+pub async fn unfinished_repositories(database: &Database) -> Result<Vec<Unfinished>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT name, state FROM repositories WHERE state IN ('creating', 'deleting') AND updated_at < now() - interval '10 min'
+              ORDER BY name LIMIT 1000",
+            &[],
+        )
+        .await?;
+    rows.iter().map(|row| Ok(Unfinished { name: row.try_get(0)?, state: row.try_get(1)? })).collect()
+}
+
+/// A directory that holds repositories.
+#[derive(Clone, Debug)]
+pub struct Storage {
+    /// Its id, also stored in the directory.
+    pub storage_id: Uuid,
+    /// The node that serves it.
+    pub node: String,
+    /// Its path on that node.
+    pub root: Vec<u8>,
+    /// The number of repositories in it.
+    pub repositories: i64,
+}
+
+/// Every storage that is not forgotten, by node.
+pub async fn storages(database: &Database) -> Result<Vec<Storage>, DatabaseError> {
+    let session = database.session().await?;
+    let rows = session
+        .query(
+            "SELECT s.storage_id, s.node, s.root,
+                    (SELECT count(*) FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS repositories
+               FROM storages AS s WHERE s.forgotten_at IS NULL ORDER BY s.node, s.storage_id LIMIT 1000",
+            &[],
+        )
+        .await?;
+    rows.iter().map(|row| Ok(read_row!(row => Storage { storage_id, node, root, repositories }))).collect()
+}
+
+/// The state of the database, as `doctor` checks it.
+#[derive(Clone, Debug)]
+pub struct Health {
+    /// Version of the server.
+    pub server_version: String,
+    /// The newest applied migration.
+    pub schema_version: Option<String>,
+    /// Names of paused endpoints.
+    pub endpoints_paused: Vec<String>,
+    /// Dead letters that wait for an operator.
+    pub dead_letters: i64,
+    /// Deliveries that have not ended, plus published events that await fan-out.
+    pub pending: i64,
+    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
+    pub oldest_pending_at: Option<Timestamp>,
+    /// Lanes blocked by a dead letter.
+    pub lanes_blocked: i64,
+    /// The number of future weeks that have partitions.
+    pub weeks_ahead: i32,
+    /// Workers with a heartbeat in the last 15 s.
+    pub workers: i64,
+    /// The age of the oldest open transaction in the database, in seconds.
+    pub oldest_transaction_s: f64,
+    /// Now, by the database's clock.
+    pub now: Timestamp,
+}
+
+/// Reads a consistent snapshot.
+pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
+    let health = surehook_outbox::store::diagnostics::health(database).await?;
+    Ok(Health {
+        server_version: health.server_version,
+        schema_version: health.schema_version,
+        endpoints_paused: health.endpoints_paused,
+        dead_letters: health.dead_letters,
+        pending: health.pending,
+        oldest_pending_at: health.oldest_pending_at,
+        lanes_blocked: health.lanes_blocked,
+        weeks_ahead: health.weeks_ahead,
+        workers: health.workers,
+        oldest_transaction_s: health.oldest_transaction_s,
+        now: health.now,
+    })
+}
+
+/// How an endpoint stands. Serialised with these names.
+#[derive(Clone, Debug, Serialize)]
+pub struct EndpointStatus {
+    /// Deliveries that have not ended, plus published events that await fan-out.
+    pub pending: i64,
+    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
+    pub oldest_pending_at: Option<Timestamp>,
+    /// (endpoint, repository) pairs with work.
+    pub lanes_with_work: i64,
+    /// Of these, those that stopped at a dead letter.
+    pub lanes_blocked: i64,
+    /// Of these, those whose head was tried in vain.
+    pub lanes_failing: i64,
+    /// What the head that was tried last met, in words.
+    pub last_error: Option<String>,
+    /// When that was recorded.
+    pub last_error_at: Option<Timestamp>,
+    /// When one of these is tried next. None: none waits for a time.
+    pub next_try_at: Option<Timestamp>,
+    /// Dead letters that nobody has replayed.
+    pub dead_letters: i64,
+    /// Lanes in which new events wait for older ones that a back-fill has still to enqueue.
+    pub lanes_held: i64,
+}
+
+/// Reads it in one statement. A read: may be repeated.
+pub async fn endpoint_status(database: &Database, endpoint_id: Uuid) -> Result<EndpointStatus, DatabaseError> {
+    let backlog = surehook_outbox::store::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
+    Ok(EndpointStatus {
+        pending: backlog.pending,
+        oldest_pending_at: backlog.oldest_pending_at,
+        lanes_with_work: backlog.lanes_with_work,
+        lanes_blocked: backlog.lanes_blocked,
+        lanes_failing: backlog.lanes_failing,
+        last_error: backlog.last_error,
+        last_error_at: backlog.last_error_at,
+        next_try_at: backlog.next_try_at,
+        dead_letters: backlog.dead_letters,
+        lanes_held: backlog.lanes_held,
+    })
+}

@@ -1,0 +1,475 @@
+//! The tables `storages` and `repositories`: the location and state of each repository.
+
+pub mod cursors;
+pub mod departures;
+pub mod evidence;
+pub mod former_names;
+pub mod identity;
+pub mod lifecycle;
+pub mod links;
+pub mod lookup;
+pub mod permissions;
+pub(crate) mod reason_codes;
+pub mod sequence;
+pub mod watches;
+
+use jiff::Timestamp;
+use surehook_core::model::alerts::kind_names;
+use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
+use surehook_core::model::message::ReasonCode;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::store::{Database, DatabaseError, Sql};
+use tokio_postgres::{Row, error::SqlState};
+use uuid::Uuid;
+
+use super::alerts::{self, AlertChange, AlertKind};
+
+/// How a repository was added, which determines what surehook may change in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// surehook created it; its path is relative to the root of the storage.
+    Hosted,
+    /// It already existed; its path is absolute.
+    Imported,
+}
+
+impl Origin {
+    /// The value stored in the database.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Hosted => "hosted",
+            Self::Imported => "imported",
+        }
+    }
+}
+
+/// The lifecycle state of a repository.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepositoryState {
+    /// Registered, but its directory is not in place yet.
+    Creating,
+    /// Served and captured.
+    Active,
+    /// Its directory failed verification. It is neither served nor captured.
+    Unavailable,
+    /// Many refs disappeared at once, or its capture kept crashing the process. It is not captured until an operator confirms.
+    Held,
+    /// Its directory is being removed.
+    Deleting,
+    /// Deleted. The row is kept for the event history.
+    Deleted,
+    /// Imported earlier, and no longer followed.
+    Detached,
+}
+
+const STATES: [(RepositoryState, &str); 7] = [
+    (RepositoryState::Creating, "creating"),
+    (RepositoryState::Active, "active"),
+    (RepositoryState::Unavailable, "unavailable"),
+    (RepositoryState::Held, "held"),
+    (RepositoryState::Deleting, "deleting"),
+    (RepositoryState::Deleted, "deleted"),
+    (RepositoryState::Detached, "detached"),
+];
+
+impl RepositoryState {
+    /// The value stored in the database.
+    pub fn as_str(self) -> &'static str {
+        STATES.iter().find(|(state, _)| *state == self).map_or("", |(_, text)| text)
+    }
+
+    /// Parses a value stored in the database.
+    pub fn parse(text: &str) -> Option<Self> {
+        STATES.iter().find(|(_, known)| *known == text).map(|(state, _)| *state)
+    }
+
+    /// Whether captures are attempted in this state.
+    pub fn is_followed(self) -> bool {
+        matches!(self, Self::Active | Self::Unavailable | Self::Held)
+    }
+}
+
+/// A row of `repositories`.
+#[derive(Clone, Debug)]
+pub struct Repository {
+    /// Random id, also in its config on disk.
+    pub repository_id: Uuid,
+    /// Name without `.git`.
+    pub name: String,
+    /// The storage that it belongs to.
+    pub storage_id: Uuid,
+    /// Relative to the storage's root if hosted, absolute if imported; bytes.
+    pub path: Vec<u8>,
+    /// Hosted or imported.
+    pub origin: Origin,
+    /// Its lifecycle state.
+    pub state: RepositoryState,
+    /// Why it is in that state.
+    pub state_reason: Option<String>,
+    /// `sha1` or `sha256`.
+    pub object_format: String,
+    /// The number of its newest event.
+    pub last_sequence: i64,
+    /// Sequence numbers are comparable only within one epoch.
+    pub sequence_epoch: Uuid,
+    /// The head commit of the last captured update that had one.
+    pub last_commit_sha: Option<String>,
+    /// When that update was captured.
+    pub last_pushed_at: Option<Timestamp>,
+    /// When it was registered.
+    pub created_at: Timestamp,
+    /// When the row last changed.
+    pub updated_at: Timestamp,
+}
+
+impl Repository {
+    /// Its path on the node that owns its storage.
+    pub fn git_dir(&self, storage_root: &std::path::Path) -> std::path::PathBuf {
+        use std::os::unix::ffi::OsStrExt;
+        // Joining an absolute path gives that path.
+        storage_root.join(std::ffi::OsStr::from_bytes(&self.path))
+    }
+
+    pub fn hash_kind(&self) -> gix::hash::Kind {
+        if self.object_format == "sha256" { gix::hash::Kind::Sha256 } else { gix::hash::Kind::Sha1 }
+    }
+}
+
+/// Why a repository is unavailable or held.
+#[derive(Clone, Copy, Debug)]
+pub struct Reason<'a> {
+    pub message: &'a str,
+    pub code: Option<ReasonCode>,
+    pub cause: Cause,
+}
+
+/// A repository to register.
+#[derive(Clone, Copy, Debug)]
+pub struct NewRepository<'a> {
+    /// The id, which must already be in its Git config.
+    pub repository_id: Uuid,
+    /// Name without `.git`.
+    pub name: &'a str,
+    /// The storage that it belongs to.
+    pub storage_id: Uuid,
+    /// Relative to the storage's root if hosted, absolute if imported.
+    pub path: &'a [u8],
+    /// Hosted or imported.
+    pub origin: Origin,
+    /// `sha1` or `sha256`.
+    pub object_format: &'a str,
+}
+
+/// The outcome of [`insert_creating`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Inserted {
+    /// The row was inserted in the state `creating`.
+    Created,
+    /// Another repository has that name; nothing was changed.
+    NameTaken,
+    /// Another registration has that directory; nothing was changed.
+    PathTaken,
+}
+
+/// Records that this node serves this storage, unless another server is active for it. Idempotent.
+pub async fn register_storage(
+    database: &Database,
+    storage_id: Uuid,
+    node: &str,
+    root: &[u8],
+) -> Result<(), DatabaseError> {
+    let session = database.session().await?;
+    session
+        .execute(
+            "INSERT INTO storages (storage_id, node, root) VALUES ($1, $2, $3)
+             ON CONFLICT (storage_id) DO UPDATE SET node = excluded.node, root = excluded.root, updated_at = now(), forgotten_at = NULL
+             WHERE NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $1 AND expires_at > now())",
+            &[&storage_id, &node, &root],
+        )
+        .await?;
+    Ok(())
+}
+
+/// Registers a repository in the state `creating`.
+pub async fn insert_creating(database: &Database, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
+    insert(&database.session().await?, new).await
+}
+
+/// Like [`insert_creating`], for use in a transaction. A conflict aborts it.
+pub async fn insert(client: &impl Sql, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
+    let result = client
+        .execute(
+            "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
+             VALUES ($1, $2, $3, $4, $5, 'creating', $6)",
+            &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.origin.as_str(), &new.object_format],
+        )
+        .await;
+    match result {
+        Ok(_) => Ok(Inserted::Created),
+        Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => match error.constraint() {
+            Some("repositories_name_key") => Ok(Inserted::NameTaken),
+            Some("repositories_path_key") => Ok(Inserted::PathTaken),
+            _ => Err(error),
+        },
+        Err(error) => Err(error),
+    }
+}
+
+/// The outcome of a state change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StateChange {
+    /// The state was changed.
+    Changed,
+    /// The repository was already in that state, or the transition is not allowed.
+    Unchanged,
+}
+
+/// `creating` becomes `active`.
+pub async fn mark_active(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
+    set_state(database, repository_id, &["creating"], RepositoryState::Active, None, None).await
+}
+
+/// Marks a repository as `deleting`, unless it is deleted or detached.
+pub async fn mark_deleting(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
+    let from = ["creating", "active", "unavailable", "held"];
+    set_state(database, repository_id, &from, RepositoryState::Deleting, None, None).await
+}
+
+/// `deleting` becomes `deleted`; the name is free again.
+pub async fn mark_deleted(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
+    set_state(database, repository_id, &["deleting"], RepositoryState::Deleted, None, None).await
+}
+
+/// Marks an imported repository as `detached`, which frees its name.
+pub async fn mark_detached(database: &Database, repository_id: Uuid) -> Result<StateChange, DatabaseError> {
+    let from = ["creating", "active", "unavailable", "held", "deleting"];
+    set_state(database, repository_id, &from, RepositoryState::Detached, None, None).await
+}
+
+/// Deletes an unfinished registration and its cursors. Does nothing unless the state is `creating`.
+pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let refs = "
+        DELETE FROM repository_refs
+         WHERE repository_id IN (
+               SELECT repository_id FROM repositories WHERE repository_id = $1 AND state = 'creating' FOR UPDATE)";
+    transaction.execute(refs, &[&repository_id]).await?;
+    let row = "DELETE FROM repositories WHERE repository_id = $1 AND state = 'creating'";
+    transaction.execute(row, &[&repository_id]).await?;
+    transaction.commit().await
+}
+
+/// Sets a followed repository to active, unavailable or held.
+pub async fn set_followed_state(
+    database: &Database,
+    repository_id: Uuid,
+    state: RepositoryState,
+    reason: Option<&str>,
+) -> Result<StateChange, DatabaseError> {
+    let reason = reason.map(|message| Reason { message, code: None, cause: Cause::Unspecified });
+    set_state(database, repository_id, &["active", "unavailable", "held"], state, reason, None).await
+}
+
+/// Like [`set_followed_state`], unless the repository has moved since it was read: a capture that overlaps a rename
+/// finds the old path empty.
+pub async fn set_observed_state(
+    database: &Database,
+    repository: &Repository,
+    state: RepositoryState,
+    reason: Option<Reason<'_>>,
+) -> Result<StateChange, DatabaseError> {
+    let from = ["active", "unavailable", "held"];
+    set_state(database, repository.repository_id, &from, state, reason, Some(&repository.path)).await
+}
+
+/// Whether `repository` was held because of crashes when it was read.
+pub async fn is_suspended(database: &Database, repository: &Repository) -> Result<bool, DatabaseError> {
+    let sql = "SELECT (coalesce((SELECT code FROM repository_reason_codes WHERE repository_id = $1 AND message = $2),
+                                surehook_released_reason_code($2)) = $3) IS TRUE";
+    let code = ReasonCode::CaptureSuspended.as_str();
+    let session = database.session().await?;
+    let row = session.query_one(sql, &[&repository.repository_id, &repository.state_reason, &code]).await?;
+    Ok(repository.state == RepositoryState::Held && row.try_get(0)?)
+}
+
+/// Changes the state, and opens or resolves the matching alerts in the same transaction.
+async fn set_state(
+    database: &Database,
+    repository_id: Uuid,
+    from: &[&str],
+    to: RepositoryState,
+    reason: Option<Reason<'_>>,
+    at_path: Option<&[u8]>,
+) -> Result<StateChange, DatabaseError> {
+    let message = reason.map(|reason| reason.message);
+    let code = reason.and_then(|reason| reason.code);
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    let changed = transaction
+        .query_opt(
+            "UPDATE repositories SET state = $3, state_reason = $4, updated_at = now()
+             WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4)
+               AND path = coalesce($5, path) RETURNING name",
+            &[&repository_id, &from, &to.as_str(), &message, &at_path],
+        )
+        .await?;
+    let Some(row) = changed else { return Ok(StateChange::Unchanged) };
+    if let Some((code, message)) = code.zip(message) {
+        reason_codes::save(&transaction, repository_id, code, message).await?;
+    }
+    let name: &str = row.try_get(0)?;
+    let subject: String = repository_id.to_string();
+    let details = format!("{name}: {}", message.unwrap_or("no reason recorded"));
+    let unavailable = AlertKind::RepositoryUnavailable;
+    let held = AlertKind::RepositoryHeld;
+    let is_suspended = code == Some(ReasonCode::CaptureSuspended);
+    if !is_suspended {
+        alerts::clear(&transaction, Kind::CaptureSuspended, &subject).await?;
+    }
+    match to {
+        RepositoryState::Held if is_suspended => {
+            alerts::resolve(&transaction, &[unavailable, held], &subject).await?;
+            alerts::raise(&transaction, &Problem::new(Kind::CaptureSuspended, &subject, name, &details)).await?;
+        }
+        RepositoryState::Unavailable => {
+            alerts::resolve(&transaction, &[held], &subject).await?;
+            let problem = Problem::new(Kind::RepositoryUnavailable, &subject, name, &details);
+            alerts::raise(&transaction, &problem.with_cause(reason.map(|reason| reason.cause).unwrap_or_default()))
+                .await?;
+        }
+        RepositoryState::Held => {
+            alerts::resolve(&transaction, &[unavailable], &subject).await?;
+            alerts::open(&transaction, held, &subject, name, &details).await?;
+        }
+        RepositoryState::Active => drop(alerts::resolve(&transaction, &[unavailable, held], &subject).await?),
+        _ => {
+            alerts::resolve_named(&transaction, &Vec::from_iter(kind_names()), &subject).await?;
+            crate::forges::remotes::remove_purged(&transaction).await?;
+        }
+    }
+    transaction.commit().await?;
+    Ok(StateChange::Changed)
+}
+
+/// Marks the hosted repositories of a storage as unavailable, except held ones, and opens one alert for all.
+/// Idempotent.
+pub async fn mark_storage_unavailable(
+    database: &Database,
+    storage_id: Uuid,
+    reason: &str,
+) -> Result<AlertChange, DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction
+        .execute(
+            "UPDATE repositories SET state = 'unavailable', state_reason = $2, updated_at = now()
+             WHERE storage_id = $1 AND origin = 'hosted' AND state IN ('active', 'unavailable') AND (state, state_reason) IS DISTINCT FROM ('unavailable', $2)",
+            &[&storage_id, &reason],
+        )
+        .await?;
+    let change = alerts::open(&transaction, AlertKind::StorageUnavailable, &storage_id.to_string(), "", reason).await?;
+    transaction.commit().await?;
+    Ok(change)
+}
+
+/// Resolves the storage's alert. Each repository becomes active at its next successful capture.
+pub async fn mark_storage_available(database: &Database, storage_id: Uuid) -> Result<AlertChange, DatabaseError> {
+    let session = database.session().await?;
+    alerts::resolve(&session, &[AlertKind::StorageUnavailable], &storage_id.to_string()).await
+}
+
+/// The storage that this node last served from `root`, if it still has hosted repositories other than mirrors, and is
+/// not forgotten.
+pub async fn storage_at(database: &Database, node: &str, root: &[u8]) -> Result<Option<Uuid>, DatabaseError> {
+    let session = database.session().await?;
+    let row = session
+        .query_opt(
+            "SELECT s.storage_id FROM storages AS s WHERE s.node = $1 AND s.root = $2 AND s.forgotten_at IS NULL
+                AND EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.origin = 'hosted' AND r.state NOT IN ('deleted', 'detached')
+                               AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id))
+              ORDER BY s.updated_at DESC LIMIT 1",
+            &[&node, &root],
+        )
+        .await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
+}
+
+/// Whether this storage was ever served by any node.
+pub async fn knows_storage(database: &Database, storage_id: Uuid) -> Result<bool, DatabaseError> {
+    let session = database.session().await?;
+    let row = session.query_opt("SELECT FROM storages WHERE storage_id = $1", &[&storage_id]).await?;
+    Ok(row.is_some())
+}
+
+/// The repository that has this name now.
+pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<Repository>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE name = $1 AND state NOT IN ('deleted', 'detached')";
+    session.query_opt(sql, &[&name]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Finds a repository in any state.
+pub async fn find_by_id(database: &Database, repository_id: Uuid) -> Result<Option<Repository>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE repository_id = $1";
+    session.query_opt(sql, &[&repository_id]).await?.as_ref().map(from_row).transpose()
+}
+
+/// Lists repositories by name, except deleted and detached ones.
+pub async fn list(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE state NOT IN ('deleted', 'detached')
+         ORDER BY name";
+    session.query(sql, &[]).await?.iter().map(from_row).collect()
+}
+
+/// Like [`list`], for one storage.
+pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Repository>, DatabaseError> {
+    let session = database.session().await?;
+    let sql = "
+        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
+          FROM repositories
+         WHERE storage_id = $1 AND state NOT IN ('deleted', 'detached')
+         ORDER BY name";
+    session.query(sql, &[&storage_id]).await?.iter().map(from_row).collect()
+}
+
+/// Call this after each of many registrations, with their number so far. It analyzes `repositories` and the `related`
+/// table whenever that number has doubled. Until autovacuum does so, plans made for small tables scan them in full.
+pub async fn refresh_plans(database: &Database, registered: usize, related: &'static str) {
+    const REGISTERED_MIN: usize = 16;
+    if registered < REGISTERED_MIN || !registered.is_power_of_two() {
+        return;
+    }
+    // A role that does not own the tables only gets a warning.
+    let sql = format!("ANALYZE (SKIP_LOCKED) repositories, {related}");
+    if let Err(error) = async { database.session().await?.execute(&sql, &[]).await }.await {
+        tracing::debug!(%error, "cannot analyze the table of repositories");
+    }
+}
+
+pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
+    let state: &str = row.try_get("state")?;
+    let origin: &str = row.try_get("origin")?;
+    Ok(read_row!(row => Repository {
+        repository_id, name, storage_id, path, state_reason, object_format, last_sequence, sequence_epoch,
+        last_commit_sha, last_pushed_at, created_at, updated_at;
+        origin: if origin == "imported" { Origin::Imported } else { Origin::Hosted },
+        state: RepositoryState::parse(state)
+            .ok_or_else(|| DatabaseError::Unsuitable(format!("unknown repository state: {state}")))?,
+    }))
+}

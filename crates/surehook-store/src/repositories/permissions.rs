@@ -1,0 +1,70 @@
+//! Access to a repository: by a token, by public read, and to protected branches.
+
+use surehook_outbox::store::{Database, DatabaseError};
+use uuid::Uuid;
+
+use super::Repository;
+use crate::access::tokens::{self, Access, Verdict};
+use crate::repositories;
+
+pub struct AccessSettings {
+    pub public_read: bool,
+    pub protected_branches: Vec<String>,
+}
+
+pub async fn read(database: &Database, repository_id: Uuid) -> Result<AccessSettings, DatabaseError> {
+    let sql = "SELECT public_read, protected_branches FROM repositories WHERE repository_id = $1";
+    let row = database.session().await?.query_one(sql, &[&repository_id]).await?;
+    Ok(AccessSettings { public_read: row.try_get(0)?, protected_branches: row.try_get(1)? })
+}
+
+/// The repository that a Git request names.
+pub struct RequestedRepository {
+    pub repository: Repository,
+    pub is_mirror: bool,
+}
+
+/// Like [`tokens::authorize`], and finds the repository in the same statement. The caller must check the verdict.
+pub async fn authorize(
+    database: &Database,
+    token: &str,
+    name: &str,
+    access: Access,
+) -> Result<(Verdict, Option<RequestedRepository>), DatabaseError> {
+    if !tokens::is_well_formed(token) {
+        return Ok((Verdict::Unknown, None));
+    }
+    let sql = format!(
+        "SELECT token_id, note, is_admin, note_use, note_push, is_valid, granted,
+                repository_id, name, storage_id, path, origin, state, state_reason, object_format,
+                last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
+                EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
+           FROM ({}) AS token
+           LEFT JOIN repositories AS r ON name = $2 AND state NOT IN ('deleted', 'detached')",
+        tokens::access_query()
+    );
+    let session = database.session().await?;
+    let row = session.query_opt(&sql, &[&tokens::hash(token), &name, &access.as_str()]).await?;
+    let Some(row) = row else { return Ok((Verdict::Unknown, None)) };
+    let verdict = tokens::judge_and_record_use(&session, &row).await?;
+    if row.try_get::<_, Option<Uuid>>("repository_id")?.is_none() {
+        return Ok((verdict, None));
+    }
+    let requested =
+        RequestedRepository { repository: repositories::from_row(&row)?, is_mirror: row.try_get("is_mirror")? };
+    Ok((verdict, Some(requested)))
+}
+
+/// `None` keeps the stored value.
+pub async fn update(
+    database: &Database,
+    repository_id: Uuid,
+    public_read: Option<bool>,
+    protected_branches: Option<Vec<String>>,
+) -> Result<(), DatabaseError> {
+    let sql = "UPDATE repositories
+                  SET public_read = coalesce($2, public_read), protected_branches = coalesce($3, protected_branches)
+                WHERE repository_id = $1";
+    database.session().await?.execute(sql, &[&repository_id, &public_read, &protected_branches]).await?;
+    Ok(())
+}
