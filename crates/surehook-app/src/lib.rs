@@ -8,54 +8,26 @@
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
 
 #[macro_use]
-mod row_view;
+pub mod views;
 
 pub mod access;
 pub mod alerts;
-pub mod audit;
-pub mod backup;
 pub mod builds;
-pub mod causes;
-pub mod changes;
-pub mod dead_letters;
 pub mod deliveries;
 pub mod diagnosis;
-pub mod doctor;
-pub mod encryption;
 pub mod endpoints;
 mod error;
-pub mod events;
-pub mod expectations;
-pub mod feed;
-mod filters;
 pub mod forges;
 pub mod health;
-pub mod ids;
 pub mod installation;
 pub mod jobs;
+pub mod lookup;
 pub mod manifest;
-pub mod mask;
-pub mod migrations;
-mod open_enum;
-pub mod overview;
-pub mod owners;
-mod paging;
-pub mod publish;
-pub mod pull;
 pub mod pushes;
-pub mod remotes;
-pub mod replay;
+pub mod receiver;
 pub mod repositories;
-pub mod search;
-pub mod sessions;
-pub mod statistics;
-pub mod statuses;
-mod storage;
-pub mod storages;
 pub mod time;
-pub mod tokens;
-mod warnings;
-pub mod watches;
+pub mod token_reads;
 pub mod wording;
 
 use std::sync::Arc;
@@ -63,21 +35,21 @@ use std::time::Duration;
 
 pub use access::Caller;
 pub use error::{AppError, ErrorCode, ErrorKind, FilterNoun};
-pub use open_enum::OpenEnum;
-pub use paging::{Page, PageRequest};
 use surehook_core::config::file::FollowConfig;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::model::forges::schedule::PUSH_WAIT_MAX;
 use surehook_outbox::Database;
 use surehook_outbox::worker::notifications;
 use surehook_store::installation::leases::Lease;
-pub use warnings::WithWarnings;
+pub use views::open_enum::OpenEnum;
+pub use views::paging::{Page, PageRequest};
+pub use views::warnings::WithWarnings;
 
 /// The resources of the use cases, and the permission to run them (see [`access`]). Cheap to clone.
 #[derive(Clone)]
 pub struct App {
     database: Database,
-    storage: Option<storage::StorageAccess>,
+    storage: Option<installation::disk_access::StorageAccess>,
     /// Set in a server.
     lease: Option<Lease>,
     actor: access::Actor,

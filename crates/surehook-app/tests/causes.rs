@@ -1,7 +1,7 @@
 //! The causes and members of problems, and the dead letters that are none.
 
 use serde_json::json;
-use surehook_app::doctor::monitor::Monitor;
+use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_test_app::{ForgeSite, TestApp};

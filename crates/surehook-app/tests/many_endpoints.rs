@@ -1,7 +1,8 @@
 //! Lists and health checks with many endpoints, or with large ones.
 
+use surehook_app::PageRequest;
+use surehook_app::alerts::overview;
 use surehook_app::endpoints::{self, EndpointQuery};
-use surehook_app::{PageRequest, overview};
 use surehook_outbox::internal::endpoints::{EndpointColumns, all_batches};
 use surehook_store::endpoints::scopes;
 use surehook_test_app::TestApp;

@@ -1,8 +1,9 @@
 //! The deliveries of pushes after their repository's deletion.
 
 use serde_json::json;
+use surehook_app::pushes::events;
 use surehook_app::repositories::lifecycle;
-use surehook_app::{PageRequest, endpoints, events};
+use surehook_app::{PageRequest, endpoints};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 

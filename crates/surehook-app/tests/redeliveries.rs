@@ -2,8 +2,8 @@
 
 use futures_util::future::join_all;
 use serde_json::{Value, json};
+use surehook_app::deliveries::replay::{self, QueuedRedelivery};
 use surehook_app::deliveries::{self, DeliveryQuery};
-use surehook_app::replay::{self, QueuedRedelivery};
 use surehook_app::{AppError, PageRequest, endpoints};
 use surehook_outbox::WorkerHandle;
 use surehook_test_app::{TestApp, request, view};

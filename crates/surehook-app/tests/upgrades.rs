@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surehook_app::migrations;
+use surehook_app::installation::migrations;
 use surehook_outbox::Database;
 use surehook_outbox::store::migrate::{Component, migrate_all};
 use surehook_store::COMPONENTS;

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use surehook_alerting::AlertingTask;
-use surehook_app::doctor::monitor::Monitor;
+use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_app::{PageRequest, alerts};
 use surehook_capture::payload::alert::Origin;
 use surehook_core::config::file::AlertsConfig;

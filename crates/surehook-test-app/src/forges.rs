@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surehook_app::forges::{self, ForgeView, SavedForge, comparison, listing};
-use surehook_app::{AppError, remotes};
+use surehook_app::AppError;
+use surehook_app::forges::{self, ForgeView, SavedForge, comparison, listing, remotes};
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_capture::repository::remote::{PollMode, Poller};

@@ -6,7 +6,8 @@ use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderMap, Request};
 use serde_json::Value;
-use surehook_app::{App, tokens};
+use surehook_app::App;
+use surehook_app::access::tokens;
 use surehook_core::listener::Peer;
 use tower::ServiceExt as _;
 

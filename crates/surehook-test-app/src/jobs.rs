@@ -1,9 +1,9 @@
 //! Backfills and bulk replays, whose steps the test runs itself.
 
 use serde_json::Value;
+use surehook_app::deliveries::replay;
 use surehook_app::endpoints::backfill;
 use surehook_app::jobs::{self, JobState};
-use surehook_app::replay;
 use surehook_capture::payload::subject::subject_of;
 use surehook_capture::routing::EventRouter;
 use surehook_outbox::admin::jobs::JobSettings;

@@ -14,7 +14,7 @@ use axum::{Extension, Router};
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderMap, Method, StatusCode};
 use parking_lot::Mutex;
-use surehook_app::remotes::hook::HOOK_PATH;
+use surehook_app::forges::remotes::hook::HOOK_PATH;
 use surehook_core::listener::Peer;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_outbox::model::ranges::AddressRanges;

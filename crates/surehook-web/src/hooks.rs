@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::post;
 use surehook_app::forges::relay::ConnectionHook;
-use surehook_app::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
+use surehook_app::forges::remotes::hook::{self, HOOK_PATH, InboundHook, Proof};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::BodyLimit;
 use surehook_outbox::internal::admission;

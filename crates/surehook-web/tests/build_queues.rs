@@ -1,8 +1,8 @@
 //! Builds that wait in a CI server's queue, and refs that compete for the builds of one commit.
 
 use serde_json::json;
-use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
-use surehook_app::deliveries::progress::{self, CommitQuery};
+use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::pushes::progress::{self, CommitQuery};
 use surehook_core::model::state::StateWord as _;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::Receiver;

@@ -1,9 +1,11 @@
 //! The option `send`, a CI server that declines a build, and the way from a missing build to its redelivery.
 
 use serde_json::{Value, json};
-use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
-use surehook_app::replay::{self, ReplayOptions};
-use surehook_app::{AppError, deliveries, endpoints, events, repositories};
+use surehook_app::deliveries;
+use surehook_app::deliveries::replay::{self, ReplayOptions};
+use surehook_app::pushes::events;
+use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::{AppError, endpoints, repositories};
 use surehook_outbox::store::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
@@ -244,7 +246,7 @@ async fn a_missing_build_is_explained_and_redelivered_under_the_current_name() {
     set(&test, json!({ "expect_status": "success" })).await.unwrap();
     let sha = deliver_commit(&test, &checkout, "main", "1").await;
     StatusClient::new(&test, json!({ "status": ["*"] })).await.report(APP, &sha, "success", "ci/test").await;
-    let checked = Box::pin(surehook_app::expectations::check(&test.app, "ci")).await.unwrap();
+    let checked = Box::pin(surehook_app::builds::check(&test.app, "ci")).await.unwrap();
     assert_eq!(checked.findings.suggested_glob.as_deref(), Some("ci/*"));
     // A forge's status can be older than the poll that finds its push.
     test.execute("UPDATE commit_statuses SET created_at = created_at - interval '1 minute'").await;

@@ -1,10 +1,10 @@
 //! Build deadlines: which statuses cover a push, and the alert for a push that none covers.
 
 use serde_json::{Value, json};
-use surehook_app::deliveries::progress::ProgressResult::{self, Failure, Pending, Success};
-use surehook_app::deliveries::progress::{self, CommitQuery};
-use surehook_app::replay::{self, ReplayOptions};
-use surehook_app::{AppError, endpoints, expectations};
+use surehook_app::deliveries::replay::{self, ReplayOptions};
+use surehook_app::pushes::progress::ProgressResult::{self, Failure, Pending, Success};
+use surehook_app::pushes::progress::{self, CommitQuery};
+use surehook_app::{AppError, builds, endpoints};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::{MockResponse, Receiver};
@@ -246,6 +246,6 @@ async fn missing_builds_share_one_alert_until_each_is_reported_or_dismissed() {
 
     redeliver(&test, field(1, "delivery_id")).await;
     assert_eq!(check.states_after(2).await, "running dismissed finished missing");
-    let dismissed = expectations::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
+    let dismissed = builds::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
     assert_eq!(view(dismissed), json!({ "dismissed": 1, "remaining": 0 }));
 }

@@ -1,7 +1,8 @@
 //! A customer's failing endpoint is reported to the application and disabled, and does not page the operator.
 
 use serde_json::{Value, json};
-use surehook_app::{doctor, endpoints};
+use surehook_app::alerts::doctor;
+use surehook_app::endpoints;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 

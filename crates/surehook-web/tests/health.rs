@@ -1,9 +1,10 @@
 //! The health of endpoints and repositories, as lists and pages show it, from a fault to its repair.
 
 use serde_json::json;
+use surehook_app::alerts::overview;
 use surehook_app::health::summary;
 use surehook_app::repositories::{self, RepositoryQuery};
-use surehook_app::{PageRequest, endpoints, expectations, overview};
+use surehook_app::{PageRequest, builds, endpoints};
 use surehook_test_app::{ForgeSite, TestApp, request};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::git::Checkout;
@@ -68,7 +69,7 @@ async fn missing_builds_degrade_the_endpoint_and_their_repository_until_they_are
     assert_badges(&test, PAGES, "bad", "Degraded").await;
 
     // The alert is still open.
-    expectations::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
+    builds::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
     assert_eq!(healths(&test).await, ["healthy", "healthy", "new"]);
     assert_badges(&test, PAGES, "good", "Healthy").await;
 }

@@ -197,7 +197,7 @@ async fn scopes_of_two_owners_that_overlap_cause_a_warning_for_either() {
             assert_eq!(warnings.contains("overlap"), overlaps, "{own:?} and {other}: {warnings}");
         }
     }
-    let report = json!(surehook_app::doctor::check(&app.test.app).await).to_string();
+    let report = json!(surehook_app::alerts::doctor::check(&app.test.app).await).to_string();
     assert!(report.contains("endpoint hook of acme overlaps globex/* of globex"), "{report}");
 }
 

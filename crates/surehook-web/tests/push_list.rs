@@ -1,7 +1,8 @@
 //! The list of pushes has each push and pull request once, and its cost does not depend on the history.
 
 use serde_json::json;
-use surehook_app::{App, PageRequest, changes};
+use surehook_app::pushes::list;
+use surehook_app::{App, PageRequest};
 use surehook_outbox::Database;
 use surehook_test_app::{TestApp, request};
 use surehook_web::WebState;
@@ -101,7 +102,7 @@ async fn each_change_is_listed_once_and_other_events_are_not() {
         let mut numbers: Vec<u32> = Vec::new();
         let mut page = PageRequest::first(13);
         loop {
-            let found = Box::pin(changes::list(&test.app, request(query.clone()), page.clone())).await.unwrap();
+            let found = Box::pin(list::list(&test.app, request(query.clone()), page.clone())).await.unwrap();
             for event in found.items {
                 numbers.push(event.change.unwrap().title.trim_start_matches("Change ").parse().unwrap());
             }

@@ -1,7 +1,8 @@
 //! The events that `send` withholds, and the pushes that are too outdated to be sent again.
 
 use serde_json::{Value, json};
-use surehook_app::{deliveries, endpoints, replay};
+use surehook_app::deliveries::{self, replay};
+use surehook_app::endpoints;
 use surehook_outbox::internal::event_webhooks;
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};

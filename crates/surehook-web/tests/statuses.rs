@@ -3,9 +3,9 @@
 use axum::body::Body;
 use axum::http::Request;
 use serde_json::{Value, json};
-use surehook_app::backup::{self, BackupRequest, Restore};
+use surehook_app::access::tokens;
+use surehook_app::installation::backup::{self, BackupRequest, Restore};
 use surehook_app::repositories::lifecycle;
-use surehook_app::tokens;
 use surehook_outbox::Database;
 use surehook_test_app::{TestApp, TestResponse};
 use surehook_testkit::postgres;

@@ -43,7 +43,7 @@ UNIT_TESTS = {
     ),
     "Free space": THRESHOLDS,
     "Last free space": THRESHOLDS,
-    "Search for inaccessible files": ("surehook-app/src/doctor/files.rs", "the_search_ends_at_its_deadline"),
+    "Search for inaccessible files": ("surehook-app/src/alerts/doctor/files.rs", "the_search_ends_at_its_deadline"),
 }
 
 

@@ -4,9 +4,9 @@
 //! closed to repository tokens until it is added to `reads`. An owner token never becomes a `Caller`, and has only the
 //! use cases of [`LogReader`].
 
-mod log_reader;
-mod owner_views;
-mod reads;
+pub mod audit;
+pub mod sessions;
+pub mod tokens;
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use surehook_store::access::{self, TokenAccess, TokenKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::log_reader::{LogReader, OwnerCaller};
 use super::{App, AppError};
+pub use crate::token_reads::owner::{LogReader, OwnerCaller};
 
 /// The person or program on whose behalf a use case runs.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -48,7 +48,7 @@ pub enum Channel {
 /// An authenticated client of the server.
 #[derive(Clone)]
 pub struct Caller {
-    app: App,
+    pub(crate) app: App,
 }
 
 /// Identifies the holder of an admin token or a repository token.

@@ -9,10 +9,11 @@ use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus, L
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::progress::{self, EndpointProgress, ProgressState};
 use super::{AttemptView, DeliveryQuery, DeliveryView, list, not_found, view};
 use crate::diagnosis::{self, Action, Diagnosis};
-use crate::{App, AppError, Page, PageRequest, paging};
+use crate::pushes::progress::{self, EndpointProgress, ProgressState};
+use crate::views::paging;
+use crate::{App, AppError, Page, PageRequest};
 
 /// An explanation takes several queries, and can hold 1,000 responses.
 const PAGE_SIZE_MAX: u32 = 50;

@@ -1,8 +1,14 @@
 //! Lists, shows, retries and skips deliveries.
 
+pub mod catch_up;
+pub mod causes;
+pub mod dead_letters;
 mod explanation;
-pub mod progress;
+pub mod feed;
+pub mod publish;
+pub mod replay;
 mod request;
+pub mod statistics;
 mod views;
 
 pub use explanation::{DeliveryExplanation, explain, explain_many};
@@ -21,10 +27,11 @@ use uuid::Uuid;
 pub(crate) use views::has_withheld;
 pub use views::{AttemptView, DeliveryDetail, DeliveryView, has_delivered};
 
-use super::pushes::{Pushes, parse_commit};
 use super::time::{self, TimeSpec};
 use super::wording::count;
-use super::{App, AppError, Page, PageRequest, filters};
+use super::{App, AppError, Page, PageRequest};
+use crate::lookup::filters;
+use crate::pushes::labels::{Pushes, parse_commit};
 
 /// Selects deliveries. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -80,7 +87,7 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
         selection.event_ids = Some(ids.filter(|id| query.event_id.is_none_or(|only| only == *id)).collect());
     }
     let after = page.after()?.or(until.map(|until| (until, i64::MAX, 0)));
-    let hidden = crate::owners::hidden_endpoint_ids(app).await?;
+    let hidden = crate::endpoints::owners::hidden_endpoint_ids(app).await?;
     let rows = deliveries_except(&app.database, &selection, &hidden, after, page.rows_to_read()).await?;
     let page = page.page(rows, |last| (last.created_at, last.lane_id, last.seq));
     let pushes = Pushes::load(app, page.items.iter().map(|delivery| delivery.event_id).collect()).await?;

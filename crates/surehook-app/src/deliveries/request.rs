@@ -7,7 +7,7 @@ use surehook_outbox::store::claim::{self, Range};
 
 use super::DeliveryView;
 use crate::endpoints::probe::TestRequest;
-use crate::mask::{HIDDEN, Mask};
+use crate::views::mask::{HIDDEN, Mask};
 use crate::{App, AppError};
 
 /// More than the dashboard shows, so that it can tell when a body is cut.

@@ -10,7 +10,7 @@ use surehook_outbox::store::operate::{Attempt, Delivery, DeliveryStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::pushes::{PushSummary, Pushes};
+use crate::pushes::labels::{PushSummary, Pushes};
 use crate::{App, AppError, OpenEnum};
 
 row_view! {

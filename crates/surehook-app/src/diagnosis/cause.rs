@@ -6,7 +6,7 @@ use url::Url;
 use utoipa::ToSchema;
 
 use super::Action;
-use crate::mask::{HIDDEN, Mask};
+use crate::views::mask::{HIDDEN, Mask};
 
 /// The reason why an attempt failed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

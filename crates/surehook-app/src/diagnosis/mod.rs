@@ -18,9 +18,10 @@ use utoipa::ToSchema;
 use waiting::Waiting;
 
 use super::deliveries::has_withheld;
-use super::replay::newer_state;
 use super::wording::{count, when};
-use super::{App, AppError, dead_letters, endpoints};
+use super::{App, AppError, endpoints};
+use crate::deliveries::dead_letters;
+use crate::deliveries::replay::newer_state;
 
 /// The reason for a delivery's status, and the next steps.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -148,7 +149,7 @@ pub(super) async fn of_dead_letter(
     diagnosis.cause = last_failure(app, letter.delivery_id).await?;
     if let Some(facts) = facts {
         diagnosis.suggest_fixes(app, facts).await?;
-        if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(super::mask::HIDDEN) {
+        if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(crate::views::mask::HIDDEN) {
             diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
             diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
         }

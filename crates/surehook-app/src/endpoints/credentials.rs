@@ -7,8 +7,8 @@ use surehook_outbox::internal::endpoints::{StoredEndpoint, check_owner};
 use url::Url;
 
 use super::EndpointPatch;
-use crate::mask::{HIDDEN, Mask};
-use crate::warnings::dropped_header;
+use crate::views::mask::{HIDDEN, Mask};
+use crate::views::warnings::dropped_header;
 use crate::{App, AppError};
 
 impl EndpointPatch {

@@ -6,6 +6,7 @@ mod errors;
 mod flag_names;
 pub(crate) mod mismatches;
 mod owned;
+pub mod owners;
 pub(crate) mod pagers;
 mod patch;
 mod preview;

@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
-use crate::mask::Mask;
+use crate::views::mask::Mask;
 use crate::{App, AppError};
 
 /// How many of an endpoint's newest events are searched for one that passes its filters.

@@ -26,9 +26,11 @@ use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
 use super::status::{BacklogView, ConcurrencyView};
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
-use crate::mask::Mask;
-use crate::warnings::unmatched_scope;
-use crate::{App, AppError, Page, PageRequest, alerts, filters, paging};
+use crate::lookup::filters;
+use crate::views::mask::Mask;
+use crate::views::paging;
+use crate::views::warnings::unmatched_scope;
+use crate::{App, AppError, Page, PageRequest, alerts};
 
 /// The number of endpoints after which [`summarize_page`] checks whether its page is full.
 const SUMMARIZED_TOGETHER: usize = 200;
@@ -205,7 +207,7 @@ pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Ve
 async fn matching_names(app: &App, query: &EndpointQuery) -> Result<Vec<EndpointName>, AppError> {
     filters::check_owner(query.owner.as_deref())?;
     let mut names = endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?;
-    let hidden = crate::owners::hidden_endpoint_ids(app).await?;
+    let hidden = super::owners::hidden_endpoint_ids(app).await?;
     names.retain(|endpoint| !hidden.contains(&endpoint.endpoint_id));
     Ok(names)
 }

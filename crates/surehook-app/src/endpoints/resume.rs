@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use super::{EndpointRecord, find};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
-use crate::mask::HIDDEN;
+use crate::views::mask::HIDDEN;
 use crate::wording::count;
 use crate::{App, AppError};
 

@@ -6,8 +6,8 @@ use surehook_core::model::message::{Message, Setting};
 use surehook_forge::{AppKey, Credential, Profile};
 
 use super::UpdateForge;
+use super::remotes::{RemoteAccess, merged};
 use crate::AppError;
-use crate::remotes::{RemoteAccess, merged};
 
 /// A key of 4,096 bits has about 3,300.
 const KEY_BYTES_MAX: usize = 8192;

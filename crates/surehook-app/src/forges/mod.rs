@@ -13,6 +13,7 @@ mod push_hooks;
 mod reconcile;
 pub mod recovery;
 pub mod relay;
+pub mod remotes;
 mod requests;
 pub mod steps;
 mod views;
@@ -31,7 +32,7 @@ use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeSettings};
 use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::internal::admission;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes, silence};
+use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes as remote_rows, silence};
 use surehook_store::installation::storages::{self, StorageStatus};
 use surehook_store::repositories;
 use uuid::Uuid;
@@ -40,13 +41,13 @@ pub(crate) use self::access::expiry_notice;
 pub use self::budget::{AUTOMATIC_INTERVAL, ForgeBudget};
 pub(crate) use self::coverage::Coverage;
 use self::listing::Listing;
+use self::remotes::hook::generate_secret;
 pub use self::requests::{AddForge, RemoveForge, SyncForge, UpdateForge};
 pub(crate) use self::views::SkippedRepository;
 pub use self::views::{ForgeHealth, ForgeView, RemovedForge, ReplacedBody, SavedForge};
-use super::remotes::hook::generate_secret;
 use super::repositories::lifecycle::{self, DeleteRepository};
 use super::{App, AppError, WithWarnings};
-use crate::warnings::{dropped_exclusion, dropped_inclusion};
+use crate::views::warnings::{dropped_exclusion, dropped_inclusion};
 
 /// The first fetches that a command runs at a time.
 const FETCHES_MAX: usize = 4;
@@ -216,13 +217,13 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
     let mut unserved = Vec::new();
     let rounds = 1 + all.len() / PROGRESS_SCALE;
     for member in all.iter().filter(|member| member.is_pending).take(rounds * FETCHES_MAX) {
-        let remote = remotes::find(&session, member.repository_id).await?;
+        let remote = remote_rows::find(&session, member.repository_id).await?;
         unserved.extend(remote.filter(|remote| !served.contains(&remote.repository.storage_id)));
     }
     drop(session);
     let mut has_fetched = false;
     for round in unserved.chunks(FETCHES_MAX) {
-        let poller = super::remotes::poller(app).await?;
+        let poller = remotes::poller(app).await?;
         let mut polls = Vec::new();
         for remote in round {
             let Some(reservation) = budgets::reserve(&app.database, id, Priority::FirstFetch).await? else { break };
@@ -278,8 +279,8 @@ pub(crate) async fn preview(settings: &ForgeSettings, credential: &Credential) -
 
 /// Fails if a connection polls the repository, because the next listing would undo a change to it.
 pub(crate) async fn require_unmanaged(app: &App, repository_id: Uuid) -> Result<(), AppError> {
-    match remotes::find(&app.database.session().await?, repository_id).await? {
-        Some(remotes::Remote { forge: Some(forge), stopped: None, repository, .. }) => Err(AppError::conflict(
+    match remote_rows::find(&app.database.session().await?, repository_id).await? {
+        Some(remote_rows::Remote { forge: Some(forge), stopped: None, repository, .. }) => Err(AppError::conflict(
             format!("The forge connection {forge} manages {}.", repository.name),
         )
         .hint(format!("Change it in the forge, or first leave it out: surehook forge set {forge} --exclude GLOB"))),

@@ -19,8 +19,8 @@ use surehook_store::forges::silence::{self, HookTopic};
 use surehook_store::forges::{self, Forge, SecretKind, access, identities, members, remotes, waiting_events};
 use uuid::Uuid;
 
+use super::remotes::hook::{Proof, SECRET_DISCARDED, Verifier, unknown};
 use super::{Coverage, push_hooks};
-use crate::remotes::hook::{Proof, SECRET_DISCARDED, Verifier, unknown};
 use crate::{App, AppError};
 
 const NAME_BYTES_MAX: usize = 512;
@@ -192,7 +192,7 @@ impl Target {
             idempotency_key: None,
         };
         // The webhooks that report on builds are rarely selected, and count even if they are not stored.
-        crate::expectations::note_relayed(transaction, &event, outline).await?;
+        crate::builds::note_relayed(transaction, &event, outline).await?;
         if !forges::unselected_hooks::admit(transaction, connection_id, &event).await? {
             return Ok(false);
         }

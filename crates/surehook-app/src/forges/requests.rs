@@ -10,8 +10,8 @@ use surehook_forge::{Credential, Profile, parse_org};
 use utoipa::ToSchema;
 
 use super::budget::AUTOMATIC_INTERVAL;
+use super::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged_certificates};
 use crate::access::Channel;
-use crate::remotes::{DEFAULT_INTERVAL_S, RemoteAccess, check_interval, merged_certificates};
 use crate::{App, AppError};
 
 const NAME_BYTES_MAX: usize = 100;

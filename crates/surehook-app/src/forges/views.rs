@@ -15,9 +15,9 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::budget::ForgeBudget;
+use super::remotes::hook::HOOK_PATH;
 use super::{Coverage, app_setup};
 use crate::OpenEnum;
-use crate::remotes::hook::HOOK_PATH;
 
 const PENDING_NAMES_MAX: usize = 4;
 

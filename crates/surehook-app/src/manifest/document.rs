@@ -8,7 +8,7 @@ use toml::de::{DeTable, DeValue};
 
 use super::values::{HEADER_PREFIX, SECRET_KEYS, Values, closest};
 use super::{Kind, MANIFEST_BYTES_MAX, Problems, size};
-use crate::mask::HIDDEN;
+use crate::views::mask::HIDDEN;
 use crate::{AppError, ErrorCode};
 
 /// Shorter values would also match ordinary words of a message.

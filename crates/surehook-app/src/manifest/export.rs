@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use super::scopes::{self, ALLOW_MISSING};
 use super::values::{is_secret, key_text, name_text, value_text};
 use super::{Kind, MANIFEST_BYTES_MAX, read_installation, repositories};
-use crate::mask::Mask;
+use crate::views::mask::Mask;
 use crate::{App, AppError};
 
 const PREAMBLE: &str = "# Apply with: surehook apply -f FILE\n\

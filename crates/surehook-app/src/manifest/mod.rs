@@ -33,8 +33,8 @@ pub use self::export::{Exported, export};
 use self::plan::Step;
 pub use self::run::{apply, apply_until};
 use self::values::{Values, is_secret, key_text, value_text};
-use super::mask::{HIDDEN, Mask};
 use super::{App, AppError, ErrorCode};
+use crate::views::mask::{HIDDEN, Mask};
 
 /// The largest manifest, without the values of its references.
 pub const MANIFEST_BYTES_MAX: usize = 8 * 1024 * 1024;

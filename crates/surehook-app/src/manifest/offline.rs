@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Kind;
 use super::document::Entry;
 use super::values::{HEADER_PREFIX, Values};
-use crate::mask::HIDDEN;
+use crate::views::mask::HIDDEN;
 
 const CLIENT_IDENTITY: [&str; 2] = ["client_certificate", "client_key"];
 

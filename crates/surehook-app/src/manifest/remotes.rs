@@ -14,7 +14,7 @@ use super::plan::{Plan, Step};
 use super::repositories::require_unused;
 use super::values::{Values, members, public_certificates, request, take, take_required};
 use super::{Action, Kind, ResourceChange, SettingDifference};
-use crate::remotes::{self, DEFAULT_INTERVAL_S, FollowRemote, UpdateRemote};
+use crate::forges::remotes::{self, DEFAULT_INTERVAL_S, FollowRemote, UpdateRemote};
 use crate::{App, AppError};
 
 pub(super) fn defaults() -> Values {

@@ -15,8 +15,9 @@ use uuid::Uuid;
 use super::plan::{Plan, Step};
 use super::values::{Values, members, request, take};
 use super::{Installation, Kind};
+use crate::installation::storages;
 use crate::repositories::{self, CreateRepository, UpdateRepository};
-use crate::{App, AppError, storages};
+use crate::{App, AppError};
 
 const NAMES_LISTED_MAX: usize = 10;
 

@@ -10,7 +10,7 @@ use surehook_outbox::internal::certificates_only;
 
 use super::Kind;
 use crate::AppError;
-use crate::mask::Mask;
+use crate::views::mask::Mask;
 
 /// Holds secrets in the clear, so it must not be logged or returned.
 pub(super) type Values = BTreeMap<String, Value>;

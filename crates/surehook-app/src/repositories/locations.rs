@@ -5,7 +5,7 @@ use std::path::Path;
 use surehook_core::model::message::Message;
 
 use crate::AppError;
-use crate::mask::{self, is_url};
+use crate::views::mask::{self, is_url};
 
 const FOLLOW: &str = "To mirror a repository from another server, run: surehook repo follow URL";
 

@@ -15,7 +15,8 @@ use surehook_store::repositories::{self, Origin, Repository};
 use uuid::Uuid;
 
 use super::{RepositoryDetails, find, show};
-use crate::{App, AppError, WithWarnings, backup};
+use crate::installation::backup;
+use crate::{App, AppError, WithWarnings};
 
 /// Where the files of a repository are, as seen from this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

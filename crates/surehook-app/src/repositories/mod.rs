@@ -8,6 +8,7 @@ pub mod lost;
 #[cfg(test)]
 mod tests;
 mod views;
+pub mod watches;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -29,8 +30,9 @@ use uuid::Uuid;
 pub use self::views::{RepositoryDetails, RepositoryStatus, RepositorySummary, TrashedRepository};
 use super::{App, AppError, Page, PageRequest, WithWarnings};
 use crate::error::similar_name;
-use crate::warnings::unmatched_scope;
-use crate::{health, mask};
+use crate::health;
+use crate::views::mask;
+use crate::views::warnings::unmatched_scope;
 
 const PROTECTED_PATTERNS_MAX: usize = 100;
 

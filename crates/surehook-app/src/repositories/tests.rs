@@ -7,8 +7,8 @@ use super::import::{DetachRepository, ImportRepository};
 use super::lifecycle::DeleteRepository;
 use super::*;
 use crate::ErrorKind::{self, Conflict, Invalid, NotFound, Unavailable};
-use crate::backup::{self, BackupRequest};
-use crate::doctor;
+use crate::alerts::doctor;
+use crate::installation::backup::{self, BackupRequest};
 
 /// The `Send` bound is what an HTTP handler requires.
 async fn failure<T>(call: impl Future<Output = Result<T, AppError>> + Send) -> Option<ErrorKind> {

@@ -1,7 +1,8 @@
 //! Missing builds are gathered into pages, and each page is sent once.
 
 use serde_json::{Value, json};
-use surehook_app::{doctor, endpoints, expectations};
+use surehook_app::alerts::doctor;
+use surehook_app::{builds, endpoints};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::pager::{ROUTING_KEY, violations};
 use surehook_testkit::receiver::Receiver;
@@ -110,7 +111,7 @@ async fn each_new_fault_is_sent_once_while_earlier_ones_stay_open() {
     site.assert_silent().await;
     site.finish("docs").await;
     site.assert_resolved(&second).await;
-    expectations::dismiss(&site.test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
+    builds::dismiss(&site.test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
     assert_eq!(site.test.open_alerts().await, Vec::<Value>::new());
 }
 

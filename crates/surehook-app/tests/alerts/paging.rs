@@ -1,7 +1,8 @@
 //! Alerts reach PagerDuty and a native endpoint as one trigger and one resolve. A failed alert raises only one more.
 
 use serde_json::{Value, json};
-use surehook_app::{PageRequest, alerts, dead_letters, endpoints, replay};
+use surehook_app::deliveries::{dead_letters, replay};
+use surehook_app::{PageRequest, alerts, endpoints};
 use surehook_test_app::{TestApp, request};
 use surehook_testkit::pager::{Pager, ROUTING_KEY, violations};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};

@@ -1,7 +1,7 @@
 //! A push token alerts at the end of its life, but only while it is needed.
 
 use serde_json::{Value, json};
-use surehook_app::tokens::{self, CreatedToken};
+use surehook_app::access::tokens::{self, CreatedToken};
 use surehook_store::access::tokens::{Access, Verdict, authorize};
 use surehook_test_app::{TestApp, request};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use surehook_app::migrations;
+use surehook_app::installation::migrations;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};

@@ -10,8 +10,7 @@ mod unreadable;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use surehook_app::repositories::import;
-use surehook_app::watches;
+use surehook_app::repositories::{import, watches};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::git::Checkout;
 

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::expectations;
+use surehook_app::builds;
 use surehook_test_app::{ForgeSite, view};
 use surehook_testkit::forge::{Dialect, TokenKind};
 
@@ -31,7 +31,7 @@ async fn check(site: &ForgeSite, name: &str, mut options: Value) -> Value {
     options["repository"] = "acme/*".into();
     options["url"] = Value::Null;
     site.test.add_endpoint(name, "", options).await;
-    view(Box::pin(expectations::check(&site.test.app, name)).await.unwrap())
+    view(Box::pin(builds::check(&site.test.app, name)).await.unwrap())
 }
 
 fn assert_warns(report: &Value, text: &str) {

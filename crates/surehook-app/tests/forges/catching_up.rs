@@ -1,7 +1,7 @@
 //! `doctor` fails for overdue work only if a server has had the time to do it.
 
 use serde_json::json;
-use surehook_app::doctor;
+use surehook_app::alerts::doctor;
 use surehook_store::alerts::outages;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::forge::Dialect;

@@ -2,7 +2,8 @@
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::{forges, remotes, repositories};
+use surehook_app::forges::{self, remotes};
+use surehook_app::repositories;
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::Dialect;
 use uuid::Uuid;

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use surehook_app::AppError;
+use surehook_app::forges::{self, remotes};
 use surehook_app::repositories::lifecycle;
-use surehook_app::{AppError, forges, remotes};
 use surehook_test_app::{ForgeSite, request, view};
 use surehook_testkit::forge::{Dialect, Fault, TOKEN};
 use surehook_testkit::receiver::MockResponse;

@@ -1,7 +1,7 @@
 //! Which waits of a reported push open an alert, and what ends them. The pager's property test covers the timing.
 
 use serde_json::json;
-use surehook_app::doctor::monitor::Monitor;
+use surehook_app::alerts::doctor::monitor::Monitor;
 use surehook_core::config::file::FollowConfig;
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::{Dialect, Fault};

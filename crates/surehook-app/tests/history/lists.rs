@@ -1,7 +1,9 @@
 //! Lists return exactly the matching rows, and read few others.
 
 use serde_json::json;
-use surehook_app::{App, PageRequest, dead_letters, deliveries, events, replay};
+use surehook_app::deliveries::{self, dead_letters, replay};
+use surehook_app::pushes::events;
+use surehook_app::{App, PageRequest};
 use surehook_outbox::Database;
 use surehook_outbox::store::history::{self, DeliverySelection};
 use surehook_outbox::store::operate::DeliveryStatus;

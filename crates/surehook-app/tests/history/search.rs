@@ -1,7 +1,8 @@
 //! Searching events by commit and by ref.
 
 use serde_json::json;
-use surehook_app::{PageRequest, events};
+use surehook_app::PageRequest;
+use surehook_app::pushes::events;
 use surehook_test_app::{TestApp, request};
 
 #[tokio::test]

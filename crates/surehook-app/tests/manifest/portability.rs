@@ -1,8 +1,8 @@
 //! Manifests whose installation or forge has changed since they were written.
 
 use serde_json::json;
+use surehook_app::forges::remotes::{self, FetchRemote};
 use surehook_app::forges::{self, SyncForge};
-use surehook_app::remotes::{self, FetchRemote};
 use surehook_app::repositories::lifecycle::{self, DeleteRepository};
 use surehook_test_app::{request, view};
 use surehook_testkit::forge::{MockForge, TOKEN};

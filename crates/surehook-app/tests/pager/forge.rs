@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use serde_json::json;
 use surehook_app::forges::relay::ConnectionHook;
-use surehook_app::remotes::hook::Proof;
+use surehook_app::forges::remotes::hook::Proof;
 use surehook_test_app::TestApp;
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::MockResponse;

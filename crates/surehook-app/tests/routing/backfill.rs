@@ -1,8 +1,8 @@
 //! Events that reach an endpoint after they were recorded: by a backfill, or from a producer that only speaks SQL.
 
 use serde_json::{Value, json};
+use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::endpoints::backfill;
-use surehook_app::replay::{self, ReplayOptions};
 use surehook_app::time;
 use surehook_outbox::store::jobs::{self, Stepped};
 use surehook_test_app::{TestApp, request, view};

@@ -1,7 +1,9 @@
 //! Ref and path filters, and how they are explained.
 
 use serde_json::json;
-use surehook_app::{doctor, endpoints, events};
+use surehook_app::alerts::doctor;
+use surehook_app::endpoints;
+use surehook_app::pushes::events;
 use surehook_test_app::view;
 
 use super::Site;

@@ -1,7 +1,8 @@
 //! Globs as event types, and the warnings about settings that match nothing that exists.
 
 use serde_json::{Value, json};
-use surehook_app::{doctor, watches};
+use surehook_app::alerts::doctor;
+use surehook_app::repositories::watches;
 use surehook_test_app::{TestApp, request, view};
 
 use super::{REPOSITORY, Site};

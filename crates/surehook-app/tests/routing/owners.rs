@@ -1,7 +1,7 @@
 //! An owner has the name of a Git organization, or of an erased owner.
 
 use serde_json::json;
-use surehook_app::{endpoints, owners};
+use surehook_app::endpoints::{self, owners};
 use surehook_test_app::{TestApp, request};
 
 const URL: &str = "http://127.0.0.1:1/";

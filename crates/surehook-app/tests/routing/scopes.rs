@@ -1,7 +1,7 @@
 //! Endpoints with several scopes and globs.
 
 use serde_json::json;
-use surehook_app::events;
+use surehook_app::pushes::events;
 use surehook_app::repositories::lifecycle::{self, DeleteRepository};
 use surehook_test_app::view;
 

@@ -1,7 +1,8 @@
 //! URL and body templates, and Slack messages.
 
 use serde_json::json;
-use surehook_app::{doctor, endpoints};
+use surehook_app::alerts::doctor;
+use surehook_app::endpoints;
 use surehook_testkit::receiver::MockResponse;
 use surehook_testkit::{DEADLINE, eventually};
 

@@ -1,7 +1,7 @@
 //! A 409 response counts as delivered only if it can be about a duplicate.
 
 use serde_json::json;
-use surehook_app::replay::{self, ReplayOptions};
+use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 

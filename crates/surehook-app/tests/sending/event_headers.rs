@@ -1,8 +1,8 @@
 //! `X-Event-Type`, `X-Event-Id` and `X-Aggregate-Id`.
 
 use serde_json::json;
+use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::endpoints::probe::{self, TestSubject};
-use surehook_app::replay::{self, ReplayOptions};
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 

@@ -1,8 +1,8 @@
 //! PagerDuty's retry rule, and the order of `trigger` and `resolve`.
 
 use serde_json::json;
-use surehook_app::dead_letters;
-use surehook_app::replay::{self, ReplayOptions};
+use surehook_app::deliveries::dead_letters;
+use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_outbox::WorkerHandle;
 use surehook_test_app::TestApp;
 use surehook_testkit::receiver::{MockResponse, Receiver};

@@ -1,8 +1,8 @@
 //! `/alerts` and `/doctor`: open and resolved alerts, and the health checks.
 
 use surehook_app::Page;
+use surehook_app::alerts::doctor::{self, DoctorReport};
 use surehook_app::alerts::{self, AlertQuery, AlertView};
-use surehook_app::doctor::{self, DoctorReport};
 
 use super::extract::{Admin, Paged, Path};
 use super::{Reply, ok};

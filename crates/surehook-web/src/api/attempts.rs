@@ -1,7 +1,7 @@
 //! `/attempts`: the live feed of delivery attempts.
 
 use surehook_app::Caller;
-use surehook_app::feed::{Feed, FeedQuery};
+use surehook_app::deliveries::feed::{Feed, FeedQuery};
 
 use super::extract::Paged;
 use super::{Reply, ok};

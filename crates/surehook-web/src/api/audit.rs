@@ -1,7 +1,7 @@
 //! `/audit`: the log of administrative actions.
 
 use surehook_app::Page;
-use surehook_app::audit::{self, AuditEntry, AuditQuery};
+use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
 
 use super::extract::{Admin, Paged};
 use super::{Reply, ok};

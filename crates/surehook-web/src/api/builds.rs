@@ -1,7 +1,7 @@
 //! `/builds`: the builds that endpoints expect.
 
 use surehook_app::Page;
-use surehook_app::expectations::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::builds::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
 
 use super::extract::{Admin, Body, Paged};
 use super::{Reply, ok};
@@ -12,12 +12,12 @@ define_routes!(list, dismiss);
 #[utoipa::path(get, path = "/builds", params(Paged<BuildQuery>),
     responses((status = 200, body = Page<ExpectedBuildView>)))]
 async fn list(Admin(app): Admin, Paged(query, page): Paged<BuildQuery>) -> Reply<Page<ExpectedBuildView>> {
-    ok(expectations::list_with_outcomes(&app, query, page).await?)
+    ok(builds::list_with_outcomes(&app, query, page).await?)
 }
 
 /// Dismiss an endpoint's missing builds
 #[utoipa::path(post, path = "/builds/dismiss", request_body = DismissBuilds,
     responses((status = 200, body = DismissedBuilds)))]
 async fn dismiss(Admin(app): Admin, Body(request): Body<DismissBuilds>) -> Reply<DismissedBuilds> {
-    ok(expectations::dismiss(&app, request).await?)
+    ok(builds::dismiss(&app, request).await?)
 }

@@ -1,10 +1,10 @@
 //! `/dead-letters`: deliveries that are no longer retried.
 
 use surehook_app::Page;
-use surehook_app::causes::{self, CauseGroup};
-use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::deliveries::causes::{self, CauseGroup};
+use surehook_app::deliveries::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::deliveries::replay::{self, BulkReplay, QueuedReplay, ReplayOptions, ReplayPreview};
 use surehook_app::jobs::StartedJob;
-use surehook_app::replay::{self, BulkReplay, QueuedReplay, ReplayOptions, ReplayPreview};
 use uuid::Uuid;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};

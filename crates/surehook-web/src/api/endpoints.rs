@@ -3,13 +3,13 @@
 use serde::Deserialize;
 use surehook_app::Page;
 use surehook_app::access::LogReader;
+use surehook_app::builds::{self, BuildCheck};
 use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
     EndpointView, RemoveEndpoint, RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
-use surehook_app::expectations::{self, BuildCheck};
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};
@@ -166,7 +166,7 @@ async fn send_test(
 #[utoipa::path(post, path = "/endpoints/{name}/check-builds", params(("name" = String, Path)),
     responses((status = 200, body = BuildCheck)))]
 async fn check_builds(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<BuildCheck> {
-    ok(expectations::check(&app, &name).await?)
+    ok(builds::check(&app, &name).await?)
 }
 
 /// Start a job that delivers the past events that an endpoint has not received

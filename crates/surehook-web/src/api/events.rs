@@ -1,10 +1,10 @@
 //! `/events`: reads and publishes events.
 
 use axum::http::{HeaderMap, HeaderValue};
-use surehook_app::deliveries::progress::{CommitProgress, CommitQuery};
-use surehook_app::events::{EventDetail, EventQuery, EventView};
-use surehook_app::publish::{PublishEvent, PublishedEvent};
-use surehook_app::pull::{PullQuery, PulledEvents};
+use surehook_app::deliveries::catch_up::{PullQuery, PulledEvents};
+use surehook_app::deliveries::publish::{PublishEvent, PublishedEvent};
+use surehook_app::pushes::events::{EventDetail, EventQuery, EventView};
+use surehook_app::pushes::progress::{CommitProgress, CommitQuery};
 use surehook_app::{Caller, Page};
 use uuid::Uuid;
 
@@ -62,5 +62,5 @@ async fn pull_events(caller: Caller, Path(name): Path<String>, Query(query): Que
 async fn publish(Admin(app): Admin, headers: HeaderMap, Body(request): Body<PublishEvent>) -> Created<PublishedEvent> {
     let key = headers.get("idempotency-key").map(HeaderValue::to_str).transpose();
     let key = key.map_err(|_| Problem::malformed("The Idempotency-Key header must be ASCII."))?;
-    created(surehook_app::publish::publish(&app, request, key).await?)
+    created(surehook_app::deliveries::publish::publish(&app, request, key).await?)
 }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_app::Caller;
 use surehook_app::access::{Actor, LogReader};
-use surehook_app::ids::Kind;
+use surehook_app::lookup::ids::Kind;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

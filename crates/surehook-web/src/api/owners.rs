@@ -1,6 +1,6 @@
 //! `/owners`: the customers of an application.
 
-use surehook_app::owners::{self, ErasedOwner};
+use surehook_app::endpoints::owners::{self, ErasedOwner};
 
 use super::extract::{Admin, NoFilter, Path, Query};
 use super::{Reply, ok};

@@ -1,6 +1,6 @@
 //! `/remotes`: followed repositories.
 
-use surehook_app::remotes::{
+use surehook_app::forges::remotes::{
     self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
 use surehook_app::repositories::RepositoryDetails;

@@ -6,7 +6,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use serde_json::{Map, Value};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_core::model::outline::Outline;
 
 use super::{Problem, REVEAL_HEADER};

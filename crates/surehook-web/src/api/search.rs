@@ -1,7 +1,7 @@
 //! `/search`: finds events.
 
-use surehook_app::events::EventView;
-use surehook_app::search::SearchQuery;
+use surehook_app::pushes::events::EventView;
+use surehook_app::pushes::search::SearchQuery;
 use surehook_app::{Caller, Page};
 
 use super::extract::Paged;

@@ -1,7 +1,7 @@
 //! `/overview` and `/statistics`: the current state and the recent history.
 
-use surehook_app::overview::{self, Overview};
-use surehook_app::statistics::{self, Statistics, StatisticsQuery};
+use surehook_app::alerts::overview::{self, Overview};
+use surehook_app::deliveries::statistics::{self, Statistics, StatisticsQuery};
 
 use super::extract::{Admin, Query};
 use super::{Reply, ok};

@@ -1,6 +1,6 @@
 //! `/storages` and `/workers`: the machines of an installation.
 
-use surehook_app::storages::{self, ForgottenWorkers, StorageView};
+use surehook_app::installation::storages::{self, ForgottenWorkers, StorageView};
 use surehook_app::{Page, WithWarnings};
 
 use super::extract::{Admin, NoFilter, Paged, Path};

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use serde::Deserialize;
 use surehook_app::Page;
-use surehook_app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
+use surehook_app::access::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -1,6 +1,6 @@
 //! `/watches`: watched directories. Only the local CLI adds one, because that names a path on the server.
 
-use surehook_app::watches::{self, UnwatchDirectory, UnwatchedDirectory, WatchView};
+use surehook_app::repositories::watches::{self, UnwatchDirectory, UnwatchedDirectory, WatchView};
 use surehook_app::{Page, WithWarnings};
 use uuid::Uuid;
 

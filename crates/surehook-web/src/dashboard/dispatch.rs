@@ -10,7 +10,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::header::LOCATION;
 use http::{HeaderMap, Method, StatusCode};
-use surehook_app::sessions::{self, Session};
+use surehook_app::access::sessions::{self, Session};
 use surehook_app::{AppError, ErrorKind};
 use surehook_core::listener::{BodyLimit, Slot};
 use surehook_core::model::message::Warning;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::de::DeserializeOwned;
 use surehook_app::AppError;
-use surehook_app::pushes::parse_commit;
+use surehook_app::pushes::labels::parse_commit;
 use surehook_app::time::TimeSpec;
 use surehook_core::model::message::Setting;
 use url::form_urlencoded;

@@ -4,7 +4,7 @@ use axum::response::Response;
 use cookie::{Cookie, SameSite};
 use http::{HeaderMap, HeaderValue, header};
 use surehook_app::AppError;
-use surehook_app::sessions::SESSION_LIFETIME_H;
+use surehook_app::access::sessions::SESSION_LIFETIME_H;
 
 /// Browsers send a host's cookies to all of its ports, so each installation adds a suffix. Release 0.2.0 added none.
 const COOKIE_PREFIX: &str = "surehook_session";

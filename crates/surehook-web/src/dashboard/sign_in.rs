@@ -5,7 +5,8 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use http::header::SET_COOKIE;
 use maud::{Markup, html};
-use surehook_app::{AppError, sessions};
+use surehook_app::AppError;
+use surehook_app::access::sessions;
 
 use super::dispatch::{Incoming, PageResult, Reply, action};
 use super::layout::{self, Screen};

@@ -1,7 +1,7 @@
 //! A signed-in request, and the controls that depend on it: forms, tabs, filters and paging.
 
 use maud::{Markup, html};
-use surehook_app::sessions::Session;
+use surehook_app::access::sessions::Session;
 use surehook_app::{App, AppError, Caller, ErrorKind, Page, PageRequest};
 use uuid::Uuid;
 

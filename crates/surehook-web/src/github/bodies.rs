@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_app::statuses::{CommitObject, CommitSignature, CommitStatus, StatusRepository, StatusState};
+use surehook_app::builds::statuses::{CommitObject, CommitSignature, CommitStatus, StatusRepository, StatusState};
 use surehook_core::model::builds::status::decisive;
 
 /// There is no quota, but clients wait if little of it remains.

@@ -15,7 +15,7 @@ use axum::routing::any;
 use axum::{Json, Router};
 use secrecy::ExposeSecret as _;
 use serde_json::{Value, json};
-use surehook_app::statuses::{Reporter, StatusReport, StatusRepository};
+use surehook_app::builds::statuses::{Reporter, StatusReport, StatusRepository};
 use surehook_app::{AppError, time};
 use surehook_core::listener::BodyLimit;
 

@@ -1,7 +1,8 @@
 //! A GitHub App whose installation or webhook lacks what its connection needs.
 
 use serde_json::{Value, json};
-use surehook_app::{doctor, forges};
+use surehook_app::alerts::doctor;
+use surehook_app::forges;
 use surehook_test_app::{request, view};
 use surehook_testkit::forge::{APP_ID, APP_KEY, Dialect, TOKEN};
 use surehook_testkit::receiver::Receiver;

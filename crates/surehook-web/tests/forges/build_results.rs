@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::deliveries::progress::ProgressResult::{Failure, Pending, Success};
-use surehook_app::deliveries::progress::{self, CommitQuery};
-use surehook_app::expectations::read_forges;
+use surehook_app::builds::read_forges;
+use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
+use surehook_app::pushes::progress::{self, CommitQuery};
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::Receiver;

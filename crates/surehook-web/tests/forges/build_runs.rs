@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use surehook_app::deliveries::progress::ProgressResult::{Failure, NotSent, Pending, Success};
+use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
 use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, TokenKind};
 use surehook_testkit::receiver::Receiver;

@@ -1,7 +1,7 @@
 //! The facts for the verdict on an overdue build reach it from the forge and the mirror. `simulated_ci` covers more.
 
 use serde_json::json;
-use surehook_app::deliveries::progress::ProgressResult::{Failure, NotSent};
+use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
 use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use serde_json::json;
-use surehook_app::deliveries::progress::ProgressResult::Success;
 use surehook_app::endpoints;
+use surehook_app::pushes::progress::ProgressResult::Success;
 use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_store::builds::forge_statuses;
 use surehook_test_app::{TestApp, request};

@@ -1,8 +1,8 @@
 //! The builds that an endpoint's scopes and filters excuse.
 
 use serde_json::{Value, json};
-use surehook_app::deliveries::progress::ProgressResult::Success;
 use surehook_app::endpoints;
+use surehook_app::pushes::progress::ProgressResult::Success;
 use surehook_test_app::{ForgeSite, TestApp, request};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::git::Checkout;

@@ -2,8 +2,8 @@
 
 use jiff::SignedDuration;
 use serde_json::json;
-use surehook_app::deliveries::progress::ProgressResult::{Failure, Success};
 use surehook_app::endpoints;
+use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Fault, PullRequest};
 use surehook_testkit::receiver::Receiver;

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::doctor;
+use surehook_app::alerts::doctor;
 use surehook_app::forges::{self, recovery};
 use surehook_core::config::file::RetentionConfig;
 use surehook_test_app::{ForgeSite, SECRET, TestApp, TestListener, TestResponse, view};

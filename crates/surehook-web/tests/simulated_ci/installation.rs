@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
-use surehook_app::expectations::{Checker, read_forges};
+use surehook_app::builds::{Checker, read_forges};
 use surehook_test_app::{ForgeSite, TestListener};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;

@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::audit::{AuditEntry, AuditQuery};
+use surehook_app::access::audit::{AuditEntry, AuditQuery};
 
 use super::client::with_client;
 use super::output::{Out, Row, cell, page_request, when};

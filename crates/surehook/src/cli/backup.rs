@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use surehook_app::backup::{self, BackupRequest, Restore};
+use surehook_app::App;
+use surehook_app::installation;
+use surehook_app::installation::backup::{self, BackupRequest, Restore};
 use surehook_app::wording::count;
-use surehook_app::{App, installation};
 use surehook_git::owner::Owner;
 use surehook_store::postgres::{Role, data_directory};
 

@@ -2,8 +2,8 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::expectations::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectationState, ExpectedBuildView};
-use surehook_app::ids::DIGITS_MIN;
+use surehook_app::builds::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::wording::count;
 use uuid::Uuid;
 

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use surehook_app::migrations::{self, AppliedMigrations};
-use surehook_app::{App, AppError, encryption, installation};
+use surehook_app::installation::migrations::{self, AppliedMigrations};
+use surehook_app::installation::{self, encryption};
+use surehook_app::{App, AppError};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_core::config::validate::is_inline_secret;
 use surehook_core::manual;

@@ -1,7 +1,7 @@
 //! `surehook dashboard`: prints a one-time sign-in link, or signs out every browser.
 
 use clap::Args;
-use surehook_app::sessions::{self, LINK_LIFETIME_MIN, SignInLink};
+use surehook_app::access::sessions::{self, LINK_LIFETIME_MIN, SignInLink};
 use surehook_app::wording::count;
 
 use super::connect::with_app;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::deliveries::progress::CommitQuery;
+use surehook_app::deliveries::replay::ReplayOptions;
 use surehook_app::deliveries::{DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView};
-use surehook_app::mask::Mask;
-use surehook_app::replay::ReplayOptions;
+use surehook_app::pushes::progress::CommitQuery;
+use surehook_app::views::mask::Mask;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::DeliveryStatus;
 use uuid::Uuid;

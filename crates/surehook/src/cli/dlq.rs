@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use surehook_app::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
-use surehook_app::mask::Mask;
+use surehook_app::deliveries::dead_letters::{DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::views::mask::Mask;
 use surehook_core::model::state::StateWord as _;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState};
 use uuid::Uuid;

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, TryRecvError};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use surehook_app::doctor::{self, DoctorReport, Finding, Level};
+use surehook_app::alerts::doctor::{self, DoctorReport, Finding, Level};
 use surehook_app::{App, AppError};
 use surehook_core::config::timings::Timings;
 use surehook_store::postgres::Role;

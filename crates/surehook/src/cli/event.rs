@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use surehook_app::events::{EventDetail, EventOutcome, EventQuery, EventView};
+use surehook_app::pushes::events::{EventDetail, EventOutcome, EventQuery, EventView};
 use surehook_app::{AppError, ErrorKind, Page, PageRequest};
 use surehook_core::model::state::delivery_word;
 use uuid::Uuid;

@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use surehook_app::deliveries::AttemptView;
 use surehook_app::diagnosis::{Action, Diagnosis};
-use surehook_app::mask::Mask;
-use surehook_app::pushes::PushSummary;
+use surehook_app::pushes::labels::PushSummary;
+use surehook_app::views::mask::Mask;
 
 use super::output::{cell, properties, table, trimmed, when};
 use super::suggestions;

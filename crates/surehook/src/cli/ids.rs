@@ -4,8 +4,8 @@
 //! known. A command line with a prefix is therefore parsed twice: first with a placeholder, then with the id found.
 
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
-use surehook_app::ids::{DIGITS_MIN, Kind, Prefix};
-use surehook_app::pushes::parse_commit;
+use surehook_app::lookup::ids::{DIGITS_MIN, Kind, Prefix};
+use surehook_app::pushes::labels::parse_commit;
 use surehook_app::{AppError, ErrorKind};
 use uuid::Uuid;
 

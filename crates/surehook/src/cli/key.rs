@@ -9,7 +9,7 @@ use clap::Subcommand;
 use secrecy::ExposeSecret as _;
 use serde_json::json;
 use surehook_app::App;
-use surehook_app::encryption::{self, EncryptionStatus, KeyChange};
+use surehook_app::installation::encryption::{self, EncryptionStatus, KeyChange};
 use surehook_git::owner::Owner;
 use surehook_outbox::store::MasterKeys;
 use surehook_store::postgres::data_directory;

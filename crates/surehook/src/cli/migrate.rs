@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use surehook_app::migrations::{self, MigrationScript};
+use surehook_app::installation::migrations::{self, MigrationScript};
 use surehook_app::wording::count;
 use surehook_core::manual;
 use surehook_store::postgres::Role;

@@ -68,7 +68,7 @@ pub use network::NetworkArgs;
 use output::Out;
 pub use receive::{ReceiveArgs, ReceiveCommand};
 pub use services::{DemoArgs, ServeArgs, WorkerArgs};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_capture::payload::formats::template::sandbox;
 use surehook_core::config::file::PoolerKind;
 use surehook_outbox::store::Schema;

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde::Serialize;
+use surehook_app::deliveries::replay::{BulkReplay, ReplayOptions, ReplayPreview};
 use surehook_app::jobs::{DEFAULT_RATE, JobView};
-use surehook_app::replay::{BulkReplay, ReplayOptions, ReplayPreview};
 use uuid::Uuid;
 
 use super::CliError;

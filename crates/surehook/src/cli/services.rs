@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Arg, Args};
 use futures_util::future::OptionFuture;
 use surehook_alerting::watchdog::{Role, report_failed_start};
-use surehook_app::{encryption, installation};
+use surehook_app::installation::{self, encryption};
 use surehook_capture::repository::hosted::{HostingError, root_service};
 use surehook_core::config::file::Config;
 use surehook_core::config::network::DEFAULT_LISTEN;

@@ -1,8 +1,8 @@
 //! `surehook storage`: lists data directories, and forgets lost machines.
 
 use clap::Subcommand;
+use surehook_app::installation::storages::StorageView;
 use surehook_app::installation::{self, AcceptedDatabase};
-use surehook_app::storages::StorageView;
 use surehook_app::wording::count;
 
 use super::client::with_client;

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use surehook_app::feed::{Feed, FeedItem, FeedQuery};
-use surehook_app::mask::Mask;
+use surehook_app::deliveries::feed::{Feed, FeedItem, FeedQuery};
+use surehook_app::views::mask::Mask;
 use surehook_app::{AppError, ErrorKind, PageRequest};
 use surehook_core::model::state::DEAD_LETTER;
 use surehook_outbox::store::operate::DeliveryStatus;

@@ -1,7 +1,7 @@
 //! `surehook token`: creates, lists and revokes access tokens.
 
 use clap::Subcommand;
-use surehook_app::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
+use surehook_app::access::tokens::{CreateToken, CreatedToken, TokenView, parse_expiry};
 use uuid::Uuid;
 
 use super::client::with_client;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use surehook_app::App;
-use surehook_app::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
+use surehook_app::repositories::watches::{self, UnwatchDirectory, WatchDirectory, WatchView};
 use surehook_app::wording::count;
 
 use super::CliError;

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use surehook_app::expectations::{Checker, read_forges};
+use surehook_app::builds::{Checker, read_forges};
 use surehook_outbox::internal::conditions::{Condition, HAS_BUILD_DEADLINES};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec};
 use surehook_outbox::{Database, DatabaseError};

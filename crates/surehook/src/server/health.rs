@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_alerting::loops::LoopHealth;
 use surehook_app::App;
-use surehook_app::doctor::monitor::{ALERT_INTERVALS, Monitor};
+use surehook_app::alerts::doctor::monitor::{ALERT_INTERVALS, Monitor};
 use surehook_core::config::file::Config;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};

@@ -1,7 +1,7 @@
 //! The log of administrative actions.
 
 use maud::{Markup, html};
-use surehook_app::audit::{self, AuditEntry, AuditQuery};
+use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Screen, Visit};

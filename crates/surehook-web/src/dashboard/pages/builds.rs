@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
-use surehook_app::changes::ChangeView;
-use surehook_app::deliveries::progress::PushOutcome;
-use surehook_app::events::{self, EventView};
-use surehook_app::expectations::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::builds::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::pushes::events::{self, EventView};
+use surehook_app::pushes::list::ChangeView;
+use surehook_app::pushes::progress::PushOutcome;
 use surehook_app::wording::count;
 use uuid::Uuid;
 
@@ -27,7 +27,7 @@ async fn list(visit: Visit) -> PageResult {
         let until = params.time("until")?;
         let [endpoint, repository] = ["endpoint", "repository"].map(|name| params.optional(name));
         let query = BuildQuery { state, endpoint, repository, since, until };
-        expectations::list(app, query, visit.page()).await
+        builds::list(app, query, visit.page()).await
     };
     let found = found.await;
     let name = params.text("endpoint");
@@ -60,7 +60,7 @@ async fn list(visit: Visit) -> PageResult {
 async fn dismiss(visit: Visit) -> PageResult {
     let form = visit.params();
     let request = DismissBuilds { endpoint: form.text("endpoint").to_owned(), event_id: form.typed("event")? };
-    let dismissed = expectations::dismiss(visit.admin()?, request).await?.dismissed;
+    let dismissed = builds::dismiss(visit.admin()?, request).await?.dismissed;
     Ok(visit.done(format!("Dismissed {}.", count(dismissed, "missing build", "missing builds"))))
 }
 

@@ -2,9 +2,11 @@
 
 use maud::{Markup, html};
 use surehook_app::AppError;
-use surehook_app::causes::{self, CauseGroup};
-use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView};
-use surehook_app::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
+use surehook_app::deliveries::causes::{self, CauseGroup};
+use surehook_app::deliveries::dead_letters::{
+    self, DeadLetterDetail, DeadLetterQuery, DeadLetterState, DeadLetterView,
+};
+use surehook_app::deliveries::replay::{self, BulkReplay, ReplayOptions, ReplayPreview};
 use surehook_app::time::TimeSpec;
 use surehook_app::wording::count;
 

@@ -1,11 +1,11 @@
 //! Lists and shows deliveries, and acts on one. Repository tokens see only their states.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::deliveries::progress::ProgressState;
+use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::deliveries::{self, AttemptView, DeliveryQuery, DeliveryStatus, DeliveryView};
 use surehook_app::endpoints::probe::TestRequest;
-use surehook_app::mask::Mask;
-use surehook_app::replay::{self, ReplayOptions};
+use surehook_app::pushes::progress::ProgressState;
+use surehook_app::views::mask::Mask;
 use surehook_app::{self as app, AppError, ErrorKind, Page};
 use surehook_core::model::state::StateWord as _;
 
@@ -192,6 +192,6 @@ async fn redeliver(visit: Visit) -> PageResult {
 }
 
 async fn dismiss(visit: Visit) -> PageResult {
-    app::dead_letters::dismiss(visit.admin()?, visit.id()?).await?;
+    app::deliveries::dead_letters::dismiss(visit.admin()?, visit.id()?).await?;
     Ok(visit.done("Dismissed the dead letter."))
 }

@@ -3,8 +3,8 @@
 use maud::{Markup, Render as _, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::DeliveryStatus;
-use surehook_app::deliveries::progress::EndpointProgress;
-use surehook_app::events::{EventDetail, EventQuery, EventView};
+use surehook_app::pushes::events::{EventDetail, EventQuery, EventView};
+use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_core::model::state::StateWord as _;

@@ -1,8 +1,10 @@
 //! The checklist that leads to the first delivered webhook, for each source of events.
 
 use maud::{Markup, html};
-use surehook_app::overview::Overview;
-use surehook_app::{App, AppError, forges, repositories, tokens, watches};
+use surehook_app::access::tokens;
+use surehook_app::alerts::overview::Overview;
+use surehook_app::repositories::{self, watches};
+use surehook_app::{App, AppError, forges};
 
 use super::ui::{self, Tone};
 use super::{Visit, links};

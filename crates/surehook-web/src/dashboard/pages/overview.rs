@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use surehook_app::alerts::AlertView;
-use surehook_app::events::EventQuery;
+use surehook_app::alerts::overview::{self, EndpointSummary, Overview, ProblemView};
 use surehook_app::health::{HealthProblem, causes};
-use surehook_app::overview::{self, EndpointSummary, Overview, ProblemView};
+use surehook_app::pushes::events::EventQuery;
 use surehook_app::wording::count;
 use surehook_app::{AppError, PageRequest};
 use surehook_core::model::alerts::problem::Kind;

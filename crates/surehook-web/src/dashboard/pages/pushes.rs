@@ -3,9 +3,9 @@
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
 use surehook_app::OpenEnum;
-use surehook_app::changes::ChangeView;
-use surehook_app::deliveries::progress::{PushOutcome, PushResult};
-use surehook_app::events::EventView;
+use surehook_app::pushes::events::EventView;
+use surehook_app::pushes::list::ChangeView;
+use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use uuid::Uuid;
 
 use super::ui::{self, Icon, Tone};

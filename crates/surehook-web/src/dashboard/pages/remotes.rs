@@ -1,7 +1,7 @@
 //! Follows a remote, and shows and changes the upstream of a followed repository.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::remotes::{
+use surehook_app::forges::remotes::{
     self, FetchRemote, FollowRemote, RemoteAccess, RemoteHealth, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
 use surehook_app::wording::count;

@@ -1,8 +1,8 @@
 //! Lists, creates and shows repositories.
 
 use maud::{Markup, Render as _, html};
-use surehook_app::events::EventQuery;
 use surehook_app::health::HealthState;
+use surehook_app::pushes::events::EventQuery;
 use surehook_app::repositories::{
     self, CreateRepository, ListedOrigin, RepositoryDetails, RepositoryQuery, RepositorySummary,
 };

@@ -1,8 +1,8 @@
 //! Finds repositories, endpoints and events from one term. Repository tokens can use this page.
 
 use maud::{Markup, html};
-use surehook_app::ids::Kind;
-use surehook_app::search::{NAMES_FOUND_MAX, NameMatches, SearchQuery};
+use surehook_app::lookup::ids::Kind;
+use surehook_app::pushes::search::{NAMES_FOUND_MAX, NameMatches, SearchQuery};
 
 use super::{PageResult, Reply, Screen, Visit, endpoints, events, links, repositories, ui};
 

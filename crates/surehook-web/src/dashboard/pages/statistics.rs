@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use maud::{Markup, Render, html};
 use surehook_app::AppError;
-use surehook_app::statistics::{self, Bucket, Statistics, StatisticsQuery, StatisticsRange};
+use surehook_app::deliveries::statistics::{self, Bucket, Statistics, StatisticsQuery, StatisticsRange};
 use surehook_app::wording::span_words;
 
 use super::Visit;

@@ -1,9 +1,9 @@
 //! The words and colors by which every page shows states and pushes.
 
 use maud::{Markup, html};
-use surehook_app::deliveries::progress::ProgressState;
 use surehook_app::deliveries::{DeliveryStatus, DeliveryView};
-use surehook_app::pushes::{PushSummary, alert_kind};
+use surehook_app::pushes::labels::{PushSummary, alert_kind};
+use surehook_app::pushes::progress::ProgressState;
 use surehook_core::model::state::StateWord as _;
 
 use super::ui::{self, Tone};

@@ -1,9 +1,9 @@
 //! The history of a delivery, from its event through each attempt to the next step.
 
 use maud::{Markup, html};
-use surehook_app::deliveries::progress::EndpointProgress;
 use surehook_app::deliveries::{AttemptView, DeliveryStatus, DeliveryView};
-use surehook_app::mask::Mask;
+use surehook_app::pushes::progress::EndpointProgress;
+use surehook_app::views::mask::Mask;
 use surehook_app::wording::status_line;
 use surehook_core::model::state::StateWord as _;
 

@@ -1,7 +1,7 @@
 //! Lists, creates and revokes access tokens.
 
 use maud::{Markup, html};
-use surehook_app::tokens::{self, CreateToken, TokenView};
+use surehook_app::access::tokens::{self, CreateToken, TokenView};
 
 use super::ui::{self, Field, Tone};
 use super::{PageResult, Routes, Screen, Visit, action, page};

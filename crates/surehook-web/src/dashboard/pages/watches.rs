@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::AppError;
-use surehook_app::watches::{self, UnwatchDirectory, WatchView};
+use surehook_app::repositories::watches::{self, UnwatchDirectory, WatchView};
 
 use super::ui::{self, Tone};
 use super::{PageResult, Reply, Visit};

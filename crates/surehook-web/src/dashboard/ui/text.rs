@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use maud::{Markup, Render as _, html};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_core::model::json::Document;
 
 /// A longer body is cut, because a live page is fetched repeatedly.

@@ -6,7 +6,7 @@ mod remote;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use surehook_app::doctor::{self, DoctorReport};
+use surehook_app::alerts::doctor::{self, DoctorReport};
 use surehook_app::{App, AppError, Page, PageRequest};
 
 use self::remote::Call;

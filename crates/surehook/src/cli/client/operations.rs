@@ -5,9 +5,15 @@ use std::time::Duration;
 use http::Method;
 use jiff::Timestamp;
 use serde_json::json;
+use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
+use surehook_app::access::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
 use surehook_app::alerts::{self, AlertView};
-use surehook_app::audit::{self, AuditEntry, AuditQuery};
-use surehook_app::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::builds::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::deliveries::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
+use surehook_app::deliveries::feed::{self, Feed, FeedQuery};
+use surehook_app::deliveries::replay::{
+    self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview,
+};
 use surehook_app::deliveries::{
     self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
 };
@@ -15,31 +21,29 @@ use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, 
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
     self, CreateEndpoint, EndpointDetail, EndpointPatch, EndpointRecord, EndpointView, RemovedEndpoint, SavedEndpoint,
+    owners,
 };
-use surehook_app::events::{self, EventDetail, EventQuery, EventView};
-use surehook_app::expectations::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
-use surehook_app::feed::{self, Feed, FeedQuery};
-use surehook_app::forges::{self, AddForge, ForgeView, RemoveForge, RemovedForge, SavedForge, SyncForge, UpdateForge};
-use surehook_app::jobs::{self, JobQuery, JobView, StartedJob};
-use surehook_app::manifest::{self, Applied, ApplyManifest, Exported};
-use surehook_app::remotes::{
+use surehook_app::forges::remotes::{
     self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
-use surehook_app::replay::{self, BulkReplay, QueuedRedelivery, QueuedReplay, ReplayOptions, ReplayPreview};
+use surehook_app::forges::{self, AddForge, ForgeView, RemoveForge, RemovedForge, SavedForge, SyncForge, UpdateForge};
+use surehook_app::installation::storages::{self, ForgottenWorkers, StorageView};
+use surehook_app::jobs::{self, JobQuery, JobView, StartedJob};
+use surehook_app::lookup::ids;
+use surehook_app::manifest::{self, Applied, ApplyManifest, Exported};
+use surehook_app::pushes::events::{self, EventDetail, EventQuery, EventView};
+use surehook_app::pushes::progress;
 use surehook_app::repositories::import::{self, DetachRepository, DetachedRepository};
 use surehook_app::repositories::lifecycle::{
     self, ConfirmRepository, ConfirmationPreview, ConfirmedRepository, DeleteRepository, DeletedRepository,
     DeletionPreview,
 };
+use surehook_app::repositories::watches::{self, WatchView};
 use surehook_app::repositories::{
     self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
     lost,
 };
-use surehook_app::storages::{self, ForgottenWorkers, StorageView};
-use surehook_app::time;
-use surehook_app::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
-use surehook_app::watches::{self, WatchView};
-use surehook_app::{AppError, Page, PageRequest, WithWarnings, ids, owners};
+use surehook_app::{AppError, Page, PageRequest, WithWarnings, time};
 use surehook_web::api::identity::{Identity, ResolvedId};
 use uuid::Uuid;
 
@@ -87,9 +91,9 @@ operations! {
         = audit::list, GET["audit"].query(query).query(page);
 
     fn list_builds(query: BuildQuery, page: PageRequest) -> Page<ExpectedBuildView>
-        = expectations::list_with_outcomes, GET["builds"].query(query).query(page);
+        = builds::list_with_outcomes, GET["builds"].query(query).query(page);
     fn dismiss_builds(request: DismissBuilds) -> DismissedBuilds
-        = expectations::dismiss, POST["builds", "dismiss"].body(request);
+        = builds::dismiss, POST["builds", "dismiss"].body(request);
 
     fn list_dead_letters(query: DeadLetterQuery, page: PageRequest) -> Page<DeadLetterView>
         = dead_letters::list, GET["dead-letters"].query(query).query(page);
@@ -116,8 +120,8 @@ operations! {
         = deliveries::explain, GET["deliveries", id, "explanation"];
     fn explain_deliveries(query: DeliveryQuery, page: PageRequest) -> Page<DeliveryExplanation>
         = deliveries::explain_many, GET["deliveries", "explanations"].query(query).query(page);
-    fn commit_progress(commit: &str, query: deliveries::progress::CommitQuery) -> deliveries::progress::CommitProgress
-        = deliveries::progress::of_commit, GET["commits", commit, "progress"].query(query);
+    fn commit_progress(commit: &str, query: progress::CommitQuery) -> progress::CommitProgress
+        = progress::of_commit, GET["commits", commit, "progress"].query(query);
     fn retry_delivery(id: Uuid) -> DeliveryChange
         = deliveries::retry, POST["deliveries", id, "retry"];
     fn skip_delivery(id: Uuid, force: bool) -> DeliveryChange
@@ -147,8 +151,8 @@ operations! {
         = endpoints::retry, POST["endpoints", name, "retry"];
     fn rotate_secret(name: &str) -> SavedEndpoint
         = endpoints::rotate_secret, POST["endpoints", name, "rotate-secret"];
-    fn check_builds(name: &str) -> expectations::BuildCheck
-        = expectations::check, POST["endpoints", name, "check-builds"];
+    fn check_builds(name: &str) -> builds::BuildCheck
+        = builds::check, POST["endpoints", name, "check-builds"];
     fn test_endpoint(name: &str, subject: TestSubject) -> TestReport
         = probe::send, POST["endpoints", name, "test"].body(json!({ "subject": subject }));
     fn start_backfill(name: &str, request: BackfillRequest) -> StartedBackfill

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use surehook_app::mask::{HIDDEN, Mask};
+use surehook_app::views::mask::{HIDDEN, Mask};
 use surehook_core::config::document::setting_names;
 use surehook_core::config::file::Config;
 use surehook_core::config::validate::is_inline_secret;

@@ -12,12 +12,13 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use secrecy::{ExposeSecret as _, SecretString};
+use surehook_app::access::sessions;
+use surehook_app::access::tokens::{self, CreateToken};
+use surehook_app::builds::statuses::Reporter;
 use surehook_app::endpoints::EndpointPatch;
 use surehook_app::repositories::{self, CreateRepository, RepositorySummary};
-use surehook_app::statuses::Reporter;
-use surehook_app::tokens::{self, CreateToken};
 use surehook_app::wording::shell_quote;
-use surehook_app::{App, AppError, ErrorKind, sessions};
+use surehook_app::{App, AppError, ErrorKind};
 use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
 use surehook_outbox::Database;

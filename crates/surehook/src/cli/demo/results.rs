@@ -3,10 +3,11 @@
 use std::time::{Duration, Instant};
 
 use surehook_app::alerts::{self, AlertQuery};
-use surehook_app::deliveries::progress::PushResult;
-use surehook_app::events::{EventQuery, EventView};
+use surehook_app::pushes::events::{EventQuery, EventView};
+use surehook_app::pushes::list;
+use surehook_app::pushes::progress::PushResult;
 use surehook_app::wording::split_lead;
-use surehook_app::{App, PageRequest, changes};
+use surehook_app::{App, PageRequest};
 use uuid::Uuid;
 
 use super::timeline::POLL_INTERVAL;
@@ -22,7 +23,7 @@ pub(super) async fn show(app: &App, repository: &str, silent: Uuid, within: Dura
     loop {
         let open = alerts::list(app, AlertQuery::default(), PageRequest::first(1_000)).await?.items;
         let alert = open.into_iter().find(|alert| alert.subject == silent.to_string());
-        let pushes = changes::list(app, query.clone(), PageRequest::first(10)).await?.items;
+        let pushes = list::list(app, query.clone(), PageRequest::first(10)).await?.items;
         let results = Vec::from_iter(pushes.iter().filter_map(|push| push.outcome.as_ref()?.result.known()));
         let is_complete = alert.is_some() && INTENDED.iter().all(|result| results.contains(result));
         if is_complete || begun.elapsed() > within {

@@ -2,7 +2,7 @@
 
 use surehook_app::endpoints::backfill::BackfillRequest;
 use surehook_app::endpoints::{EndpointPatch, EndpointView, standard_form_advice};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 
 use super::SetArgs;
 use super::check::print_with_check;

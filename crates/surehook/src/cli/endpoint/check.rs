@@ -1,7 +1,7 @@
 //! Adds the check of an expected status to the output of `endpoint add`, `set` and `test`.
 
 use serde::Serialize;
-use surehook_app::expectations::BuildCheck;
+use surehook_app::builds::BuildCheck;
 
 use crate::cli::CliError;
 use crate::cli::client::Client;

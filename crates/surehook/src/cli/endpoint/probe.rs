@@ -2,7 +2,7 @@
 
 use clap::Args;
 use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use uuid::Uuid;
 
 use super::check::print_with_check;

@@ -6,7 +6,7 @@ use surehook_app::endpoints::{
     ConcurrencyView, EndpointDetail, EndpointView, SavedEndpoint, receiver_needs_secret, standard_form_advice,
 };
 use surehook_app::health;
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::configure::default_event_types;
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use secrecy::ExposeSecret as _;
-use surehook_app::remotes::RemoteAccess;
+use surehook_app::forges::remotes::RemoteAccess;
 use surehook_core::config::input;
 
 use crate::cli::CliError;

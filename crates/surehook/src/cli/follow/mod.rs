@@ -4,7 +4,7 @@ mod access;
 mod text;
 
 use clap::{Args, Subcommand};
-use surehook_app::remotes::{FetchRemote, FollowRemote, RemoteQuery, UpdateRemote};
+use surehook_app::forges::remotes::{FetchRemote, FollowRemote, RemoteQuery, UpdateRemote};
 
 use self::access::AccessArgs;
 pub(super) use self::access::read_file;

@@ -1,6 +1,6 @@
 //! Renders followed repositories as text.
 
-use surehook_app::remotes::{FetchedRemote, RemoteView, SavedRemote};
+use surehook_app::forges::remotes::{FetchedRemote, RemoteView, SavedRemote};
 use surehook_app::repositories::RepositoryDetails;
 use surehook_app::wording::count;
 

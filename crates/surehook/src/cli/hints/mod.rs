@@ -13,7 +13,7 @@ use std::path::Path;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command};
-use surehook_app::mask::{self, HIDDEN};
+use surehook_app::views::mask::{self, HIDDEN};
 
 use self::line::Line;
 use self::table::{ROWS, Trigger};

@@ -1,7 +1,7 @@
 //! The hints that follow from the parser's own commands and options, and therefore need no row in the table.
 
 use clap::{Arg, ArgAction, Command};
-use surehook_app::mask::is_url;
+use surehook_app::views::mask::is_url;
 use surehook_core::model::forges::ForgeKind;
 
 use super::line::{Line, find_option, value_name, visible_children};

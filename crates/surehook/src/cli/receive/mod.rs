@@ -11,9 +11,9 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use secrecy::{ExposeSecret, SecretString};
-use surehook_app::builds::ListedBuild;
+use surehook_app::receiver::{self, ListedBuild};
 use surehook_app::wording::count;
-use surehook_app::{App, PageRequest, builds, time};
+use surehook_app::{App, PageRequest, time};
 use surehook_core::config::file::DatabaseConfig;
 use surehook_outbox::error_chain;
 use surehook_receiver::runner::RunnerCommand;
@@ -129,9 +129,9 @@ pub(super) async fn run(globals: Globals, args: ReceiveArgs, out: Out) -> Result
         }
         Some(ReceiveCommand::Prune { older_than }) => return prune(&globals, older_than, out).await,
         Some(ReceiveCommand::Requeue { build_id }) => {
-            let local = builds::local_receiver(&data_dir(&globals))?;
+            let local = receiver::local_receiver(&data_dir(&globals))?;
             let requeued =
-                with_receiver_app(&globals, async |app| Ok(builds::requeue(app, build_id, local).await?)).await?;
+                with_receiver_app(&globals, async |app| Ok(receiver::requeue(app, build_id, local).await?)).await?;
             out.one(&requeued, || format!("Requeued build {build_id}."))?;
         }
     }
@@ -237,8 +237,8 @@ fn parse_age(text: &str) -> Result<Duration, String> {
 
 async fn prune(globals: &Globals, age: Duration, out: Out) -> Result<ExitCode, CliError> {
     let data = data_dir(globals);
-    let local = builds::local_receiver(&data).map_err(|error| error.hint("Pass the receiver's --data."))?;
-    let result = with_receiver_app(globals, async |app| Ok(builds::prune(app, &data, local, age).await?)).await?;
+    let local = receiver::local_receiver(&data).map_err(|error| error.hint("Pass the receiver's --data."))?;
+    let result = with_receiver_app(globals, async |app| Ok(receiver::prune(app, &data, local, age).await?)).await?;
     for failure in &result.failures {
         warn(failure);
     }
@@ -247,7 +247,7 @@ async fn prune(globals: &Globals, age: Duration, out: Out) -> Result<ExitCode, C
 }
 
 async fn list(app: &App, limit: i64, out: Out) -> Result<(), CliError> {
-    let builds = builds::list(app, PageRequest::first(u32::try_from(limit).unwrap_or_default())).await?.items;
+    let builds = receiver::list(app, PageRequest::first(u32::try_from(limit).unwrap_or_default())).await?.items;
     let now = time::now(app).await?;
     let mut failing = builds.iter().filter_map(|it| Some((it.build.build_id, it.report.as_ref()?.error.as_ref()?)));
     if let Some((build_id, error)) = failing.next() {
@@ -289,8 +289,8 @@ fn exit_status(build: &Build) -> String {
 
 async fn log(app: &App, build_id: i64, out: Out) -> Result<(), CliError> {
     if out.is_json() {
-        return out.one(&builds::show(app, build_id).await?, String::new);
+        return out.one(&receiver::show(app, build_id).await?, String::new);
     }
-    let (_, mut log) = builds::open_log(app, build_id).await?;
+    let (_, mut log) = receiver::open_log(app, build_id).await?;
     out.copy(&mut log).map_err(|error| CliError::new(format!("Cannot print the log of build {build_id}: {error}."), ""))
 }

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use surehook_app::deliveries::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
-use surehook_app::pushes::parse_commit;
+use surehook_app::pushes::labels::parse_commit;
+use surehook_app::pushes::progress::{CommitProgress, CommitQuery, EndpointProgress, ProgressResult, PushProgress};
 use surehook_app::{App, AppError, ErrorKind};
 use surehook_core::model::state::StateWord as _;
 use surehook_git::working_copy;

@@ -3,7 +3,7 @@
 use maud::{Markup, html};
 use surehook_app::endpoints::probe::{self, TestAttempt, TestSubject};
 use surehook_app::endpoints::{self, CreateEndpoint, EndpointPatch, SavedEndpoint};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_app::wording::count;
 use surehook_core::model::message::WarningCode;
 

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::endpoints::{self, EndpointRecord};
-use surehook_app::{App, expectations};
+use surehook_app::{App, builds};
 
 use crate::dashboard::pages::{PageResult, Screen, Visit, links};
 use crate::dashboard::ui;
@@ -19,7 +19,7 @@ pub(super) async fn report(app: &App, endpoint: &EndpointRecord) -> Markup {
     if endpoint.options.expect_status.is_none() {
         return html! {};
     }
-    let check = match Box::pin(expectations::check(app, &endpoint.name)).await {
+    let check = match Box::pin(builds::check(app, &endpoint.name)).await {
         Ok(check) => check,
         Err(error) => return ui::warnings(&[format!("The expected status was not checked: {error}")]),
     };

@@ -9,7 +9,7 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use surehook_app::AppError;
 use surehook_app::endpoints::{EndpointPatch, EndpointView};
-use surehook_app::mask::HIDDEN;
+use surehook_app::views::mask::HIDDEN;
 
 use super::event_types;
 use crate::dashboard::params::Params;

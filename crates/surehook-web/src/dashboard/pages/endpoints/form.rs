@@ -1,9 +1,9 @@
 //! The form that adds or edits an endpoint.
 
 use maud::{Markup, html};
-use surehook_app::mask::Mask;
-use surehook_app::repositories::RepositoryQuery;
-use surehook_app::{AppError, PageRequest, endpoints, forges, repositories};
+use surehook_app::repositories::{self, RepositoryQuery};
+use surehook_app::views::mask::Mask;
+use surehook_app::{AppError, PageRequest, endpoints, forges};
 
 use super::fields::{self, application, builds, filters, owner, receiver, repository, request, retries};
 use crate::dashboard::pages::{PageResult, Params, Screen, Visit, links};

@@ -11,7 +11,7 @@ use surehook_app::deliveries::{DeliveryQuery, DeliveryStatus, explain};
 use surehook_app::diagnosis::Action;
 use surehook_app::endpoints::{self, EndpointDetail, EndpointView};
 use surehook_app::health::{HealthProblem, HealthState, summary};
-use surehook_app::mask::Mask;
+use surehook_app::views::mask::Mask;
 use surehook_app::wording::{count, span_words};
 use surehook_app::{AppError, PageRequest};
 use surehook_core::model::alerts::problem::Kind;

@@ -1,0 +1,194 @@
+//! Access tokens.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use surehook_core::config::input;
+use surehook_core::model::message::Message;
+use surehook_store::access::tokens::{self, NewToken, Revoked, Token, TokenError, TokenExtras};
+use surehook_store::endpoints::scopes;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::lookup::filters;
+use crate::{App, AppError, time};
+
+/// The note is passed to Git's environment with each push.
+const NOTE_BYTES_MAX: usize = 4096;
+
+/// A new token. It needs at least one permission.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct CreateToken {
+    /// A description, which is shown as the pusher.
+    pub note: Option<String>,
+    /// Whether it has every permission.
+    pub is_admin: bool,
+    /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
+    pub push: Vec<String>,
+    /// The repositories that it can only read.
+    pub read: Vec<String>,
+    /// The repositories whose commit statuses it can report.
+    // An older server rejects a field that it does not know.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub status: Vec<String>,
+    /// The owner whose endpoints and deliveries it can read. It can then have no other permission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
+    /// A future time at which it stops working. By default it never expires.
+    pub expires_at: Option<Timestamp>,
+}
+
+row_view! {
+    /// A token's metadata, without its value.
+    #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+    pub struct TokenView from (token: Token, extras: TokenExtras, as_of: Timestamp) {
+        pub token_id: Uuid,
+        /// A description, which is shown as the pusher.
+        pub note: Option<String>,
+        /// Whether it has every permission.
+        pub is_admin: bool,
+        /// The repositories that it can push to and read: names, `GROUP/*` or `*`.
+        pub push: Vec<String>,
+        /// The repositories that it can only read.
+        pub read: Vec<String>,
+        /// The repositories whose commit statuses it can report.
+        #[serde(default)]
+        pub status: Vec<String> = extras.status,
+        /// The owner whose endpoints and deliveries it can read.
+        pub owner: Option<String> = extras.owner,
+        pub created_at: Timestamp,
+        /// Updated at most once a minute.
+        pub last_used_at: Option<Timestamp>,
+        /// Null if it never expires.
+        pub expires_at: Option<Timestamp> = extras.expires_at,
+        pub revoked_at: Option<Timestamp>,
+        /// The database's time when this was read.
+        pub as_of: Timestamp = as_of,
+    }
+}
+
+impl TokenView {
+    /// Where to enter the token, as a sentence.
+    pub fn usage(&self) -> &'static str {
+        if self.owner.is_some() {
+            return "Send it to the API in the header Authorization: Bearer TOKEN.";
+        }
+        if self.is_admin || !self.push.is_empty() || !self.read.is_empty() {
+            return "Use it as the Git password, with any user name.";
+        }
+        "Enter it in the CI server as a GitHub token, with this server's /api/v3 as the API URL."
+    }
+
+    pub fn is_expired(&self) -> bool {
+        self.expires_at.is_some_and(|expiry| expiry <= self.as_of)
+    }
+}
+
+/// A token that was just created.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct CreatedToken {
+    #[serde(flatten)]
+    pub metadata: TokenView,
+    /// The value. It cannot be retrieved later.
+    pub token: String,
+    /// One for each grant that matches no repository.
+    pub warnings: Vec<String>,
+}
+
+/// The result of revoking a token.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct RevokedToken {
+    pub token_id: Uuid,
+    /// Always true.
+    pub revoked: bool,
+}
+
+/// Creates a token.
+pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, AppError> {
+    let details = json!(request);
+    check_owner(&request)?;
+    let CreateToken { note, is_admin, push, read, status, owner, expires_at } = request;
+    if note.as_ref().is_some_and(|note| note.len() > NOTE_BYTES_MAX) {
+        let error = AppError::invalid(format!("The note is longer than {NOTE_BYTES_MAX} bytes."));
+        return Err(error.hint("Shorten it.").at("note"));
+    }
+    if let Some(expiry) = expires_at
+        && expiry <= time::now(app).await?
+    {
+        return Err(AppError::invalid(format!("The expiry {expiry} is not in the future."))
+            .hint("Choose a later time.")
+            .at("expires"));
+    }
+    let grants = [("push", push.clone()), ("read", read.clone()), ("status", status.clone())];
+    let locate = |error: TokenError| {
+        let has_pattern = |list: &[String]| matches!(&error, TokenError::Pattern(pattern) if list.contains(pattern));
+        let field = grants.iter().find(|(_, list)| has_pattern(list)).map_or("push", |(field, _)| *field);
+        AppError::from(error).at(field)
+    };
+    let new = NewToken { note, is_admin, push, read };
+    let extras = TokenExtras { expires_at, status, owner };
+    let change = async { tokens::create_with(&app.database, new, extras).await.map_err(locate) };
+    let (stored, extras, token) =
+        app.audited_creation("token.create", details, change, |(stored, ..)| stored.token_id).await?;
+    // The token exists by now, so a failed check must not keep it from being returned.
+    let unmatched = scopes::unmatched_grants(&app.database, stored.token_id).await.unwrap_or_default();
+    let warnings = unmatched.iter().map(|grant| format!("the grant {grant} matches nothing yet")).collect();
+    let as_of = stored.created_at;
+    Ok(CreatedToken { metadata: TokenView::new(stored, extras, as_of), token, warnings })
+}
+
+/// The owner need not have an endpoint yet, because an application can create the token when a customer signs up.
+fn check_owner(request: &CreateToken) -> Result<(), AppError> {
+    filters::check_owner(request.owner.as_deref())?;
+    let has_grants = !request.push.is_empty() || !request.read.is_empty() || !request.status.is_empty();
+    if request.owner.is_some() && (request.is_admin || has_grants) {
+        return Err(AppError::invalid("An owner token cannot have other permissions.")
+            .hint("Create a separate token for them.")
+            .at("owner"));
+    }
+    Ok(())
+}
+
+/// Parses a lifetime such as `90d`, or a date.
+pub fn parse_expiry(text: &str, now: Timestamp) -> Result<Timestamp, AppError> {
+    let after_lifetime = || now.checked_add(input::duration(text)?).map_err(|_| "it is too long".to_owned());
+    input::timestamp(text).map_or_else(after_lifetime, Ok).map_err(|reason: String| {
+        AppError::invalid(format!("Invalid expiry {text:?}: {reason}.")).hint("For example: 90d or 2030-01-31")
+    })
+}
+
+/// Lists tokens, newest first.
+pub async fn list(app: &App, include_revoked: bool) -> Result<Vec<TokenView>, AppError> {
+    let tokens = tokens::list_with_extras(&app.database, include_revoked).await?;
+    let now = time::now(app).await?;
+    Ok(tokens.into_iter().map(|(token, extras)| TokenView::new(token, extras, now)).collect())
+}
+
+/// Revokes a token. Idempotent.
+pub async fn revoke(app: &App, token_id: Uuid) -> Result<RevokedToken, AppError> {
+    let change = async {
+        match tokens::revoke(&app.database, token_id).await? {
+            Revoked::Now | Revoked::Before => Ok(RevokedToken { token_id, revoked: true }),
+            Revoked::Unknown => Err(AppError::not_found(format!("There is no token with the id {token_id}."))
+                .hint("List them with: surehook token list")),
+        }
+    };
+    app.audited("token.revoke", token_id, json!({}), change).await
+}
+
+impl From<TokenError> for AppError {
+    fn from(error: TokenError) -> Self {
+        let problem = format!("Cannot create the token: {error}.");
+        let example = Message::command_line_only("For example: surehook token create --push team/app");
+        match error {
+            TokenError::Database(error) => error.into(),
+            TokenError::Random(_) => Self::unavailable(problem).hint("Try again."),
+            TokenError::Pattern(_) => Self::invalid(problem).hint(example),
+            TokenError::NoGrant => {
+                let elsewhere = "Cannot create the token: it needs at least one permission.";
+                Self::invalid(Message::either(problem, elsewhere)).hint(example)
+            }
+        }
+    }
+}

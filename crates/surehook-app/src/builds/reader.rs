@@ -1,0 +1,205 @@
+//! Copies the facts about single builds from one forge connection: statuses, check runs, and the end of a pull request.
+
+use std::collections::{HashMap, HashSet};
+use std::time::{Duration, Instant};
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::builds::BuildTarget;
+use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin};
+use surehook_core::model::forges::{ForgeError, ForgeStatus};
+use surehook_forge::Client;
+use surehook_outbox::{Database, DatabaseError, error_chain};
+use surehook_store::builds::forge_statuses::{self, ReadStatus};
+use surehook_store::builds::pull_request_changes;
+use surehook_store::builds::status_reads::{self, ForgeSource, ReadPermit};
+use surehook_store::builds::statuses::{CONTEXTS_MAX, NewStatus};
+use surehook_store::forges;
+use uuid::Uuid;
+
+use super::statuses::{CONTEXT_CHARS_MAX, plain};
+
+/// After this long, the remaining reads are left to the next run, so that the other connections get theirs.
+pub(super) const READ_TIME_MAX: Duration = Duration::from_secs(10);
+/// The differences that two equal clocks can show, because the forge's is read in whole seconds.
+const EQUAL_CLOCKS_MS: std::ops::RangeInclusive<i128> = 0..=1100;
+
+/// The outcome of a read outside the schedule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ExtraRead {
+    Stored,
+    /// The repository is not on a forge, or another read has just started.
+    Unneeded,
+    /// The forge failed, the budget is spent, the installation is paused, or this process cannot decrypt the token. The
+    /// scheduled reads report a failure of the forge.
+    Failed,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadError {
+    #[error(transparent)]
+    Forge(#[from] ForgeError),
+    #[error(transparent)]
+    Database(#[from] DatabaseError),
+}
+
+/// The database's clock.
+#[derive(Clone, Copy)]
+pub(super) struct DatabaseClock {
+    pub(super) as_of: Timestamp,
+    /// Just before `as_of`, so that the clock is never underestimated.
+    pub(super) started: Instant,
+}
+
+/// One run on one connection.
+pub(super) struct Reader<'a> {
+    database: &'a Database,
+    client: Client,
+    clock: DatabaseClock,
+    /// The repositories and commits that it has read.
+    done: HashSet<(Uuid, String)>,
+    /// Why the check runs of a repository cannot be read.
+    notes: HashMap<Uuid, String>,
+}
+
+/// The API of a connection. It fails if this process cannot decrypt the token.
+pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Result<Client, ReadError> {
+    let forge = forges::find(&database.session().await?, connection_id).await?;
+    let forge = forge.ok_or_else(|| ForgeError::NotFound("the connection was removed".into()))?;
+    Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error).into()))??)
+}
+
+/// Reads one commit outside the schedule, within the budget for that.
+///
+/// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
+/// the request budget and its writes, and so end reads from a forge that works.
+pub(super) async fn read_now(
+    database: &Database,
+    client: Client,
+    source: &ForgeSource,
+    sha: &str,
+    interval: Duration,
+) -> Result<ExtraRead, DatabaseError> {
+    let started = Instant::now();
+    let as_of = match status_reads::start(database, source, sha, interval).await? {
+        ReadPermit::Granted(as_of) => as_of,
+        ReadPermit::TooSoon => return Ok(ExtraRead::Unneeded),
+        ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
+    };
+    let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
+    match Box::pin(reader.read_commit(source, sha)).await {
+        Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
+        Err(ReadError::Database(error)) => Err(error),
+        Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
+    }
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(database: &'a Database, client: Client, clock: DatabaseClock) -> Self {
+        Self { database, client, clock, done: HashSet::new(), notes: HashMap::new() }
+    }
+
+    /// Why the check runs of a repository could not be read.
+    pub(super) fn note(&self, repository_id: Uuid) -> Option<&str> {
+        self.notes.get(&repository_id).map(String::as_str)
+    }
+
+    /// Stores a commit's statuses, unless this run already has.
+    pub(super) async fn read_commit(&mut self, source: &ForgeSource, sha: &str) -> Result<(), ReadError> {
+        let commit = (source.repository_id, sha.to_owned());
+        if self.done.contains(&commit) {
+            return Ok(());
+        }
+        let found = match self.fetch(source, &source.name, sha).await {
+            // The repository may have been renamed, deleted or hidden from the token since the last listing.
+            Err(error @ (ForgeError::NotFound(_) | ForgeError::Rejected(_))) => {
+                match self.client.repository(source.upstream_id).await? {
+                    Some(now) if now.full_name != source.name => self.fetch(source, &now.full_name, sha).await,
+                    Some(_) => Err(error),
+                    None => {
+                        let text =
+                            format!("the {} cannot see {} ({error})", self.client.credential_noun(), source.name);
+                        Err(ForgeError::Rejected(text.into()))
+                    }
+                }
+            }
+            found => found,
+        };
+        match found {
+            // The repository is readable. A forge forgets a commit that no ref leads to.
+            Err(ForgeError::NotFound(_)) => {}
+            found => self.store(source, sha, found?).await?,
+        }
+        self.done.insert(commit);
+        Ok(())
+    }
+
+    /// Ends the expectation of a pull request that is closed or a draft, because the webhook for that may be lost.
+    /// Returns whether it did. A push has no such state.
+    pub(super) async fn end_pull_request(&self, source: &ForgeSource, build: &BuildTarget) -> Result<bool, ReadError> {
+        let number = number_in(&build.ref_name).filter(|_| build.is_pull_request());
+        let Some(number) = number.and_then(|number| number.parse().ok()) else { return Ok(false) };
+        let state = match self.client.pull_request(source.upstream_id, &source.name, number).await {
+            Ok(Some(pull)) => pull.state,
+            // The token may be limited to statuses, and that must not hide a missing build.
+            Ok(None) | Err(ForgeError::Rejected(_)) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        };
+        if state.is_open && !state.is_draft {
+            return Ok(false);
+        }
+        let change = if state.is_open { PullRequestChange::Draft } else { PullRequestChange::Closed };
+        let session = self.database.session().await?;
+        pull_request_changes::insert_ending(&session, build.event_id, change, state.updated_at).await?;
+        Ok(true)
+    }
+
+    async fn fetch(&mut self, source: &ForgeSource, name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
+        let results = self.client.results(source.upstream_id, name, sha).await?;
+        if let Some(reason) = results.unreadable {
+            self.notes.insert(source.repository_id, reason);
+        }
+        Ok(results.statuses)
+    }
+
+    async fn store(&self, source: &ForgeSource, sha: &str, mut found: Vec<ForgeStatus>) -> Result<(), DatabaseError> {
+        found.reverse();
+        found.sort_by_key(|status| (status.reported_at, status.id));
+        found.drain(..found.len().saturating_sub(CONTEXTS_MAX as usize));
+        let mut keys = Vec::new();
+        for status in &mut found {
+            status.context = plain(&status.context).chars().take(CONTEXT_CHARS_MAX).collect();
+            status.description = status.description.as_deref().map(plain);
+            status.creator = status.creator.as_deref().map(plain);
+            // A job keeps its state and its time while it waits for an approval.
+            let wait = if status.description.as_deref() == Some(AWAITS_APPROVAL) { " waiting" } else { "" };
+            keys.push(format!("{} {} {}{wait}", status.id, status.state, status.reported_at));
+        }
+        let DatabaseClock { as_of, started } = self.clock;
+        let now = as_of.checked_add(started.elapsed()).unwrap_or(as_of);
+        let forge_now = self.client.clock().unwrap_or(now);
+        let local = |time| local_time(time, forge_now, now);
+        let mut new = Vec::new();
+        for (found, key) in found.iter().zip(&keys) {
+            let status = NewStatus {
+                sha,
+                state: found.state,
+                context: &found.context,
+                description: found.description.as_deref(),
+                target_url: found.target_url.as_deref(),
+                creator: found.creator.as_deref().unwrap_or("forge"),
+            };
+            let origin = StatusOrigin { started_at: found.origin.started_at.map(local), ..found.origin.clone() };
+            new.push(ReadStatus { status, key, created_at: local(found.reported_at), origin });
+        }
+        forge_statuses::insert(self.database, source.repository_id, &new).await
+    }
+}
+
+/// Converts a time of the forge to the latest one that it can stand for on the database's clock. An earlier one could
+/// date a quick build before its push.
+fn local_time(time: Timestamp, forge_now: Timestamp, now: Timestamp) -> Timestamp {
+    let offset = Some(now.duration_since(forge_now)).filter(|offset| !EQUAL_CLOCKS_MS.contains(&offset.as_millis()));
+    let rounding = SignedDuration::from_secs((time.subsec_nanosecond() == 0).into());
+    time.checked_add(offset.unwrap_or(SignedDuration::ZERO) + rounding).unwrap_or(now).max(Timestamp::UNIX_EPOCH)
+}

@@ -1,0 +1,73 @@
+//! The advice for missing builds in repositories that have never had a status, and so may have no CI.
+
+use surehook_outbox::internal::endpoints::{self, EndpointColumns, SCOPES_MAX, Selector, SendMode};
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::builds::expected::ExpectedBuild;
+use surehook_store::builds::statuses;
+use surehook_store::endpoints::scopes;
+
+use crate::wording::shell_quote;
+
+/// A sentence without a final period, with the command that excludes a build's repository from its endpoint.
+/// `None` if the repository has had a status.
+pub(crate) async fn advice(database: &Database, build: &ExpectedBuild) -> Result<Option<String>, DatabaseError> {
+    let repository_id = build.push.repository_id;
+    let repository = &build.repository;
+    if statuses::has_had_any(database, repository_id).await? {
+        return Ok(None);
+    }
+    let Some(batch) = endpoints::batches(database, &[build.endpoint_id], false).await?.pop() else { return Ok(None) };
+    let found = batch.read(database, EndpointColumns::Subscription).await?;
+    let Some(endpoint) = found.first() else { return Ok(None) };
+    let names = scopes::repository_names(&database.session().await?, std::slice::from_ref(endpoint)).await?;
+    // The command would reject the name of a deleted repository.
+    let existing = |id: &str| names.get(id).filter(|(_, exists)| *exists).map(|(name, _)| name.clone());
+    let arguments =
+        without(repository, endpoint.settings.scopes.iter().filter_map(|scope| scope.text(existing)).collect());
+    let remedy = remedy(&endpoint.name, endpoint.settings.send_mode(), &arguments);
+    Ok(Some(format!("{repository} has never had a status. If it has no CI, {remedy}")))
+}
+
+/// Removes a repository from these scopes. Only a glob needs an exclusion for that.
+fn without(repository: &str, mut scopes: Vec<String>) -> Vec<String> {
+    scopes.retain(|scope| scope != repository);
+    if scopes.iter().any(|scope| !scope.starts_with('!') && Selector::is_glob(scope)) {
+        scopes.push(format!("!{repository}"));
+    }
+    scopes
+}
+
+fn remedy(endpoint: &str, mode: SendMode, scopes: &[String]) -> String {
+    let command = format!("surehook endpoint set {}", shell_quote(endpoint));
+    if scopes.iter().all(|scope| scope.starts_with('!')) {
+        // Such an endpoint cannot exist without an expected status.
+        if mode != SendMode::Always {
+            return format!("remove the endpoint with `surehook endpoint remove {}`", shell_quote(endpoint));
+        }
+        return format!("expect no builds with `{command} --expect-status none`");
+    }
+    if scopes.len() > SCOPES_MAX {
+        return "exclude it from the endpoint's scopes".into();
+    }
+    let options = Vec::from_iter(scopes.iter().map(|scope| format!("--repo {}", shell_quote(scope))));
+    format!("exclude it with `{command} {}`", options.join(" "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_keeps_the_other_scopes() {
+        for (scopes, options) in [
+            ("acme/*", "--repo 'acme/*' --repo '!acme/handbook'"),
+            ("acme/handbook acme/app", "--repo acme/app"),
+            ("acme/handbook {a,b}/* !a/old", "--repo '{a,b}/*' --repo '!a/old' --repo '!acme/handbook'"),
+            ("acme/handbook", "--expect-status none"),
+        ] {
+            let text =
+                remedy("ci", SendMode::Always, &without("acme/handbook", scopes.split(' ').map(Into::into).collect()));
+            assert!(text.ends_with(&format!("`surehook endpoint set ci {options}`")), "{text}");
+        }
+    }
+}

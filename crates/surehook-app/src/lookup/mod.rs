@@ -1,0 +1,4 @@
+//! Lookup.
+
+pub(crate) mod filters;
+pub mod ids;

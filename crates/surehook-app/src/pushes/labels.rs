@@ -1,0 +1,207 @@
+//! Reads the ref and head commit, or the alert, from event payloads, to label lists.
+
+use std::collections::HashMap;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use surehook_core::model::alerts::{ALERT_EVENT, ALERT_KEYS};
+use surehook_outbox::internal::bodies::inspect_payloads;
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::wording::split_lead;
+use crate::{App, AppError};
+
+/// Longer commit subjects are cut, and end with an ellipsis.
+const SUBJECT_CHARS_MAX: usize = 200;
+/// No push has a longer ref or commit, but an application's payload can have any text under those names.
+const NAME_BYTES_MAX: usize = 1024;
+
+/// The summary of a push. Its fields are null for other events.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct PushSummary {
+    /// The full name of the ref.
+    #[serde(rename = "ref")]
+    pub ref_name: Option<String>,
+    /// The commit that the ref points to after the push. Null if the ref was deleted.
+    pub commit: Option<String>,
+    /// The first line of that commit's message.
+    pub subject: Option<String>,
+    /// The number of the event in its repository.
+    pub sequence: Option<i64>,
+    /// For the event of an alert, what it reports.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub alert: Option<String>,
+}
+
+impl PushSummary {
+    pub(crate) fn of(payload: &[u8]) -> Self {
+        let push = Push::parse(payload);
+        let alert = push.alert_id.and_then(|_| serde_json::from_slice::<AlertEvent>(payload).ok());
+        Self { alert: alert.and_then(AlertEvent::sentence), ..push.summary() }
+    }
+
+    /// What the event reports, if its aggregate `source` is that of an alert. No application can use such a name.
+    pub fn alert_sentence(&self, source: &str) -> Option<String> {
+        let kind = alert_kind(source)?;
+        // A dead letter can outlive its event.
+        Some(self.alert.clone().unwrap_or_else(|| format!("Alert: {kind}")))
+    }
+
+    /// The name of the aggregate, or the sentence of an alert.
+    pub fn source(&self, name: &str) -> String {
+        self.alert_sentence(name).unwrap_or_else(|| name.to_owned())
+    }
+
+    /// The name of a branch, `tags/NAME` for a tag, or the full name of another ref.
+    pub fn short_ref(&self) -> Option<&str> {
+        self.ref_name.as_deref().map(short_ref)
+    }
+
+    pub fn short_commit(&self) -> Option<&str> {
+        self.commit.as_deref().map(|commit| commit.get(..7).unwrap_or(commit))
+    }
+}
+
+pub(crate) fn short_ref(name: &str) -> &str {
+    let tag = name.strip_prefix("refs/").filter(|rest| rest.starts_with("tags/"));
+    name.strip_prefix("refs/heads/").or(tag).unwrap_or(name)
+}
+
+/// The kind of an alert in words, if `source` is the aggregate of its events.
+pub fn alert_kind(source: &str) -> Option<String> {
+    Some(source.strip_prefix(ALERT_KEYS)?.split('/').next()?.replace('_', " "))
+}
+
+/// Validates and normalizes a commit id or its prefix.
+pub fn parse_commit(text: &str) -> Result<String, AppError> {
+    if (7..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Ok(text.to_ascii_lowercase());
+    }
+    Err(AppError::invalid("A commit id has at least 7 hexadecimal digits, and at most 64."))
+}
+
+/// The pushes of a set of events.
+pub(crate) struct Pushes(HashMap<Uuid, PushSummary>);
+
+impl Pushes {
+    pub(crate) async fn load(app: &App, mut event_ids: Vec<Uuid>) -> Result<Self, AppError> {
+        event_ids.sort_unstable();
+        event_ids.dedup();
+        let mut pushes = HashMap::new();
+        inspect_payloads(&app.database, &event_ids, |event_id, event| {
+            pushes.insert(event_id, PushSummary::of(event.payload));
+        })
+        .await?;
+        Ok(Self(pushes))
+    }
+
+    pub(crate) fn summary(&self, event_id: Uuid) -> PushSummary {
+        self.0.get(&event_id).cloned().unwrap_or_default()
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Push {
+    r#ref: Option<String>,
+    after: Option<String>,
+    head_commit: Option<Commit>,
+    sequence: Option<i64>,
+    alert_id: Option<IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct AlertEvent {
+    event_type: String,
+    state: String,
+    details: String,
+}
+
+impl AlertEvent {
+    fn sentence(self) -> Option<String> {
+        let lead = if self.state == "resolved" { "Resolved" } else { "Alert" };
+        let problem = first_line(split_lead(&self.details).0)?;
+        (self.event_type == ALERT_EVENT).then(|| format!("{lead}: {problem}"))
+    }
+}
+
+#[derive(Deserialize)]
+struct Commit {
+    id: String,
+    message: Option<String>,
+}
+
+impl Commit {
+    fn subject(&self) -> Option<String> {
+        first_line(self.message.as_deref()?)
+    }
+}
+
+pub(crate) fn first_line(text: &str) -> Option<String> {
+    let mut line = text.lines().next()?.chars();
+    let mut shown: String = line.by_ref().take(SUBJECT_CHARS_MAX).collect();
+    shown.extend(line.next().map(|_| '…'));
+    Some(shown)
+}
+
+impl Push {
+    fn parse(payload: &[u8]) -> Self {
+        // serde would also read a struct from an array.
+        let is_object = payload.trim_ascii_start().starts_with(b"{");
+        serde_json::from_slice(payload).ok().filter(|_| is_object).unwrap_or_default()
+    }
+
+    fn summary(&self) -> PushSummary {
+        // For an annotated tag, `after` is the tag object.
+        let commit = self.head_commit.as_ref().map(|commit| &commit.id).or(self.after.as_ref());
+        let commit = commit.filter(|id| self.r#ref.is_some() && id.bytes().any(|digit| digit != b'0'));
+        let cut = |text: &String| text[..text.floor_char_boundary(NAME_BYTES_MAX)].to_owned();
+        PushSummary {
+            ref_name: self.r#ref.as_ref().map(cut),
+            commit: commit.map(cut),
+            subject: self.head_commit.as_ref().and_then(Commit::subject),
+            sequence: self.sequence.filter(|_| self.r#ref.is_some()),
+            alert: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commit_ids_are_validated_and_lowercased() {
+        assert_eq!(parse_commit("BBBBBBB").unwrap(), "bbbbbbb");
+        assert!(parse_commit("bbb").is_err() && parse_commit("zzzzzzzz").is_err());
+    }
+
+    #[test]
+    fn only_the_event_of_an_alert_reads_as_one() {
+        let key = "surehook.alerts/circuit_open/0190";
+        let payload = |state: &str| {
+            format!(
+                r#"{{"event_type":"surehook.alert","alert_id":"1","state":"{state}","details":"ci is down; wait"}}"#
+            )
+        };
+        for (source, payload, expected) in [
+            (key, payload("open"), "Alert: ci is down"),
+            (key, payload("open").replace(';', "."), "Alert: ci is down"),
+            (key, payload("resolved"), "Resolved: ci is down"),
+            (key, String::new(), "Alert: circuit open"),
+            ("order-17", payload("open"), "order-17"),
+        ] {
+            assert_eq!(PushSummary::of(payload.as_bytes()).source(source), expected);
+        }
+    }
+
+    #[test]
+    fn deletions_and_other_events_have_no_commit() {
+        let deleted = PushSummary::of(br#"{"ref":"refs/tags/v1","after":"00000000"}"#);
+        assert_eq!((deleted.short_ref(), deleted.short_commit()), (Some("tags/v1"), None));
+        for payload in [&b"\xff"[..], br#"["a","b"]"#, br#"{"after":"lunch"}"#] {
+            assert_eq!(PushSummary::of(payload).commit, None);
+        }
+    }
+}

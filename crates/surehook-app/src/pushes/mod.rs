@@ -1,0 +1,7 @@
+//! Pushes.
+
+pub mod events;
+pub mod labels;
+pub mod list;
+pub mod progress;
+pub mod search;

@@ -1,0 +1,307 @@
+//! Describes how far a push has come at one endpoint. Pure.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use surehook_capture::routing::explain::Absence;
+use surehook_core::model::state::{StateWord, UNCONFIRMED};
+use surehook_outbox::store::audience::EndpointMatch;
+use surehook_outbox::store::operate::{Explanation, LaneStatus};
+use utoipa::ToSchema;
+use uuid::Uuid;
+
+use crate::builds::{BuildState, BuildView};
+use crate::deliveries::DeliveryStatus;
+use crate::diagnosis::brief::Brief;
+use crate::diagnosis::cause::{Cause, CauseKind};
+use crate::diagnosis::waiting::WaitKind;
+use crate::wording::{count, status_line, when};
+
+/// The detail of a skipped delivery. JSON gives it the state of a dead letter, so only this text separates the two.
+const SKIPPED: &str = "skipped by an operator";
+/// The detail of a withheld delivery without a build. It shares its state with a cancelled one.
+const LEFT_TO_FORGE: &str = "webhook left to the forge";
+
+/// The state of a push at one endpoint.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct EndpointProgress {
+    pub endpoint_id: Uuid,
+    /// The endpoint's name.
+    pub endpoint: String,
+    pub state: ProgressState,
+    /// The reason for the state, for people.
+    pub detail: String,
+    /// The delivery that decides the state.
+    pub delivery_id: Option<Uuid>,
+    /// The HTTP status of the failure that holds back the delivery.
+    pub status_code: Option<i32>,
+    /// The build's page, as the CI reported it. Always an HTTP or HTTPS URL.
+    pub target_url: Option<String>,
+    /// The state is `waiting`, and the CI server is working on builds that were delivered earlier.
+    #[serde(default)]
+    pub is_queued: bool,
+    /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
+    #[serde(default)]
+    pub is_unconfirmed: bool,
+    /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
+    #[serde(default)]
+    pub builds_ahead: usize,
+    /// For a missing build, sentences about the CI server's response and the likely causes.
+    #[serde(default)]
+    pub notes: Vec<String>,
+    /// The build started after `if-missing` had sent its webhook.
+    #[serde(default)]
+    pub is_rescued: bool,
+    #[serde(skip)]
+    pub(super) build: Option<BuildState>,
+}
+
+/// A stage between a push and the result of its build.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ToSchema, strum::Display, strum::IntoStaticStr,
+)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum ProgressState {
+    /// The endpoint's settings exclude the push.
+    Filtered,
+    /// The endpoint was added or changed after the push, or was removed, or withheld a webhook that needs no build.
+    NotSent,
+    Queued,
+    Paused,
+    /// An earlier delivery or a transaction holds it back.
+    Blocked,
+    Retrying,
+    /// It is a dead letter, or an operator skipped it.
+    Undelivered,
+    /// No build has reported, and none is required to.
+    Delivered,
+    /// It was delivered or withheld, and a build is required to report.
+    Waiting,
+    Running,
+    Passed,
+    Failed,
+    /// It has no result. A later push that does not contain its commit has one, or its ref or pull request has ended.
+    Superseded,
+    /// It was delivered or withheld, but the build did not report in time.
+    Missing,
+}
+
+/// The result over all endpoints. Each value takes precedence over those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ProgressResult {
+    NotPushed,
+    NotSent,
+    Success,
+    Pending,
+    Failure,
+}
+
+impl StateWord for EndpointProgress {
+    fn word(&self) -> &'static str {
+        match self.state {
+            _ if self.is_unconfirmed => UNCONFIRMED,
+            ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
+            ProgressState::Undelivered => DeliveryStatus::Failed.word(),
+            ProgressState::NotSent if self.delivery_id.is_some() && !self.is_withheld() => {
+                DeliveryStatus::Cancelled.word()
+            }
+            ProgressState::NotSent => "not sent",
+            ProgressState::Waiting if self.is_queued => ProgressState::Queued.into(),
+            state => state.into(),
+        }
+    }
+}
+
+impl EndpointProgress {
+    pub(crate) fn result(&self) -> ProgressResult {
+        use ProgressState as State;
+        match self.state {
+            _ if self.is_unconfirmed => ProgressResult::NotSent,
+            State::Filtered | State::NotSent => ProgressResult::NotSent,
+            State::Delivered | State::Passed => ProgressResult::Success,
+            State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
+            State::Queued | State::Paused | State::Blocked | State::Retrying | State::Waiting | State::Running => {
+                ProgressResult::Pending
+            }
+        }
+    }
+
+    /// Whether [`Self::add_build`] applies.
+    pub(super) fn can_have_build(&self) -> bool {
+        self.state == ProgressState::Delivered || self.is_withheld()
+    }
+
+    /// Whether its ref or pull request ended before a result.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.build, Some(BuildState::Ended(_)))
+    }
+
+    pub(super) fn is_withheld(&self) -> bool {
+        self.state == ProgressState::NotSent && self.detail.starts_with(LEFT_TO_FORGE)
+    }
+
+    pub(super) fn is_delivered(&self) -> bool {
+        use ProgressState::{Delivered, Failed, Missing, Passed, Running, Superseded, Waiting};
+        self.is_unconfirmed
+            || matches!(self.state, Delivered | Waiting | Running | Passed | Failed | Superseded | Missing)
+    }
+
+    pub(super) fn without_delivery(EndpointMatch { endpoint_id, name, .. }: EndpointMatch, absence: Absence) -> Self {
+        let (state, detail) = match absence {
+            Absence::Filtered(reason) => (ProgressState::Filtered, reason),
+            Absence::Waiting(reason) => (ProgressState::Queued, reason),
+            Absence::Missed(reason) => (ProgressState::NotSent, reason),
+        };
+        Self {
+            endpoint_id,
+            endpoint: name,
+            state,
+            detail,
+            delivery_id: None,
+            status_code: None,
+            target_url: None,
+            is_queued: false,
+            is_unconfirmed: false,
+            builds_ahead: 0,
+            notes: Vec::new(),
+            is_rescued: false,
+            build: None,
+        }
+    }
+
+    pub(super) fn of_delivery(Brief { facts, cause, waiting, is_withheld, .. }: &Brief) -> Self {
+        let delivery = &facts.delivery;
+        let cause = cause.as_ref();
+        let (state, detail) = match delivery.status {
+            DeliveryStatus::Pending => pending(facts, cause, *waiting),
+            DeliveryStatus::Published => {
+                let at = when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of);
+                (ProgressState::Delivered, format!("webhook accepted {at}; no build status reported"))
+            }
+            DeliveryStatus::Failed => {
+                let attempts = count(delivery.attempts, "attempt", "attempts");
+                (ProgressState::Undelivered, format!("{}; gave up after {attempts}", failure(cause)))
+            }
+            DeliveryStatus::Skipped if *is_withheld => (ProgressState::NotSent, LEFT_TO_FORGE.into()),
+            DeliveryStatus::Skipped => (ProgressState::Undelivered, SKIPPED.into()),
+            DeliveryStatus::Cancelled => (ProgressState::NotSent, "the endpoint was removed".into()),
+        };
+        Self {
+            endpoint_id: delivery.endpoint_id,
+            endpoint: delivery.endpoint_name.clone(),
+            state,
+            detail,
+            delivery_id: Some(delivery.delivery_id),
+            status_code: cause.and_then(|cause| cause.status_code),
+            target_url: None,
+            is_queued: false,
+            is_unconfirmed: false,
+            builds_ahead: 0,
+            notes: Vec::new(),
+            is_rescued: false,
+            build: None,
+        }
+    }
+
+    /// Continues the line of a delivered or withheld webhook with its build.
+    pub(super) fn add_build(&mut self, build: &BuildView, now: Timestamp) {
+        let webhook = if self.is_withheld() { LEFT_TO_FORGE } else { "webhook delivered" };
+        let no_build = match build.expected_context.as_deref() {
+            None | Some("*") => "no build".to_owned(),
+            Some(glob) => format!("no build matching {glob}"),
+        };
+        let deadline = build.due_at.map(|at| format!("; deadline {}", when(at, now))).unwrap_or_default();
+        let reported = build.status.as_ref().map(|status| {
+            let later =
+                if build.is_later_commit { format!(" on the later commit {:.7}", status.sha) } else { String::new() };
+            let description = status.description.as_deref().filter(|text| !text.is_empty());
+            format!("{}{later}{}", status.context, description.map(|text| format!(": {text}")).unwrap_or_default())
+        });
+        (self.state, self.detail) = match (build.state, reported) {
+            (BuildState::Passed, Some(text)) => (ProgressState::Passed, text),
+            (BuildState::Failed, Some(text)) => (ProgressState::Failed, text),
+            (BuildState::Superseded, _) => {
+                let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
+                (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
+            }
+            (BuildState::Excused(ending), _) => (self.state, format!("{webhook}; no build; {}", ending.describe())),
+            (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
+            (BuildState::Running, Some(text)) if build.builds_ahead > 0 => {
+                let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
+                (ProgressState::Running, format!("{text}; {ahead} no result yet{deadline}"))
+            }
+            (BuildState::Running, Some(text)) => (ProgressState::Running, text + &deadline),
+            (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
+                (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
+            }
+            (BuildState::Missing | BuildState::Dismissed, None) if self.is_withheld() => {
+                (ProgressState::Missing, format!("the CI reported {no_build} in time"))
+            }
+            (BuildState::Missing | BuildState::Dismissed, None) => {
+                (ProgressState::Missing, format!("the CI accepted the webhook, but reported {no_build} in time"))
+            }
+            _ if build.is_queued => {
+                let ahead = count(build.builds_ahead, "earlier build", "earlier builds");
+                (ProgressState::Waiting, format!("{webhook}; behind {ahead} in the CI{deadline}"))
+            }
+            _ => (ProgressState::Waiting, format!("{webhook}; {no_build} yet{deadline}")),
+        };
+        if let Some(other) = &build.assumed_for {
+            self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
+        }
+        self.is_rescued = build.is_rescued;
+        self.is_unconfirmed = matches!(build.state, BuildState::Excused(ending) if ending.is_unconfirmed());
+        self.is_queued = build.is_queued;
+        self.builds_ahead = build.builds_ahead;
+        self.build = Some(build.state);
+        if build.state == BuildState::Dismissed {
+            self.detail += "; dismissed by an operator";
+        }
+        self.target_url = build.status.as_ref().and_then(|status| status.link()).map(String::from);
+    }
+}
+
+fn pending(facts: &Explanation, cause: Option<&Cause>, kind: Option<WaitKind>) -> (ProgressState, String) {
+    use ProgressState::{Blocked, NotSent, Paused, Queued, Retrying};
+    let next = match (kind, &facts.lane) {
+        (Some(WaitKind::NoWorker), _) => "no worker is running".into(),
+        (_, LaneStatus::BackingOff { until }) => format!("next attempt {}", when(*until, facts.as_of)),
+        (_, LaneStatus::Leased { .. }) => "sending now".into(),
+        _ => "next attempt is due".to_owned(),
+    };
+    let failure = failure(cause);
+    let ahead = count(facts.ahead, "earlier delivery", "earlier deliveries");
+    match (kind, cause, facts.ahead) {
+        (Some(WaitKind::EndpointPaused), None, _) => (Paused, "sent when an operator resumes the endpoint".into()),
+        (Some(WaitKind::EndpointPaused), ..) => {
+            (Paused, format!("{failure}; sent when an operator resumes the endpoint"))
+        }
+        (Some(WaitKind::EndpointRemoved), ..) => (NotSent, "the endpoint was removed".into()),
+        (Some(WaitKind::OpenTransaction), ..) => (Blocked, "an open database transaction has locked the queue".into()),
+        (Some(WaitKind::BlockedByDeadLetter), ..) => {
+            (Blocked, format!("{failure} on an earlier delivery, which an operator must retry or skip"))
+        }
+        (_, Some(_), 0) => {
+            (Retrying, format!("{failure} after {}; {next}", count(facts.head_attempts, "attempt", "attempts")))
+        }
+        (_, Some(_), _) => (Blocked, format!("{failure}, behind {ahead}; {next}")),
+        (_, None, 0) => (Queued, next),
+        (_, None, _) => (Queued, format!("behind {ahead}; {next}")),
+    }
+}
+
+/// The class of a failure. Its error can name the receiver's address.
+fn failure(cause: Option<&Cause>) -> String {
+    let Some(cause) = cause else { return "failure".into() };
+    let without_response = match cause.kind {
+        CauseKind::Unreachable => "connection failure",
+        CauseKind::Dns => "DNS failure",
+        CauseKind::Certificate => "untrusted TLS certificate",
+        CauseKind::PrivateAddress => "private address not allowed",
+        CauseKind::Timeout => "timeout",
+        CauseKind::NotSent => "request not sent",
+        _ => "no HTTP response",
+    };
+    cause.status_code.map_or_else(|| without_response.into(), status_line)
+}

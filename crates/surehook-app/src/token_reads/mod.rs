@@ -1,0 +1,5 @@
+//! Token reads.
+
+pub(crate) mod owner;
+pub(crate) mod owner_views;
+pub(crate) mod repository;

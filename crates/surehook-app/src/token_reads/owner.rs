@@ -1,0 +1,155 @@
+//! The use cases that are open to owner tokens: reading one owner's endpoints and deliveries.
+//!
+//! The records of other owners, and those without an owner, appear not to exist. `owner_views` removes the parts of the
+//! remaining records that are only for the operator.
+
+use jiff::Timestamp;
+use surehook_outbox::internal::endpoints::{EndpointError, StoredEndpoint, find_by_id};
+use surehook_outbox::internal::{attempt_causes, last_failures};
+use uuid::Uuid;
+
+use super::owner_views;
+use crate::access::{Actor, Caller};
+use crate::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
+use crate::endpoints::probe::TestRequest;
+use crate::endpoints::{self, EndpointDetail, EndpointQuery, EndpointView, owners};
+use crate::lookup::filters;
+use crate::{App, AppError, Page, PageRequest, time};
+
+/// A client of the routes that also accept owner tokens.
+pub enum LogReader {
+    /// The holder of an admin token or a repository token.
+    Caller(Caller),
+    Owner(OwnerCaller),
+}
+
+/// The holder of an owner token. Unlike a [`Caller`], it never gives its `App` to another module.
+pub struct OwnerCaller {
+    pub(crate) app: App,
+    pub(crate) owner: String,
+}
+
+impl LogReader {
+    pub fn actor(&self) -> &Actor {
+        self.app().actor()
+    }
+
+    /// The names of the repositories that the token can read, or `None` for an administrator.
+    pub fn repositories(&self) -> Option<&[String]> {
+        match self {
+            Self::Caller(caller) => caller.repositories(),
+            Self::Owner(_) => Some(&[]),
+        }
+    }
+
+    pub async fn now(&self) -> Result<Timestamp, AppError> {
+        time::now(self.app()).await
+    }
+
+    pub async fn endpoints(&self, query: EndpointQuery, page: PageRequest) -> Result<Page<EndpointView>, AppError> {
+        match self {
+            Self::Caller(caller) => endpoints::list_page(caller.admin()?, query, page).await,
+            Self::Owner(owner) => owner.endpoints(query, page).await,
+        }
+    }
+
+    pub async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {
+        match self {
+            Self::Caller(caller) => endpoints::show(caller.admin()?, name).await,
+            Self::Owner(owner) => owner.endpoint(name).await,
+        }
+    }
+
+    pub async fn deliveries(&self, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+        match self {
+            Self::Caller(caller) => caller.deliveries(query, page).await,
+            Self::Owner(owner) => owner.deliveries(query, page).await,
+        }
+    }
+
+    pub async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+        match self {
+            Self::Caller(caller) => caller.delivery(id).await,
+            Self::Owner(owner) => owner.delivery(id).await,
+        }
+    }
+
+    /// The request of a delivery. An owner sees this instead of the event, of which a template may send only a part.
+    pub async fn request(&self, id: Uuid) -> Result<TestRequest, AppError> {
+        let detail = match self {
+            Self::Caller(caller) => deliveries::show(caller.admin()?, id).await?,
+            Self::Owner(owner) => owner.find_delivery(id).await?,
+        };
+        deliveries::request(self.app(), &detail.delivery).await?.ok_or_else(|| {
+            AppError::not_found(format!("The request of delivery {id} is not available."))
+                .hint("Its body has expired, or its endpoint was removed or does not use HTTP.")
+        })
+    }
+
+    fn app(&self) -> &App {
+        match self {
+            Self::Caller(caller) => &caller.app,
+            Self::Owner(owner) => &owner.app,
+        }
+    }
+}
+
+impl OwnerCaller {
+    async fn endpoints(&self, query: EndpointQuery, page: PageRequest) -> Result<Page<EndpointView>, AppError> {
+        if self.is_another_owner(query.owner.as_deref())? {
+            return Ok(Page { items: Vec::new(), next_cursor: None });
+        }
+        let query = EndpointQuery { owner: Some(self.owner.clone()), ..query };
+        Ok(endpoints::list_page(&self.app, query, page).await?.map(owner_views::endpoint))
+    }
+
+    async fn endpoint(&self, name: &str) -> Result<EndpointDetail, AppError> {
+        let endpoint = endpoints::find(&self.app, name).await?;
+        if !self.owns(&endpoint).await? {
+            return Err(EndpointError::NotFound(name.to_owned()).into());
+        }
+        Ok(owner_views::endpoint_detail(endpoints::detail(&self.app, endpoint).await?))
+    }
+
+    async fn deliveries(&self, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+        if self.is_another_owner(query.owner.as_deref())? {
+            return Ok(Page { items: Vec::new(), next_cursor: None });
+        }
+        let query = DeliveryQuery { owner: Some(self.owner.clone()), ..query };
+        let page = deliveries::list(&self.app, query, page).await?;
+        let with_errors = page.items.iter().filter(|delivery| delivery.last_error.is_some());
+        let ids: Vec<Uuid> = with_errors.map(|delivery| delivery.delivery_id).collect();
+        let failures = last_failures(&self.app.database, &ids).await?;
+        Ok(page.map(|delivery| owner_views::delivery(delivery, &failures)))
+    }
+
+    async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+        let DeliveryDetail { delivery, attempt_list } = self.find_delivery(id).await?;
+        let failures = last_failures(&self.app.database, &[id]).await?;
+        let causes = attempt_causes(&self.app.database, id).await?;
+        Ok(DeliveryDetail {
+            delivery: owner_views::delivery(delivery, &failures),
+            attempt_list: attempt_list.into_iter().map(|attempt| owner_views::attempt(attempt, &causes)).collect(),
+        })
+    }
+
+    /// The operator's view of one of this owner's deliveries.
+    async fn find_delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+        let detail = deliveries::show(&self.app, id).await?;
+        let endpoint = find_by_id(&self.app.database.session().await?, detail.delivery.endpoint_id).await?;
+        if !self.owns(&endpoint).await? {
+            return Err(deliveries::not_found(id));
+        }
+        Ok(detail)
+    }
+
+    async fn owns(&self, endpoint: &StoredEndpoint) -> Result<bool, AppError> {
+        let hidden = owners::hidden_endpoint_ids(&self.app).await?;
+        Ok(endpoint.settings.owner.as_ref() == Some(&self.owner) && !hidden.contains(&endpoint.endpoint_id))
+    }
+
+    fn is_another_owner(&self, filter: Option<&str>) -> Result<bool, AppError> {
+        filters::check_owner(filter)?;
+        Ok(filter.is_some_and(|owner| owner != self.owner))
+    }
+}

@@ -1,0 +1,145 @@
+//! Reduces the operator's views to what an owner may see. Pure.
+//!
+//! An owner sees no credentials, and no text that was written for the operator: it can name other customers, hosts of
+//! the operator's network, and commands. A failure is described by the fixed sentence of its cause instead.
+//!
+//! Each function names every field, so that a new field does not compile until it is shown or hidden here.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+use surehook_outbox::internal::Failure;
+use surehook_outbox::internal::endpoints::MULTIPLE;
+use uuid::Uuid;
+
+use crate::deliveries::{AttemptView, DeliveryView};
+use crate::diagnosis::cause::CauseKind;
+use crate::endpoints::{BacklogView, EndpointDetail, EndpointRecord, EndpointView, OptionsView, TemplateView};
+use crate::views::mask::{HIDDEN, Mask};
+
+pub(crate) fn endpoint(view: EndpointView) -> EndpointView {
+    let view = view.masked(Mask::Hide);
+    EndpointView {
+        record: record(view.record),
+        filter: view.filter,
+        filter_options: view.filter_options,
+        branches_and_tags_only: view.branches_and_tags_only,
+        template: TemplateView {
+            path: view.template.path.map(|_| HIDDEN.to_owned()),
+            body: view.template.body.map(|_| HIDDEN.to_owned()),
+            content_type: view.template.content_type,
+        },
+        repository: view.repository,
+        repositories: view.repositories.into_iter().filter(|scope| !is_exclusion(scope)).collect(),
+        scope_warning: None,
+        event_type_warning: None,
+        health: view.health,
+        problems: Vec::new(),
+        pending: view.pending,
+        dead_letters: view.dead_letters,
+        last_error: None,
+        last_error_at: view.last_error_at,
+        as_of: view.as_of,
+    }
+}
+
+pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
+    EndpointDetail {
+        endpoint: endpoint(detail.endpoint),
+        windows: Vec::new(),
+        now: backlog(&detail.now),
+        builds: None,
+        warnings: Vec::new(),
+    }
+}
+
+/// `failures` has the latest failure of each delivery.
+pub(crate) fn delivery(view: DeliveryView, failures: &HashMap<Uuid, Failure>) -> DeliveryView {
+    DeliveryView {
+        delivery_id: view.delivery_id,
+        event_id: view.event_id,
+        aggregate_id: view.aggregate_id,
+        aggregate_name: view.aggregate_name,
+        event_type: view.event_type,
+        webhook_name: view.webhook_name,
+        endpoint_id: view.endpoint_id,
+        endpoint_name: view.endpoint_name,
+        webhook_url: Mask::Hide.url(&view.webhook_url),
+        status: view.status,
+        is_withheld: false,
+        attempts: view.attempts,
+        last_error: failures.get(&view.delivery_id).map(|failure| sentence(&failure.cause)),
+        created_at: view.created_at,
+        published_at: view.published_at,
+        next_attempt_at: view.next_attempt_at,
+        is_head: view.is_head,
+        replay: view.replay,
+        lane_id: view.lane_id,
+        seq: view.seq,
+        push: view.push,
+    }
+}
+
+/// `causes` has the cause of each failed attempt, by `seq` and `started_at`.
+pub(crate) fn attempt(view: AttemptView, causes: &HashMap<(i64, Timestamp), String>) -> AttemptView {
+    AttemptView {
+        attempt: view.attempt,
+        outcome: view.outcome,
+        ends: view.ends,
+        status_code: view.status_code,
+        error: causes.get(&(view.seq, view.started_at)).map(|cause| sentence(cause)),
+        response_body: view.response_body,
+        response_headers: view.response_headers,
+        started_at: view.started_at,
+        duration_ms: view.duration_ms,
+        worker: None,
+        lane_id: view.lane_id,
+        seq: view.seq,
+    }
+}
+
+fn record(record: EndpointRecord) -> EndpointRecord {
+    EndpointRecord {
+        endpoint_id: record.endpoint_id,
+        name: record.name,
+        url: record.url,
+        aggregate_id: record.aggregate_id,
+        aggregate_group: record.aggregate_group.map(|group| if is_exclusion(&group) { MULTIPLE.into() } else { group }),
+        event_types: record.event_types,
+        format: record.format,
+        headers: record.headers,
+        rotating_secret: record.rotating_secret,
+        state: record.state,
+        state_reason: None,
+        disabled_at: record.disabled_at,
+        options: OptionsView { allowed_ranges: Vec::new(), ..record.options },
+        last_success_at: record.last_success_at,
+        created_at: record.created_at,
+        updated_at: record.updated_at,
+    }
+}
+
+fn backlog(view: &BacklogView) -> BacklogView {
+    BacklogView {
+        pending: view.pending,
+        oldest_pending_at: view.oldest_pending_at,
+        lanes_with_work: view.lanes_with_work,
+        lanes_blocked: view.lanes_blocked,
+        lanes_failing: view.lanes_failing,
+        lanes_held: view.lanes_held,
+        last_error: None,
+        last_error_at: view.last_error_at,
+        next_try_at: view.next_try_at,
+        dead_letters: view.dead_letters,
+        alerts: Vec::new(),
+    }
+}
+
+/// An exclusion names a source that the owner must not receive.
+fn is_exclusion(scope: &str) -> bool {
+    scope.starts_with('!')
+}
+
+fn sentence(cause: &str) -> String {
+    CauseKind::parse(cause).unwrap_or(CauseKind::Other).message().to_owned()
+}

@@ -1,0 +1,119 @@
+//! The use cases that are open to repository tokens: reading their repositories' events and delivery states.
+//!
+//! Records of other repositories appear not to exist. URLs, errors and responses describe the receivers, so only
+//! administrators see them. The list queries restrict themselves to `App::visible_aggregates`.
+
+use uuid::Uuid;
+
+use crate::access::Caller;
+use crate::deliveries::catch_up::{self, PullQuery, PulledEvents};
+use crate::deliveries::feed::{self, Feed, FeedQuery};
+use crate::deliveries::{self, AttemptView, DeliveryDetail, DeliveryQuery, DeliveryView};
+use crate::lookup::{filters, ids};
+use crate::pushes::events::{self, EventDetail, EventQuery, EventView};
+use crate::pushes::list;
+use crate::pushes::progress::{self, CommitProgress, CommitQuery, EndpointProgress};
+use crate::pushes::search::{self, NameMatches, SearchQuery};
+use crate::views::mask::HIDDEN;
+use crate::{AppError, Page, PageRequest};
+
+impl Caller {
+    /// Only administrators may abbreviate ids, because a prefix is matched against all repositories.
+    pub async fn resolve_id(&self, kind: ids::Kind, text: &str) -> Result<Uuid, AppError> {
+        match self.admin() {
+            Ok(app) => ids::resolve(app, kind, text).await,
+            Err(error) => text.trim().parse().map_err(|_| error.hint("Give the complete id instead of a prefix.")),
+        }
+    }
+
+    pub async fn events(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        events::list(&self.app, query, page).await
+    }
+
+    pub async fn changes(&self, query: EventQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        Box::pin(list::list(&self.app, query, page)).await
+    }
+
+    pub async fn search(&self, query: SearchQuery, page: PageRequest) -> Result<Page<EventView>, AppError> {
+        search::events(&self.app, query, page).await
+    }
+
+    pub async fn search_names(&self, term: &str) -> Result<NameMatches, AppError> {
+        search::names(&self.app, term).await
+    }
+
+    pub async fn event(&self, id: Uuid) -> Result<EventDetail, AppError> {
+        let mut detail = events::show(&self.app, id).await?;
+        detail.endpoints.retain(|outcome| self.actor().is_admin || !outcome.deliveries.is_empty());
+        Ok(detail)
+    }
+
+    pub async fn commit_progress(&self, commit: &str, query: CommitQuery) -> Result<CommitProgress, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        progress::of_commit(&self.app, commit, query).await
+    }
+
+    pub async fn event_progress(&self, id: Uuid) -> Result<Vec<EndpointProgress>, AppError> {
+        progress::of_event(&self.app, id).await
+    }
+
+    pub async fn delivery_progress(&self, id: Uuid) -> Result<EndpointProgress, AppError> {
+        progress::of_delivery(&self.app, id).await
+    }
+
+    pub async fn deliveries(&self, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        // This filter would reveal to a repository token which customer has an endpoint.
+        if query.owner.is_some() {
+            self.admin()?;
+        }
+        Ok(deliveries::list(&self.app, query, page).await?.map(|delivery| self.redact(delivery)))
+    }
+
+    pub async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
+        let DeliveryDetail { delivery, mut attempt_list } = deliveries::show(&self.app, id).await?;
+        if !filters::is_visible(&self.app, &delivery.aggregate_id) {
+            return Err(deliveries::not_found(id));
+        }
+        attempt_list.iter_mut().for_each(|attempt| self.redact_attempt(attempt));
+        Ok(DeliveryDetail { delivery: self.redact(delivery), attempt_list })
+    }
+
+    pub async fn pull(&self, repository: &str, query: PullQuery) -> Result<PulledEvents, AppError> {
+        self.check_repository(Some(repository))?;
+        catch_up::events(&self.app, repository, query).await
+    }
+
+    pub async fn attempts(&self, query: FeedQuery, page: PageRequest) -> Result<Feed, AppError> {
+        self.check_repository(query.repository.as_deref())?;
+        let mut feed = feed::attempts(&self.app, query, page).await?;
+        feed.items.iter_mut().for_each(|item| self.redact_attempt(&mut item.attempt));
+        Ok(feed)
+    }
+
+    fn check_repository(&self, name: Option<&str>) -> Result<(), AppError> {
+        let (Some(name), Some(readable)) = (name, self.repositories()) else { return Ok(()) };
+        let name = name.strip_suffix(".git").unwrap_or(name);
+        if readable.iter().any(|known| known == name) {
+            return Ok(());
+        }
+        Err(AppError::not_found(format!("Repository {name} does not exist, or this token cannot read it.")))
+    }
+
+    fn redact_attempt(&self, attempt: &mut AttemptView) {
+        if !self.actor().is_admin {
+            attempt.error = None;
+            attempt.response_body = None;
+            attempt.response_headers = Vec::new();
+        }
+    }
+
+    fn redact(&self, delivery: DeliveryView) -> DeliveryView {
+        if self.actor().is_admin {
+            return delivery;
+        }
+        DeliveryView { webhook_url: HIDDEN.to_owned(), last_error: None, ..delivery }
+    }
+}

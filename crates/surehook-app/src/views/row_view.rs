@@ -1,0 +1,34 @@
+//! Defines a view together with its conversion from a stored row.
+
+/// Defines a struct whose fields are moved from the row's fields of the same name, unless `= VALUE` follows the type.
+///
+/// The row is the first parameter after `from`. If it is the only one, the view implements `From`; otherwise it gets a
+/// function `new` with these parameters.
+macro_rules! row_view {
+    (
+        $(#[$meta:meta])*
+        pub struct $name:ident from ($row:ident: $($parameters:tt)+) {
+            $($(#[$field_meta:meta])* pub $field:ident: $type:ty $(= $value:expr)?,)+
+        }
+    ) => {
+        $(#[$meta])*
+        pub struct $name {
+            $($(#[$field_meta])* pub $field: $type,)+
+        }
+        row_view!(@convert $name ($row: $($parameters)+) {
+            $name { $($field: row_view!(@value $row.$field $(= $value)?),)+ }
+        });
+    };
+    (@convert $name:ident ($row:ident: $source:ty) { $($body:tt)+ }) => {
+        impl From<$source> for $name {
+            fn from($row: $source) -> Self { $($body)+ }
+        }
+    };
+    (@convert $name:ident ($($parameters:tt)+) { $($body:tt)+ }) => {
+        impl $name {
+            pub(crate) fn new($($parameters)+) -> Self { $($body)+ }
+        }
+    };
+    (@value $row:ident.$field:ident) => { $row.$field };
+    (@value $row:ident.$field:ident = $value:expr) => { $value };
+}
