@@ -16,6 +16,7 @@ mod pager;
 mod pushed_deliveries;
 mod redeliveries;
 mod repository_ids;
+mod repository_use_cases;
 mod routing;
 mod sending;
 mod stored_routing;

@@ -6,7 +6,7 @@ use surehook_core::model::builds::sample::BranchCommit;
 use surehook_core::model::forges::ForgeError;
 
 use crate::api::escaped;
-use crate::hooks::builds::{commit, is_marked};
+use crate::dialect::fields::{commit, is_marked};
 use crate::{Client, time};
 
 /// The response of GitHub and Gitea for a repository without commits.

@@ -15,6 +15,7 @@ mod gitea;
 mod github;
 mod gitlab;
 pub mod hooks;
+mod kinds;
 mod meter;
 mod outline;
 mod profile;
@@ -39,19 +40,20 @@ use uuid::Uuid;
 
 use self::api::Api;
 pub use self::credential::{AppKey, Credential};
+pub use self::dialect::pulls::PullDetails;
 use self::dialect::{Dialect, ForgeCommit};
 pub use self::github::app_setup::{AppNeeds, AppSetup, ReceivedHooks};
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
 pub use self::profile::{HookProfile, Profile};
-pub use self::pull_requests::{LatestPulls, ListedPull, PullDetails};
+pub use self::pull_requests::{LatestPulls, ListedPull};
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
 
 /// The base of the routes of a connection's API, without a trailing slash.
 pub fn api_url(settings: &ForgeSettings) -> String {
-    dialect::of(settings.kind).api_url(&settings.url)
+    kinds::dialect_of(settings.kind).api_url(&settings.url)
 }
 
 /// Validates the name of an organization or user, or the path of a GitLab group.
@@ -82,7 +84,9 @@ pub struct Client {
 impl Client {
     /// A client that shares nothing, for settings that are not stored yet. It makes no request.
     pub fn new(settings: &ForgeSettings, credential: &Credential) -> Self {
-        Self { api: Arc::new(Api::new(settings, credential)), settings: Arc::new(settings.clone()) }
+        let dialect = kinds::dialect_of(settings.kind);
+        let api = Api::new(settings, credential, dialect.profile(), dialect.version_header());
+        Self { api: Arc::new(api), settings: Arc::new(settings.clone()) }
     }
 
     /// The client of a stored connection. It is replaced when the address, the owner or the credential changes.
@@ -229,7 +233,7 @@ impl Client {
     }
 
     fn dialect(&self) -> &'static dyn Dialect {
-        dialect::of(self.settings.kind)
+        kinds::dialect_of(self.settings.kind)
     }
 }
 

@@ -1,9 +1,5 @@
 //! The facts about a kind of forge on which the code above this crate decides. Pure.
 
-use surehook_core::model::forges::ForgeKind;
-
-use crate::dialect;
-
 /// What a kind of forge has and does. Each dialect defines one.
 pub struct Profile {
     /// Its name for people.
@@ -62,18 +58,6 @@ pub struct HookProfile {
     pub form_fields: &'static [&'static str],
     /// The step that allows webhooks to a private host, or to the forge's own machine (`None`), if it needs one.
     pub private_host_step: Option<fn(host: Option<&str>) -> String>,
-}
-
-impl Profile {
-    /// The profile of this kind.
-    pub fn of(kind: ForgeKind) -> &'static Self {
-        dialect::of(kind).profile()
-    }
-
-    /// The stored names of the kinds whose profile meets a condition, for `kind = ANY($1)`.
-    pub fn kinds_with(condition: impl Fn(&Self) -> bool) -> Vec<&'static str> {
-        ForgeKind::ALL.into_iter().filter(|kind| condition(Self::of(*kind))).map(ForgeKind::as_str).collect()
-    }
 }
 
 impl HookProfile {

@@ -7,8 +7,9 @@ use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::comparison::{PullAction, PullState};
 
 use super::api::{Paging, escaped};
-use super::hooks::builds::is_marked;
 use super::{Client, Dialect, line, time};
+use crate::dialect::fields::is_marked;
+use crate::dialect::pulls::{MissedChange, PullDetails, state_of, whole_seconds};
 
 /// GitHub's search returns no more than ten pages.
 const SEARCH_PAGES_MAX: usize = 10;
@@ -42,27 +43,6 @@ pub struct LatestPulls {
     pub pulls: Vec<ListedPull>,
     /// Those that have not changed since this time may be missing. `None` if the list is complete.
     pub incomplete_until: Option<Timestamp>,
-}
-
-/// A pull request with all its fields.
-#[derive(Clone, Debug)]
-pub struct PullDetails {
-    /// Its number in its repository.
-    pub number: i64,
-    /// Its current state.
-    pub state: PullState,
-    /// By the forge's clock.
-    pub created_at: Timestamp,
-    pub(crate) fields: Value,
-}
-
-/// A change of a pull request whose webhook is missing.
-#[derive(Clone, Copy)]
-pub(crate) struct MissedChange<'a> {
-    pub(crate) pull: &'a PullDetails,
-    pub(crate) action: PullAction,
-    pub(crate) previous_head: Option<&'a str>,
-    pub(crate) sender: &'a Value,
 }
 
 impl Client {
@@ -191,27 +171,6 @@ impl Client {
     }
 }
 
-impl MissedChange<'_> {
-    /// The title before a change of the draft mark, on a forge where one of `prefixes` is that mark. `None` for other
-    /// changes. The API lacks the old title, so this is a likely one.
-    pub(crate) fn previous_title(self, prefixes: &[&str]) -> Option<String> {
-        let title = self.pull.fields["title"].as_str().unwrap_or_default();
-        match self.action {
-            PullAction::ConvertedToDraft => Some(without_prefix(title, prefixes).unwrap_or(title).to_owned()),
-            PullAction::ReadyForReview => Some(format!("{} {title}", prefixes.first()?)),
-            _ => None,
-        }
-    }
-}
-
-/// The rest of a title that starts with one of `prefixes`, in any case.
-pub(crate) fn without_prefix<'a>(title: &'a str, prefixes: &[&str]) -> Option<&'a str> {
-    prefixes.iter().find_map(|prefix| {
-        let (start, rest) = title.split_at_checked(prefix.len())?;
-        start.eq_ignore_ascii_case(prefix).then_some(rest.trim_start())
-    })
-}
-
 fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
     let name_in_url = || Some(line(&fields["repository_url"])?.split_once("/repos/")?.1.to_owned());
     Some(ListedPull {
@@ -230,27 +189,4 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
             paths: None,
         },
     })
-}
-
-/// Reads a pull request from the API or from a webhook.
-pub(crate) fn state_of(dialect: &dyn Dialect, fields: &Value) -> Option<PullState> {
-    let is_object_id = |text: &&str| matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    Some(PullState {
-        // It has none if its branch is missing.
-        head: dialect.head(fields).as_str().filter(is_object_id).unwrap_or_default().to_owned(),
-        // GitLab locks a merge request while it merges it.
-        is_open: matches!(fields["state"].as_str()?, "open" | "opened" | "locked"),
-        is_draft: dialect.is_draft(fields),
-        updated_at: whole_seconds(&fields["updated_at"])?,
-    })
-}
-
-/// GitLab's API has milliseconds, and its webhooks have none, in a format such as `2026-01-31 12:00:00 UTC`.
-pub(crate) fn whole_seconds(value: &Value) -> Option<Timestamp> {
-    let from_hook = || {
-        let (local, zone) = value.as_str()?.rsplit_once(' ')?;
-        format!("{local}{}", if zone == "UTC" { "Z" } else { zone }).parse().ok()
-    };
-    let parsed: Timestamp = time(value).or_else(from_hook)?;
-    Timestamp::from_second(parsed.as_second()).ok()
 }

@@ -5,6 +5,9 @@
 
 use uuid::Uuid;
 
+/// The environment variable that identifies a build's processes.
+pub(super) const RUN_KEY: &str = "SUREHOOK_RUN_KEY";
+
 /// Kills every process of the run except the caller. Repeats until none is found, up to a limit.
 #[cfg(target_os = "linux")]
 pub(super) fn kill_all(run_key: Uuid) {
@@ -13,7 +16,7 @@ pub(super) fn kill_all(run_key: Uuid) {
     const ROUNDS_MAX: u32 = 200;
     const BETWEEN_ROUNDS: std::time::Duration = std::time::Duration::from_millis(5);
 
-    let mark = format!("{}={run_key}", super::runner::RUN_KEY);
+    let mark = format!("{RUN_KEY}={run_key}");
     let own_pid = std::process::id();
     for _ in 0..ROUNDS_MAX {
         let mut seen = 0;

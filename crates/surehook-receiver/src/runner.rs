@@ -20,7 +20,7 @@ use surehook_outbox::crash::point;
 use uuid::Uuid;
 
 use super::directory::{BuildDirectory, RunResult};
-use super::leftovers;
+use super::leftovers::{self, RUN_KEY};
 
 /// The time between SIGTERM and SIGKILL.
 const TERMINATE_GRACE: Duration = Duration::from_secs(10);
@@ -30,9 +30,6 @@ const LOG_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RESULT_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// See [`await_possible_shutdown`].
 const SHUTDOWN_WAIT: Duration = Duration::from_millis(500);
-
-/// The environment variable that identifies a build's processes.
-pub(super) const RUN_KEY: &str = "SUREHOOK_RUN_KEY";
 
 /// How the receiver starts a runner: a program that calls [`main`] with [`RunnerArgs`] parsed from what follows
 /// `arguments`.

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use surehook_app::PageRequest;
-use surehook_app::builds::{self, Checker, read_forges};
+use surehook_app::builds::{Checker, read_forges};
+use surehook_app::pushes::build_list;
 use surehook_core::config::file::RetentionConfig;
 use surehook_outbox::DatabaseError;
 
@@ -29,7 +30,7 @@ impl TestApp {
 
     /// The views of the expected builds that match the API's query, newest first.
     pub async fn builds(&self, query: Value) -> Vec<Value> {
-        let page = builds::list(&self.app, request(query), PageRequest::first(100)).await;
+        let page = build_list::list(&self.app, request(query), PageRequest::first(100)).await;
         page.expect("the builds are listed").items.into_iter().map(view).collect()
     }
 }

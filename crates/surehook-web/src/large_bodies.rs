@@ -15,7 +15,7 @@ use surehook_outbox::internal::memory::{Reservation, Share};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::api::Problem;
+use super::problem::Problem;
 
 /// The size up to which the body of an authenticated request is not charged.
 const SMALL_REQUEST_BYTES: usize = 64 * 1024;

@@ -14,6 +14,7 @@ mod github;
 pub mod health;
 mod hooks;
 mod large_bodies;
+mod problem;
 mod state;
 
 use axum::http::StatusCode;

@@ -17,8 +17,8 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::api::Problem;
 use super::large_bodies::detach_body;
+use super::problem::Problem;
 
 /// A quarter of the listener's connections, so that waiting requests leave room for pushes.
 const REQUESTS_MAX: usize = 256;

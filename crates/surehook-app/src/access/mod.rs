@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::message::Message;
 use surehook_git::owner::Owner;
 use surehook_outbox::DatabaseError;
+use surehook_outbox::internal;
 use surehook_store::access::{self, TokenAccess, TokenKey};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::{App, AppError};
-pub use crate::token_reads::owner::{LogReader, OwnerCaller};
 
 /// The person or program on whose behalf a use case runs.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -54,15 +54,6 @@ pub struct Caller {
 /// Identifies the holder of an admin token or a repository token.
 pub async fn authenticate(system: &App, token: &str) -> Result<Caller, AppError> {
     find_caller(system, TokenKey::Value(token)).await
-}
-
-/// Like [`authenticate`], but also accepts an owner token.
-pub async fn authenticate_log_reader(system: &App, token: &str) -> Result<LogReader, AppError> {
-    let (actor, token) = find_token(system, TokenKey::Value(token)).await?;
-    Ok(match actor.owner.clone() {
-        Some(owner) => LogReader::Owner(OwnerCaller { app: App { actor, ..system.clone() }, owner }),
-        None => LogReader::Caller(into_caller(system, actor, token)?),
-    })
 }
 
 /// Like [`authenticate`], but also accepts a token that can only report statuses.
@@ -144,7 +135,7 @@ async fn find_caller(system: &App, key: TokenKey<'_>) -> Result<Caller, AppError
     into_caller(system, actor, token)
 }
 
-fn into_caller(system: &App, actor: Actor, token: TokenAccess) -> Result<Caller, AppError> {
+pub(crate) fn into_caller(system: &App, actor: Actor, token: TokenAccess) -> Result<Caller, AppError> {
     let TokenAccess { is_status_only, readable, .. } = token;
     reject_owner(&actor)?;
     if is_status_only {
@@ -164,7 +155,7 @@ fn reject_owner(actor: &Actor) -> Result<(), AppError> {
         .hint("Use an admin token."))
 }
 
-async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAccess), AppError> {
+pub(crate) async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAccess), AppError> {
     let found = access::find(&system.database, key).await.map_err(conceal)?;
     let token = found.ok_or_else(|| {
         AppError::unauthenticated("The token is unknown, has expired or has been revoked.")
@@ -175,4 +166,13 @@ async fn find_token(system: &App, key: TokenKey<'_>) -> Result<(Actor, TokenAcce
     let name = owner.clone().or_else(|| token.note.clone()).unwrap_or_else(|| format!("token {}", token.token_id));
     let is_admin = token.readable.is_none();
     Ok((Actor { name, token_id: Some(token.token_id), is_admin, owner, channel: Channel::Api }, token))
+}
+
+/// Validates the name of an owner. An empty one is an error, so that a missing value never selects every owner.
+pub(crate) fn check_owner(owner: Option<&str>) -> Result<(), AppError> {
+    owner.map_or(Ok(()), internal::endpoints::check_owner).map_err(|problem| {
+        AppError::invalid(format!("Invalid owner: {problem}."))
+            .hint("Give the owner exactly as its endpoints have it.")
+            .at("owner")
+    })
 }

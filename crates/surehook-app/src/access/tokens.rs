@@ -10,8 +10,7 @@ use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use crate::lookup::filters;
-use crate::{App, AppError, time};
+use crate::{App, AppError, access, time};
 
 /// The note is passed to Git's environment with each push.
 const NOTE_BYTES_MAX: usize = 4096;
@@ -140,7 +139,7 @@ pub async fn create(app: &App, request: CreateToken) -> Result<CreatedToken, App
 
 /// The owner need not have an endpoint yet, because an application can create the token when a customer signs up.
 fn check_owner(request: &CreateToken) -> Result<(), AppError> {
-    filters::check_owner(request.owner.as_deref())?;
+    access::check_owner(request.owner.as_deref())?;
     let has_grants = !request.push.is_empty() || !request.read.is_empty() || !request.status.is_empty();
     if request.owner.is_some() && (request.is_admin || has_grants) {
         return Err(AppError::invalid("An owner token cannot have other permissions.")

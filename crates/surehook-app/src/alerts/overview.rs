@@ -12,7 +12,7 @@ use surehook_outbox::store::{jobs, workers};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::AlertView;
+use crate::health::alerts::AlertView;
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
 use crate::views::mask::Mask;
 use crate::{App, AppError, Page, PageRequest, alerts, time};

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::deliveries::{has_delivered, has_withheld};
+use crate::diagnosis::attempts::{has_delivered, has_withheld};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildTarget, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};

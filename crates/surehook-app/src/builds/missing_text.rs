@@ -13,7 +13,7 @@ use surehook_store::builds::missing::Misses;
 
 use super::{former_name, without_ci};
 use crate::AppError;
-use crate::deliveries::has_delivered;
+use crate::diagnosis::attempts::has_delivered;
 use crate::views::mask::{HIDDEN, Mask};
 use crate::wording::{count, span_words};
 

@@ -57,7 +57,7 @@ impl<'a> Queues<'a> {
 }
 
 /// The places of those builds that are expected or running, by event and endpoint.
-pub(super) async fn places(
+pub(crate) async fn places(
     database: &Database,
     deadlines: &[BuildDeadline],
     builds: &[ExpectedBuild],

@@ -9,8 +9,10 @@ use surehook_outbox::store::operate::{self, Blocker, Delivery, DeliveryStatus, L
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::{AttemptView, DeliveryQuery, DeliveryView, list, not_found, view};
-use crate::diagnosis::{self, Action, Diagnosis};
+use super::next_steps::{self, Diagnosis};
+use super::{AttemptView, DeliveryQuery, DeliveryView, list, view};
+use crate::diagnosis::Action;
+use crate::lookup::ids::delivery_not_found;
 use crate::pushes::progress::{self, EndpointProgress, ProgressState};
 use crate::views::paging;
 use crate::{App, AppError, Page, PageRequest};
@@ -138,12 +140,12 @@ pub async fn explain_many(
 }
 
 pub async fn explain(app: &App, id: Uuid) -> Result<DeliveryExplanation, AppError> {
-    let facts = operate::explain(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let facts = operate::explain(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
     let blocker = match facts.delivery.status {
         DeliveryStatus::Pending => operate::lane_blocker(&app.database, facts.delivery.lane_id).await?,
         _ => None,
     };
-    let mut diagnosis = diagnosis::of_delivery(app, &facts, blocker.as_ref()).await?;
+    let mut diagnosis = next_steps::of_delivery(app, &facts, blocker.as_ref()).await?;
     let line = Box::pin(progress::build_of_delivery(app, &facts.delivery)).await?;
     let build = line.as_ref().map(DeliveryBuild::new);
     if let Some((line, build)) = line.zip(build.as_ref()) {

@@ -5,6 +5,7 @@ pub mod causes;
 pub mod dead_letters;
 mod explanation;
 pub mod feed;
+pub mod next_steps;
 pub mod publish;
 pub mod replay;
 mod request;
@@ -24,13 +25,14 @@ use surehook_outbox::store::operate::{self, Delivery, HeadOutcome};
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
-pub(crate) use views::has_withheld;
-pub use views::{AttemptView, DeliveryDetail, DeliveryView, has_delivered};
+pub use views::{AttemptView, DeliveryDetail, DeliveryView};
 
 use super::time::{self, TimeSpec};
 use super::wording::count;
 use super::{App, AppError, Page, PageRequest};
+use crate::access;
 use crate::lookup::filters;
+use crate::lookup::ids::delivery_not_found;
 use crate::pushes::labels::{Pushes, parse_commit};
 
 /// Selects deliveries. All conditions that are set must match.
@@ -69,7 +71,7 @@ pub struct DeliveryChange {
 
 /// Lists deliveries, newest first.
 pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<Page<DeliveryView>, AppError> {
-    filters::check_owner(query.owner.as_deref())?;
+    access::check_owner(query.owner.as_deref())?;
     let mut selection = DeliverySelection::default();
     selection.owner = query.owner;
     selection.event_type = query.event_type;
@@ -96,7 +98,7 @@ pub async fn list(app: &App, query: DeliveryQuery, page: PageRequest) -> Result<
 }
 
 pub async fn show(app: &App, id: Uuid) -> Result<DeliveryDetail, AppError> {
-    let delivery = operate::show_delivery(&app.database, id).await?.ok_or_else(|| not_found(id))?;
+    let delivery = operate::show_delivery(&app.database, id).await?.ok_or_else(|| delivery_not_found(id))?;
     let attempt_list = AttemptView::load(app, id, operate::attempts(&app.database, id).await?).await?;
     Ok(DeliveryDetail { delivery: view(app, delivery).await?, attempt_list })
 }
@@ -119,11 +121,6 @@ pub async fn skip(app: &App, id: Uuid, force: bool) -> Result<DeliveryChange, Ap
     Ok(DeliveryChange { delivery_id: id, result: "skipped".into() })
 }
 
-pub(super) fn not_found(id: Uuid) -> AppError {
-    AppError::not_found(format!("There is no delivery {id}."))
-        .hint("It may be older than the retention period. List deliveries with: surehook delivery list")
-}
-
 async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
     let pushes = Pushes::load(app, vec![delivery.event_id]).await?;
     let withheld = withheld_among(&app.database, &[&delivery]).await?;
@@ -133,7 +130,7 @@ async fn view(app: &App, delivery: Delivery) -> Result<DeliveryView, AppError> {
 fn require_done(id: Uuid, outcome: HeadOutcome, if_in_flight: String) -> Result<(), AppError> {
     let (state, hint) = match outcome {
         HeadOutcome::Done => return Ok(()),
-        HeadOutcome::Unknown => return Err(not_found(id)),
+        HeadOutcome::Unknown => return Err(delivery_not_found(id)),
         HeadOutcome::Behind { head, ahead } => {
             let first = head.map(|head| format!(", starting with {head}")).unwrap_or_default();
             (

@@ -15,7 +15,8 @@ use uuid::Uuid;
 use super::dead_letters::{self, DeadLetterQuery};
 use crate::builds::prepare_redelivery;
 use crate::jobs::{self, StartedJob};
-use crate::{App, AppError, deliveries};
+use crate::lookup::ids;
+use crate::{App, AppError};
 
 /// Options of a replay or redelivery.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -119,7 +120,7 @@ pub async fn redeliver(app: &App, id: Uuid, options: ReplayOptions) -> Result<Qu
             }
         }
 
-        queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| deliveries::not_found(id))
+        queued(id, outcome, "delivery redeliver", &options)?.ok_or_else(|| ids::delivery_not_found(id))
     };
     let (delivery_id, ahead) = app.audited("delivery.redeliver", id, json!(options), change).await?;
     app.wake_workers().await;

@@ -139,14 +139,3 @@ pub struct DeliveryDetail {
     /// The latest 1,000 attempts, oldest first.
     pub attempt_list: Vec<AttemptView>,
 }
-
-/// Whether this attempt delivered its webhook.
-pub fn has_delivered(attempt: &Attempt) -> bool {
-    attempt.ends.as_deref() == Some(DeliveryStatus::Published.into())
-}
-
-/// Whether this attempt skipped its webhook because of the endpoint's `send`. The released [`Attempt`] lacks the
-/// stored code, but a worker skips for no other reason.
-pub(crate) fn has_withheld(attempt: &Attempt) -> bool {
-    attempt.ends.as_deref() == Some(DeliveryStatus::Skipped.into()) && attempt.worker.is_some()
-}

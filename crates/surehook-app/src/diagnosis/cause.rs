@@ -46,13 +46,13 @@ pub(crate) enum CauseKind {
 }
 
 impl Cause {
-    pub(super) fn new(Failure { cause, status_code, error, location }: Failure) -> Self {
+    pub(crate) fn new(Failure { cause, status_code, error, location }: Failure) -> Self {
         let kind = CauseKind::parse(&cause).unwrap_or(CauseKind::Other);
         Self { kind, message: kind.message().into(), fix: kind.fix().into(), error, status_code, location }
     }
 
     /// The steps that may fix an endpoint with this name and current URL.
-    pub(super) fn actions(&self, name: &str, url: &str) -> Vec<Action> {
+    pub(crate) fn actions(&self, name: &str, url: &str) -> Vec<Action> {
         let endpoint = name.to_owned();
         let change = match self.kind {
             CauseKind::Redirect => self.new_url(url).map(|url| Action::SetUrl { endpoint, url }),

@@ -33,7 +33,7 @@ pub(crate) enum WaitKind {
 
 impl Waiting {
     /// Returns `None` if the lane became idle after the delivery was read.
-    pub(super) fn new(facts: &Explanation, blocker: Option<&Blocker>, workers: i64) -> Option<Self> {
+    pub(crate) fn new(facts: &Explanation, blocker: Option<&Blocker>, workers: i64) -> Option<Self> {
         let at = |time: &Timestamp| when(*time, facts.as_of);
         let (kind, message) = match (facts.endpoint_state, &facts.lane, blocker) {
             (EndpointState::Paused, ..) => {
@@ -71,7 +71,7 @@ impl Waiting {
         Some(Self { kind, message })
     }
 
-    pub(super) fn actions(&self, facts: &Explanation) -> Vec<Action> {
+    pub(crate) fn actions(&self, facts: &Explanation) -> Vec<Action> {
         let delivery_id = facts.delivery.delivery_id;
         match self.kind {
             WaitKind::EndpointPaused => vec![Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() }],

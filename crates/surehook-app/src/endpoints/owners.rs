@@ -10,8 +10,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::jobs::{self, StartedJob};
-use crate::lookup::filters;
-use crate::{App, AppError};
+use crate::{App, AppError, access};
 
 /// An erasure that has begun.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -29,7 +28,7 @@ pub struct ErasedOwner {
 
 /// Revokes an owner's tokens, removes its endpoints, and starts its purge. The owner needs neither. May be repeated.
 pub async fn erase(app: &App, owner: &str) -> Result<ErasedOwner, AppError> {
-    filters::check_owner(Some(owner))?;
+    access::check_owner(Some(owner))?;
     app.audited("owner.erase", owner, json!({}), start_erasure(app, owner)).await
 }
 

@@ -26,11 +26,10 @@ use super::mismatches::{glob_aggregates, missing_branches};
 use super::record::{EndpointRecord, FilterView, TemplateView};
 use super::status::{BacklogView, ConcurrencyView};
 use crate::health::{Assessment, EndpointProblems, HealthProblem, HealthState};
-use crate::lookup::filters;
 use crate::views::mask::Mask;
 use crate::views::paging;
 use crate::views::warnings::unmatched_scope;
-use crate::{App, AppError, Page, PageRequest, alerts};
+use crate::{App, AppError, Page, PageRequest, access};
 
 /// The number of endpoints after which [`summarize_page`] checks whether its page is full.
 const SUMMARIZED_TOGETHER: usize = 200;
@@ -205,7 +204,7 @@ pub(crate) async fn named_like(app: &App, text: &str, limit: usize) -> Result<Ve
 }
 
 async fn matching_names(app: &App, query: &EndpointQuery) -> Result<Vec<EndpointName>, AppError> {
-    filters::check_owner(query.owner.as_deref())?;
+    access::check_owner(query.owner.as_deref())?;
     let mut names = endpoints::names(&app.database, query.owner.as_deref(), query.removed).await?;
     let hidden = super::owners::hidden_endpoint_ids(app).await?;
     names.retain(|endpoint| !hidden.contains(&endpoint.endpoint_id));
@@ -255,7 +254,7 @@ pub async fn show(app: &App, name: &str) -> Result<EndpointDetail, AppError> {
 
 pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<EndpointDetail, AppError> {
     let id = endpoint.endpoint_id;
-    let alerts = alerts::open_for(app, &id.to_string()).await?;
+    let alerts = crate::health::alerts::open_for(app, &id.to_string()).await?;
     let reader = Reader::new(app, std::slice::from_ref(&endpoint)).await?;
     let session = &reader.session;
     let backlog = endpoint_backlog(session, id).await?;

@@ -6,7 +6,7 @@ use surehook_outbox::store::concurrency::StoredConcurrency;
 use surehook_outbox::store::monitor::Backlog;
 use utoipa::ToSchema;
 
-use crate::alerts::AlertView;
+use crate::health::alerts::AlertView;
 
 /// An endpoint's undelivered work.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

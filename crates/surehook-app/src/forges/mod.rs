@@ -32,7 +32,10 @@ use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeSettings};
 use surehook_core::model::message::{Message, Setting, Warning};
 use surehook_forge::{Client, Credential, Profile};
 use surehook_outbox::internal::admission;
-use surehook_store::forges::{self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes as remote_rows, silence};
+use surehook_store::builds::forge_statuses;
+use surehook_store::forges::{
+    self, Forge, SecretKind, Unfollowed, budgets, credentials, members, remotes as remote_rows, silence,
+};
 use surehook_store::installation::storages::{self, StorageStatus};
 use surehook_store::repositories;
 use uuid::Uuid;
@@ -138,6 +141,7 @@ pub async fn update(app: &App, name: &str, request: UpdateForge) -> Result<WithW
         }
         budgets::plan(&transaction, id).await?;
         forges::update(&transaction, id, &settings).await?;
+        forge_statuses::retry_failed(&transaction, id).await?;
         budgets::configure(&transaction, id, budget::is_chosen(request.interval_s)).await?;
         if let Some(secret) = &hook_secret {
             forges::set_secret(&transaction, id, SecretKind::Hook, secret).await?;
@@ -275,17 +279,6 @@ pub(crate) async fn preview(settings: &ForgeSettings, credential: &Credential) -
         .filter(|found| found.has_code)
         .map(|found| found.full_name);
     Ok(names.filter(|name| coverage.includes(name)).collect())
-}
-
-/// Fails if a connection polls the repository, because the next listing would undo a change to it.
-pub(crate) async fn require_unmanaged(app: &App, repository_id: Uuid) -> Result<(), AppError> {
-    match remote_rows::find(&app.database.session().await?, repository_id).await? {
-        Some(remote_rows::Remote { forge: Some(forge), stopped: None, repository, .. }) => Err(AppError::conflict(
-            format!("The forge connection {forge} manages {}.", repository.name),
-        )
-        .hint(format!("Change it in the forge, or first leave it out: surehook forge set {forge} --exclude GLOB"))),
-        _ => Ok(()),
-    }
 }
 
 pub(crate) async fn find(app: &App, name: &str) -> Result<Forge, AppError> {

@@ -3,6 +3,7 @@
 //! The problems are the open alerts, and those that the stored state shows directly. As in `doctor`, the stored state is
 //! newer than its alerts, so health changes at once, and also while no server is running.
 
+pub mod alerts;
 mod endpoints;
 mod repositories;
 pub(crate) mod rescues;

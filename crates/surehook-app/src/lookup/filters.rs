@@ -1,6 +1,5 @@
 //! Resolves the names in list filters to ids.
 
-use surehook_outbox::internal;
 use surehook_outbox::store::endpoints;
 use surehook_store::repositories::lookup;
 use uuid::Uuid;
@@ -61,15 +60,6 @@ async fn find_repository(app: &App, name: &str) -> Result<Option<Uuid>, AppError
 
 pub(crate) fn is_visible(app: &App, aggregate_id: &str) -> bool {
     app.visible_aggregates().is_none_or(|ids| ids.iter().any(|id| id == aggregate_id))
-}
-
-/// Validates the name of an owner. An empty one is an error, so that a missing value never selects every owner.
-pub(crate) fn check_owner(owner: Option<&str>) -> Result<(), AppError> {
-    owner.map_or(Ok(()), internal::endpoints::check_owner).map_err(|problem| {
-        AppError::invalid(format!("Invalid owner: {problem}."))
-            .hint("Give the owner exactly as its endpoints have it.")
-            .at("owner")
-    })
 }
 
 /// Except for an administrator, an unknown endpoint matches nothing, like an endpoint that the caller cannot read.

@@ -38,3 +38,8 @@ pub async fn resolve(app: &App, kind: Kind, text: &str) -> Result<Uuid, AppError
         }
     }
 }
+
+pub(crate) fn delivery_not_found(id: Uuid) -> AppError {
+    AppError::not_found(format!("There is no delivery {id}."))
+        .hint("It may be older than the retention period. List deliveries with: surehook delivery list")
+}

@@ -1,5 +1,6 @@
 //! Pushes.
 
+pub mod build_list;
 pub mod events;
 pub mod labels;
 pub mod list;

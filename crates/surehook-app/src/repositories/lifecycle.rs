@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_capture::repository::hosted::{Drained, HostingError, LifecycleError, RunningPushes, Storage, TRASH_DAYS};
 use surehook_core::model::message::Warning;
+use surehook_store::forges::remotes;
 use surehook_store::repositories::lifecycle::{self, Deleted};
 use surehook_store::repositories::{self, Origin, Repository, RepositoryState};
 use utoipa::ToSchema;
@@ -20,7 +21,7 @@ use super::{
     RepositoryDetails, TrashedRepository, find, gained_by_rename, lost, lost_by_rename, orphaned_endpoints, parse_name,
     show, without_suffix,
 };
-use crate::{App, AppError, WithWarnings, forges};
+use crate::{App, AppError, WithWarnings};
 
 /// Options for deleting a hosted repository.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -58,7 +59,7 @@ pub struct DeletedRepository {
 pub async fn rename(app: &App, name: &str, new_name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
     let repository = find(app, name).await?;
     let new_name = parse_name(new_name)?;
-    forges::require_unmanaged(app, repository.repository_id).await?;
+    require_unmanaged(app, repository.repository_id).await?;
     let storage = app.open_storage().await?;
     let details = json!({ "new_name": new_name.as_str() });
     let gained = gained_by_rename(app, &repository.name, new_name.as_str()).await?;
@@ -97,7 +98,7 @@ async fn trash_or_purge(
     let mut warnings = Vec::new();
     let trashed = match live {
         Some(repository) => {
-            forges::require_unmanaged(app, repository.repository_id).await?;
+            require_unmanaged(app, repository.repository_id).await?;
             if !lost::delete_row(app, &repository, &mut warnings).await? {
                 move_to_trash(&app.open_storage().await?, &repository, request, &mut warnings).await?;
             }
@@ -219,4 +220,15 @@ async fn find_trashed(app: &App, name_or_id: &str) -> Result<Vec<Deleted>, AppEr
     let mut deleted = lifecycle::list_deleted(&app.database).await?;
     deleted.retain(|deleted| deleted.name == key || key.parse() == Ok(deleted.repository_id));
     Ok(deleted)
+}
+
+/// Fails if a connection polls the repository, because the next listing would undo a change to it.
+pub(crate) async fn require_unmanaged(app: &App, repository_id: Uuid) -> Result<(), AppError> {
+    match remotes::find(&app.database.session().await?, repository_id).await? {
+        Some(remotes::Remote { forge: Some(forge), stopped: None, repository, .. }) => Err(AppError::conflict(
+            format!("The forge connection {forge} manages {}.", repository.name),
+        )
+        .hint(format!("Change it in the forge, or first leave it out: surehook forge set {forge} --exclude GLOB"))),
+        _ => Ok(()),
+    }
 }

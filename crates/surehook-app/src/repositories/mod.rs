@@ -5,8 +5,6 @@ pub mod import;
 pub mod lifecycle;
 pub(crate) mod locations;
 pub mod lost;
-#[cfg(test)]
-mod tests;
 mod views;
 pub mod watches;
 

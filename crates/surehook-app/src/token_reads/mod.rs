@@ -1,5 +1,5 @@
 //! Token reads.
 
-pub(crate) mod owner;
-pub(crate) mod owner_views;
-pub(crate) mod repository;
+pub mod owner;
+mod owner_views;
+mod repository;

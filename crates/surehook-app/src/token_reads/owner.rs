@@ -6,14 +6,15 @@
 use jiff::Timestamp;
 use surehook_outbox::internal::endpoints::{EndpointError, StoredEndpoint, find_by_id};
 use surehook_outbox::internal::{attempt_causes, last_failures};
+use surehook_store::access::TokenKey;
 use uuid::Uuid;
 
 use super::owner_views;
-use crate::access::{Actor, Caller};
+use crate::access::{self, Actor, Caller, find_token, into_caller};
 use crate::deliveries::{self, DeliveryDetail, DeliveryQuery, DeliveryView};
 use crate::endpoints::probe::TestRequest;
 use crate::endpoints::{self, EndpointDetail, EndpointQuery, EndpointView, owners};
-use crate::lookup::filters;
+use crate::lookup::ids;
 use crate::{App, AppError, Page, PageRequest, time};
 
 /// A client of the routes that also accept owner tokens.
@@ -25,8 +26,8 @@ pub enum LogReader {
 
 /// The holder of an owner token. Unlike a [`Caller`], it never gives its `App` to another module.
 pub struct OwnerCaller {
-    pub(crate) app: App,
-    pub(crate) owner: String,
+    app: App,
+    owner: String,
 }
 
 impl LogReader {
@@ -138,7 +139,7 @@ impl OwnerCaller {
         let detail = deliveries::show(&self.app, id).await?;
         let endpoint = find_by_id(&self.app.database.session().await?, detail.delivery.endpoint_id).await?;
         if !self.owns(&endpoint).await? {
-            return Err(deliveries::not_found(id));
+            return Err(ids::delivery_not_found(id));
         }
         Ok(detail)
     }
@@ -149,7 +150,16 @@ impl OwnerCaller {
     }
 
     fn is_another_owner(&self, filter: Option<&str>) -> Result<bool, AppError> {
-        filters::check_owner(filter)?;
+        access::check_owner(filter)?;
         Ok(filter.is_some_and(|owner| owner != self.owner))
     }
+}
+
+/// Like [`authenticate`], but also accepts an owner token.
+pub async fn authenticate_log_reader(system: &App, token: &str) -> Result<LogReader, AppError> {
+    let (actor, token) = find_token(system, TokenKey::Value(token)).await?;
+    Ok(match actor.owner.clone() {
+        Some(owner) => LogReader::Owner(OwnerCaller { app: App { actor, ..system.clone() }, owner }),
+        None => LogReader::Caller(into_caller(system, actor, token)?),
+    })
 }

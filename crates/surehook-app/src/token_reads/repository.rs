@@ -75,7 +75,7 @@ impl Caller {
     pub async fn delivery(&self, id: Uuid) -> Result<DeliveryDetail, AppError> {
         let DeliveryDetail { delivery, mut attempt_list } = deliveries::show(&self.app, id).await?;
         if !filters::is_visible(&self.app, &delivery.aggregate_id) {
-            return Err(deliveries::not_found(id));
+            return Err(ids::delivery_not_found(id));
         }
         attempt_list.iter_mut().for_each(|attempt| self.redact_attempt(attempt));
         Ok(DeliveryDetail { delivery: self.redact(delivery), attempt_list })

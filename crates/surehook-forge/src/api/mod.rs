@@ -114,15 +114,19 @@ struct Limit {
 }
 
 impl Api {
-    pub(super) fn new(settings: &ForgeSettings, credential: &Credential) -> Self {
+    pub(super) fn new(
+        settings: &ForgeSettings,
+        credential: &Credential,
+        profile: &Profile,
+        version: Option<VersionHeader>,
+    ) -> Self {
         let http = ApiClient::new(settings.allow_private, settings.ca_certificates.as_deref(), TIMEOUT);
-        let version = super::dialect::of(settings.kind).version_header();
         Self {
             credential: credential.clone(),
             token_expiry: Arc::default(),
             base: super::api_url(settings),
             org: settings.org.clone(),
-            limits_git: Profile::of(settings.kind).limits_git_with_api,
+            limits_git: profile.limits_git_with_api,
             installation: Arc::default(),
             http: Arc::new(http),
             state: Arc::new(Mutex::new(State { version, ..State::default() })),

@@ -7,8 +7,8 @@ use surehook_core::model::forges::comparison::PullAction;
 use super::Gitea;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
+use crate::dialect::hooks::{Change, PusherFields, Subject, SubjectFields};
 use crate::github::{self, Github};
-use crate::hooks::{Change, PusherFields, Subject, SubjectFields};
 
 pub(super) const PROFILE: HookProfile = HookProfile {
     event_headers: &["x-gitea-event", "x-forgejo-event"],

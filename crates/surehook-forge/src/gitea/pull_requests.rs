@@ -8,9 +8,9 @@ use surehook_core::model::forges::comparison::PullAction;
 
 use super::{Gitea, use_public_urls};
 use crate::Client;
+use crate::dialect::pulls::{MissedChange, without_prefix};
 use crate::dialect::{EventFuture, PullDialect};
 use crate::github::pull_requests as github;
-use crate::pull_requests::{MissedChange, without_prefix};
 
 /// The default prefixes of a draft's title.
 const DRAFT_PREFIXES: &[&str] = &["WIP:", "[WIP]"];

@@ -145,7 +145,8 @@ impl AppSetup {
             AppHook::OtherUrl => "has another URL",
             AppHook::Inactive => "is inactive",
         };
-        let relays_events = needs.events.iter().any(|event| !crate::hooks::REF_EVENTS.contains(&event.as_str()));
+        let relays_events =
+            needs.events.iter().any(|event| !crate::dialect::hooks::REF_EVENTS.contains(&event.as_str()));
         let effect = match needs.received {
             ReceivedHooks::Recoverable => "missed events cannot be recovered",
             ReceivedHooks::Never if relays_events => "the events that endpoints select do not arrive",

@@ -7,7 +7,7 @@ use url::Url;
 use super::Github;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields, raw_text};
+use crate::dialect::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields, raw_text};
 
 const ENTERPRISE_HOST: &str = "X-GitHub-Enterprise-Host";
 const ENTERPRISE_VERSION: &str = "X-GitHub-Enterprise-Version";

@@ -8,9 +8,9 @@ use surehook_core::model::forges::comparison::PullAction;
 
 use super::Github;
 use crate::Client;
+use crate::dialect::fields::{branch, head, is_marked, time};
+use crate::dialect::pulls::MissedChange;
 use crate::dialect::{EventFuture, PullDialect};
-use crate::hooks::builds::{branch, head, is_marked, time};
-use crate::pull_requests::MissedChange;
 
 impl PullDialect for Github {
     fn search_route(&self, org: &str, since: Option<&str>) -> String {

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::Gitlab;
 use crate::HookProfile;
 use crate::dialect::HookDialect;
-use crate::hooks::{Change, PusherFields, Subject, SubjectFields, raw_text};
+use crate::dialect::hooks::{Change, PusherFields, Subject, SubjectFields, raw_text};
 
 const MERGE_REQUEST: &str = "merge_request";
 

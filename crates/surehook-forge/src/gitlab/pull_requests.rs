@@ -7,9 +7,9 @@ use surehook_core::model::forges::comparison::PullAction;
 
 use super::Gitlab;
 use crate::Client;
+use crate::dialect::fields::{branch, head, is_marked, time};
+use crate::dialect::pulls::{MissedChange, whole_seconds};
 use crate::dialect::{EventFuture, PullDialect};
-use crate::hooks::builds::{branch, head, is_marked, time};
-use crate::pull_requests::{MissedChange, whole_seconds};
 
 /// The prefixes of a draft's title. GitLab itself adds the first.
 const DRAFT_PREFIXES: &[&str] = &["Draft:", "[Draft]", "(Draft)"];

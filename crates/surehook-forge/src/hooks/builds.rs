@@ -1,60 +1,31 @@
 //! Reads what a webhook means for builds: a pull request has changed, or a commit has a new status.
 
-use jiff::Timestamp;
 use serde_json::Value;
-use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::endpoints::filter::has_skip_marker;
+use surehook_core::model::builds::pull_request::PullRequestEvent;
 use surehook_core::model::forges::ForgeKind;
 
-use crate::dialect;
-
-const BRANCH_BYTES_MAX: usize = 4096;
+use crate::dialect::fields::commit;
+use crate::kinds;
 
 /// The change of a pull request that the event `name` reports. `None` for other events, for a change that does not
 /// concern builds, such as a label, and for a body without a number or a needed head.
 pub fn build_change(kind: ForgeKind, name: &str, body: &Value) -> Option<PullRequestEvent> {
-    let dialect = dialect::of(kind);
+    let dialect = kinds::dialect_of(kind);
     if name == dialect.profile().hooks.pull_request_event { dialect.build_change(body) } else { None }
 }
 
 /// The commit on whose build the event `name` reports, in lowercase. `None` for other events.
 pub fn built_commit(kind: ForgeKind, name: &str, body: &Value) -> Option<String> {
-    commit(body.pointer(&dialect::of(kind).built_commit_pointer(name)?)?)
-}
-
-/// A pull request whose branch or fork was deleted can lack a head, and must still end its expectation.
-pub(crate) fn head(change: PullRequestChange, value: &Value) -> Option<String> {
-    let is_ending = matches!(change, PullRequestChange::Closed | PullRequestChange::Draft);
-    commit(value).or_else(|| is_ending.then(|| "0".repeat(40)))
-}
-
-pub(crate) fn is_marked(text: &Value) -> bool {
-    text.as_str().is_some_and(has_skip_marker)
-}
-
-pub(crate) fn branch(value: &Value) -> String {
-    let is_storable = |name: &&str| name.len() <= BRANCH_BYTES_MAX && !name.contains(char::is_control);
-    value.as_str().filter(is_storable).unwrap_or_default().to_owned()
-}
-
-/// GitLab also writes `2026-01-31 12:00:00 UTC`.
-pub(crate) fn time(value: &Value) -> Option<Timestamp> {
-    value.as_str()?.replace(" UTC", "Z").parse().ok().filter(|time| *time >= Timestamp::UNIX_EPOCH)
-}
-
-/// A full commit id, in lowercase.
-pub(crate) fn commit(value: &Value) -> Option<String> {
-    let is_id = |id: &&str| matches!(id.len(), 40 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    value.as_str().filter(is_id).map(str::to_ascii_lowercase)
+    commit(body.pointer(&kinds::dialect_of(kind).built_commit_pointer(name)?)?)
 }
 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
+    use surehook_core::model::builds::pull_request::PullRequestChange::{Closed, Draft, Resumed, Updated};
     use surehook_core::model::builds::pull_request::number_in;
 
     use super::ForgeKind::{Gitea, Github, Gitlab};
-    use super::PullRequestChange::{Closed, Draft, Resumed, Updated};
     use super::*;
 
     /// `fields` are those of the pull request.
@@ -67,7 +38,7 @@ mod tests {
         });
         all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         let name = if kind == Gitlab { "object_attributes" } else { "pull_request" };
-        dialect::of(kind).build_change(&json!({ "action": action, name: all, "changes": changes }))
+        kinds::dialect_of(kind).build_change(&json!({ "action": action, name: all, "changes": changes }))
     }
 
     #[test]

@@ -1,13 +1,12 @@
 //! Reads a forge's webhooks into types that are the same for every kind of forge. Pure.
 
-pub(crate) mod builds;
+mod builds;
 mod claims;
 mod heading;
 mod push;
 mod subject;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use http::HeaderMap;
 use percent_encoding::percent_decode;
@@ -19,21 +18,14 @@ use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 pub use self::builds::{build_change, built_commit};
 pub use self::claims::{BodyClaims, RepositoryAddresses};
 pub use self::heading::PullRequestHeading;
-pub(crate) use self::push::PusherFields;
 pub use self::push::{PushHook, PushedBranch, Pusher};
-pub use self::subject::{Change, Subject};
-pub(crate) use self::subject::{SubjectFields, raw_text};
-use crate::dialect::{self, Dialect};
-use crate::parse_outline;
-use crate::pull_requests::state_of;
+use crate::dialect::Dialect;
+pub use crate::dialect::hooks::{Change, REF_EVENTS, SiteHeaders, Subject};
+use crate::dialect::pulls::state_of;
+use crate::{kinds, parse_outline};
 
 /// The start of a form-encoded body. The rest is its JSON.
 pub const FORM_PREFIX: &[u8] = b"payload=";
-/// These are sent after a fetch. GitLab's system hooks include pushes.
-pub const REF_EVENTS: [&str; 5] = ["push", "tag_push", "create", "delete", "system"];
-
-/// The headers by which a forge names its installation in each webhook, such as `X-GitHub-Enterprise-Host`.
-pub type SiteHeaders = BTreeMap<String, String>;
 
 /// What a request says about its event.
 pub struct ReceivedHook<'a> {
@@ -88,7 +80,7 @@ pub struct PullHook {
 impl<'a> ReceivedHook<'a> {
     /// Reads a request whose signature has been verified.
     pub fn read(kind: ForgeKind, headers: &'a HeaderMap, body: &[u8]) -> Result<Self, HookError> {
-        let dialect = dialect::of(kind);
+        let dialect = kinds::dialect_of(kind);
         let profile = &dialect.profile().hooks;
         let name = event_name(kind, first_header(headers, profile.event_headers).ok_or(HookError::NoEventHeader)?);
         let name = dialect.name_in_body(&name, body).map_or(name, str::to_owned);
@@ -155,12 +147,12 @@ impl PullHook {
 
 /// The name of an event, from its header or an option: `Merge Request Hook` is `merge_request`.
 pub fn event_name(kind: ForgeKind, text: &str) -> String {
-    dialect::of(kind).canonical_name(text.trim().to_ascii_lowercase().replace(['-', ' '], "_"))
+    kinds::dialect_of(kind).canonical_name(text.trim().to_ascii_lowercase().replace(['-', ' '], "_"))
 }
 
 /// The subtype of the event for this change of a pull request, if it differs from the event's name.
 pub fn pull_subtype(kind: ForgeKind, action: PullAction) -> Option<&'static str> {
-    dialect::of(kind).pull_subtype(action)
+    kinds::dialect_of(kind).pull_subtype(action)
 }
 
 /// Decodes the value of a form's field. Unlike `form_urlencoded`, it keeps bytes that are not UTF-8.
@@ -222,7 +214,7 @@ mod tests {
                 let state = PullState { head: head.clone(), is_open: action != Closed, is_draft: false, updated_at };
                 PullHook { number: 7, action, state }
             });
-            assert_eq!(PullHook::read(dialect::of(kind), &body), expected, "{body}");
+            assert_eq!(PullHook::read(kinds::dialect_of(kind), &body), expected, "{body}");
         }
     }
 }

@@ -4,6 +4,7 @@ use serde_json::Value;
 use surehook_core::model::forges::RepositoryFacts;
 
 use crate::dialect::Dialect;
+use crate::dialect::hooks::PusherFields;
 
 /// For the name of a ref or an account, and an email address.
 const TEXT_BYTES_MAX: usize = 1024;
@@ -45,13 +46,6 @@ pub enum PushedBranch {
     Default,
     /// Any other.
     Other,
-}
-
-/// Where a body has the account.
-pub(crate) struct PusherFields<'a> {
-    pub(crate) login: &'a Value,
-    pub(crate) id: &'a Value,
-    pub(crate) email: &'a Value,
 }
 
 impl PushHook {
@@ -128,7 +122,7 @@ mod tests {
     use surehook_core::model::forges::ForgeKind::{Gitea, Github, Gitlab};
 
     use super::*;
-    use crate::dialect;
+    use crate::kinds;
 
     const MAIN: &str = "refs/heads/main";
 
@@ -148,7 +142,7 @@ mod tests {
             (Gitea, json!({ "pusher": { "login": "a".repeat(1025) } }), None),
             (Gitlab, json!({ "user_id": 7, "user_username": "ada", "user_email": "[REDACTED]" }), Some(ada(None))),
         ] {
-            assert_eq!(pusher(dialect::of(kind), &body), expected, "{body}");
+            assert_eq!(pusher(kinds::dialect_of(kind), &body), expected, "{body}");
         }
     }
 
@@ -165,7 +159,7 @@ mod tests {
             ("delete", json!({ "ref": "v1", "ref_type": "tag" }), [Some("refs/tags/v1"), None, Some(NULL_ID)]),
             ("push", json!({ "ref": "refs/heads/\0", "after": 7 }), [None; 3]),
         ] {
-            let PushHook { ref_name, before, after, .. } = PushHook::read(dialect::of(Gitea), name, &body);
+            let PushHook { ref_name, before, after, .. } = PushHook::read(kinds::dialect_of(Gitea), name, &body);
             assert_eq!([ref_name.as_deref(), before.as_deref(), after.as_deref()], expected, "{body}");
         }
     }

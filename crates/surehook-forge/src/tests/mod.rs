@@ -91,7 +91,7 @@ fn each_api_is_found_from_the_address_of_the_forge() {
         (Gitea, "http://[::1]:3000/git", "http://[::1]:3000/git/api/v1"),
         (Gitlab, "example.com:8443/lab", "https://example.com:8443/lab/api/v4"),
     ] {
-        assert_eq!(crate::dialect::of(kind).api_url(&ForgeUrl::parse(url).unwrap()), api);
+        assert_eq!(crate::kinds::dialect_of(kind).api_url(&ForgeUrl::parse(url).unwrap()), api);
     }
 }
 

@@ -268,7 +268,7 @@ pub async fn record_failure(database: &Database, reads: &[DueRead], error: &Forg
 }
 
 /// Forgets the failed reads of a connection whose settings have changed, and requests them again.
-pub(crate) async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
+pub async fn retry_failed(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
     let restarts = format!("{FOLLOWS_OUTAGE} AND interruptions < {RESTARTS_MAX}");
     let sql = format!(
         "WITH cleared AS (

@@ -277,7 +277,6 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
     comparisons::restart(transaction, id).await?;
     relay::forget_delay(transaction, id).await?;
     members::copy_settings(transaction, id).await?;
-    crate::builds::forge_statuses::retry_failed(transaction, id).await?;
     members::retry_failing(transaction, id).await
 }
 

@@ -185,7 +185,7 @@ pub async fn forget(database: &Database, storage_id: Uuid) -> Result<(), Databas
            AND (NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
                 OR state IN ('creating', 'deleting'))";
     transaction.execute(repositories, &[&storage_id, &LOST_REASON]).await?;
-    crate::forges::remotes::remove_purged(&transaction).await?;
+    crate::repositories::lifecycle::remove_purged_remotes(&transaction).await?;
     let alerts = "
         UPDATE alerts
            SET resolved_at = greatest(now(), opened_at)

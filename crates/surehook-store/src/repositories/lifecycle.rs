@@ -137,7 +137,7 @@ pub async fn schedule_purge(database: &Database, id: Uuid, days: i32) -> Result<
 pub async fn mark_purged(client: &impl Sql, deleted: &Deleted) -> Result<bool, DatabaseError> {
     let sql = "UPDATE repositories SET purge_after = NULL WHERE repository_id = $1 AND purge_after = $2";
     let purged = client.execute(sql, &[&deleted.repository_id, &deleted.purge_after]).await?;
-    crate::forges::remotes::remove_purged(client).await?;
+    remove_purged_remotes(client).await?;
     Ok(purged == 1)
 }
 
@@ -157,4 +157,11 @@ pub async fn list_deleted(database: &Database) -> Result<Vec<Deleted>, DatabaseE
             Ok(read_row!(row => Deleted { repository_id, name, storage_id, deleted_at, purge_after, is_expired }))
         })
         .collect()
+}
+
+/// Deletes the remotes and secrets of repositories that can no longer be restored.
+pub(crate) async fn remove_purged_remotes(client: &impl Sql) -> Result<(), DatabaseError> {
+    let sql = "DELETE FROM remotes AS m USING repositories AS r
+                WHERE r.repository_id = m.repository_id AND r.state = 'deleted' AND r.purge_after IS NULL";
+    client.execute(sql, &[]).await.map(drop)
 }

@@ -345,7 +345,7 @@ async fn set_state(
         RepositoryState::Active => drop(alerts::resolve(&transaction, &[unavailable, held], &subject).await?),
         _ => {
             alerts::resolve_named(&transaction, &Vec::from_iter(kind_names()), &subject).await?;
-            crate::forges::remotes::remove_purged(&transaction).await?;
+            lifecycle::remove_purged_remotes(&transaction).await?;
         }
     }
     transaction.commit().await?;

@@ -2,7 +2,8 @@
 
 use surehook_app::Page;
 use surehook_app::alerts::doctor::{self, DoctorReport};
-use surehook_app::alerts::{self, AlertQuery, AlertView};
+use surehook_app::alerts::{self, AlertQuery};
+use surehook_app::health::alerts::AlertView;
 
 use super::extract::{Admin, Paged, Path};
 use super::{Reply, ok};

@@ -1,7 +1,8 @@
 //! `/builds`: the builds that endpoints expect.
 
 use surehook_app::Page;
-use surehook_app::builds::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::builds::{self, DismissBuilds, DismissedBuilds};
+use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 
 use super::extract::{Admin, Body, Paged};
 use super::{Reply, ok};
@@ -12,7 +13,7 @@ define_routes!(list, dismiss);
 #[utoipa::path(get, path = "/builds", params(Paged<BuildQuery>),
     responses((status = 200, body = Page<ExpectedBuildView>)))]
 async fn list(Admin(app): Admin, Paged(query, page): Paged<BuildQuery>) -> Reply<Page<ExpectedBuildView>> {
-    ok(builds::list_with_outcomes(&app, query, page).await?)
+    ok(build_list::list_with_outcomes(&app, query, page).await?)
 }
 
 /// Dismiss an endpoint's missing builds

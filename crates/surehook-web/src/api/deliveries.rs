@@ -2,12 +2,12 @@
 
 use serde::Deserialize;
 use surehook_app::Page;
-use surehook_app::access::LogReader;
 use surehook_app::deliveries::replay::{self, QueuedRedelivery, ReplayOptions};
 use surehook_app::deliveries::{
     self, DeliveryChange, DeliveryDetail, DeliveryExplanation, DeliveryQuery, DeliveryView,
 };
 use surehook_app::endpoints::probe::TestRequest;
+use surehook_app::token_reads::owner::LogReader;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

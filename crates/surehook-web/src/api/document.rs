@@ -7,7 +7,8 @@ use utoipa::openapi::{RefOr, Required, Schema};
 use utoipa::{IntoParams, OpenApi, PartialSchema};
 
 use super::extract::{PageParameters, Paged, Query};
-use super::{PREFIX, Problem, problem};
+use super::{PREFIX, Problem};
+use crate::problem;
 
 const ERRORS: [(&str, &str); 3] = [
     ("401", "The token is missing, unknown, expired or revoked."),

@@ -2,7 +2,6 @@
 
 use serde::Deserialize;
 use surehook_app::Page;
-use surehook_app::access::LogReader;
 use surehook_app::builds::{self, BuildCheck};
 use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
@@ -10,6 +9,7 @@ use surehook_app::endpoints::{
     self, CreateEndpoint, DEFAULT_PAUSE_REASON, EndpointDetail, EndpointPatch, EndpointQuery, EndpointRecord,
     EndpointView, RemoveEndpoint, RemovedEndpoint, ResumeEndpoint, ResumedEndpoint, RetriedEndpoint, SavedEndpoint,
 };
+use surehook_app::token_reads::owner::LogReader;
 use utoipa::ToSchema;
 
 use super::extract::{Admin, Body, NoFilter, Paged, Path, Query};

@@ -10,7 +10,7 @@ use axum::middleware::Next;
 use axum::response::Response;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use surehook_app::access::LogReader;
+use surehook_app::token_reads::owner::{self, LogReader};
 use surehook_app::{App, AppError, Caller, PageRequest, access};
 use surehook_core::listener::BodyLimit;
 use surehook_outbox::internal::admission;
@@ -84,7 +84,7 @@ impl FromRequestParts<WebState> for LogReader {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &WebState) -> Result<Self, Problem> {
-        Ok(access::authenticate_log_reader(state.system(), bearer_token(parts)?).await?)
+        Ok(owner::authenticate_log_reader(state.system(), bearer_token(parts)?).await?)
     }
 }
 

@@ -3,8 +3,9 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_app::Caller;
-use surehook_app::access::{Actor, LogReader};
+use surehook_app::access::Actor;
 use surehook_app::lookup::ids::Kind;
+use surehook_app::token_reads::owner::LogReader;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

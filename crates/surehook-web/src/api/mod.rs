@@ -27,7 +27,6 @@ mod jobs;
 mod json_check;
 mod manifest;
 mod owners;
-mod problem;
 mod remotes;
 mod reply;
 mod repositories;
@@ -44,10 +43,10 @@ use axum::{Router, middleware};
 use bytes::Bytes;
 use utoipa_axum::router::OpenApiRouter;
 
-pub use self::problem::Problem;
 use self::reply::{Created, Reply, created, ok};
 pub use self::slashes::accept_unescaped_slashes;
 use super::WebState;
+pub use crate::problem::Problem;
 
 /// No repository name can begin with `api/`.
 pub const PREFIX: &str = "/api/v1";

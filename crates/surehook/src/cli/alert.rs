@@ -1,7 +1,8 @@
 //! `surehook alert`: lists and shows alerts.
 
 use clap::Subcommand;
-use surehook_app::alerts::{AlertQuery, AlertView};
+use surehook_app::alerts::AlertQuery;
+use surehook_app::health::alerts::AlertView;
 use surehook_app::{Page, PageRequest};
 use surehook_core::manual;
 

@@ -2,8 +2,9 @@
 
 use clap::Subcommand;
 use jiff::Timestamp;
-use surehook_app::builds::{BuildQuery, DismissBuilds, DismissedBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::builds::{DismissBuilds, DismissedBuilds, ExpectationState};
 use surehook_app::lookup::ids::DIGITS_MIN;
+use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
 use surehook_app::wording::count;
 use uuid::Uuid;
 

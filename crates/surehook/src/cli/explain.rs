@@ -2,7 +2,8 @@
 
 use jiff::Timestamp;
 use surehook_app::deliveries::AttemptView;
-use surehook_app::diagnosis::{Action, Diagnosis};
+use surehook_app::deliveries::next_steps::Diagnosis;
+use surehook_app::diagnosis::Action;
 use surehook_app::pushes::labels::PushSummary;
 use surehook_app::views::mask::Mask;
 

@@ -160,7 +160,7 @@ pub(crate) async fn poller(app: &App) -> Result<Poller, AppError> {
 
 /// Stops following and deletes the secrets. The mirror becomes an ordinary hosted repository.
 pub async fn unfollow(app: &App, name: &str) -> Result<WithWarnings<RepositoryDetails>, AppError> {
-    super::require_unmanaged(app, find(app, name).await?.repository.repository_id).await?;
+    crate::repositories::lifecycle::require_unmanaged(app, find(app, name).await?.repository.repository_id).await?;
     // From now on, scans would take missing or outdated files for pushes.
     obtain_mirror(app, name).await??;
     let repository = find(app, name).await?.repository;

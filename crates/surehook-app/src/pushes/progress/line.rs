@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::audience::EndpointMatch;
+use surehook_outbox::store::operate::DeliveryStatus;
 use surehook_outbox::store::operate::{Explanation, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use crate::builds::{BuildState, BuildView};
-use crate::deliveries::DeliveryStatus;
 use crate::diagnosis::brief::Brief;
 use crate::diagnosis::cause::{Cause, CauseKind};
 use crate::diagnosis::waiting::WaitKind;

@@ -198,7 +198,7 @@ pub(crate) async fn of_delivery(app: &App, delivery_id: Uuid) -> Result<Endpoint
         Some(brief) if filters::is_visible(app, &brief.facts.delivery.aggregate_id) => {
             Ok(EndpointProgress::of_delivery(brief))
         }
-        _ => Err(crate::deliveries::not_found(delivery_id)),
+        _ => Err(crate::lookup::ids::delivery_not_found(delivery_id)),
     }
 }
 

@@ -157,13 +157,6 @@ pub async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<(), Datab
     resolve_alerts(transaction, id, None).await
 }
 
-/// Deletes the remotes and secrets of repositories that can no longer be restored.
-pub(crate) async fn remove_purged(client: &impl Sql) -> Result<(), DatabaseError> {
-    let sql = "DELETE FROM remotes AS m USING repositories AS r
-                WHERE r.repository_id = m.repository_id AND r.state = 'deleted' AND r.purge_after IS NULL";
-    client.execute(sql, &[]).await.map(drop)
-}
-
 pub(crate) async fn resolve_alerts(
     client: &impl Sql,
     id: Uuid,

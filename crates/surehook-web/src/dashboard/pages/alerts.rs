@@ -1,7 +1,8 @@
 //! Open and resolved alerts.
 
 use maud::{Markup, html};
-use surehook_app::alerts::{self, AlertQuery, AlertView};
+use surehook_app::alerts::{self, AlertQuery};
+use surehook_app::health::alerts::AlertView;
 use surehook_core::model::alerts::problem::Kind;
 
 use super::ui::{self, Tone};

@@ -3,7 +3,8 @@
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
-use surehook_app::builds::{self, BuildQuery, DismissBuilds, ExpectationState, ExpectedBuildView};
+use surehook_app::builds::{self, DismissBuilds, ExpectationState};
+use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::events::{self, EventView};
 use surehook_app::pushes::list::ChangeView;
 use surehook_app::pushes::progress::PushOutcome;
@@ -27,7 +28,7 @@ async fn list(visit: Visit) -> PageResult {
         let until = params.time("until")?;
         let [endpoint, repository] = ["endpoint", "repository"].map(|name| params.optional(name));
         let query = BuildQuery { state, endpoint, repository, since, until };
-        builds::list(app, query, visit.page()).await
+        build_list::list(app, query, visit.page()).await
     };
     let found = found.await;
     let name = params.text("endpoint");

@@ -1,7 +1,8 @@
 //! Shows why a delivery waits or failed, with a button for each suggested step.
 
 use maud::{Markup, html};
-use surehook_app::diagnosis::{Action, Diagnosis};
+use surehook_app::deliveries::next_steps::Diagnosis;
+use surehook_app::diagnosis::Action;
 use uuid::Uuid;
 
 use super::ui::{self, Tone};

@@ -1,8 +1,8 @@
 //! The home page: problems first, then the latest pushes, charts, and endpoints by health.
 
 use maud::{Markup, html};
-use surehook_app::alerts::AlertView;
 use surehook_app::alerts::overview::{self, EndpointSummary, Overview, ProblemView};
+use surehook_app::health::alerts::AlertView;
 use surehook_app::health::{HealthProblem, causes};
 use surehook_app::pushes::events::EventQuery;
 use surehook_app::wording::count;

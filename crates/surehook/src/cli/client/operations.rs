@@ -7,8 +7,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
 use surehook_app::access::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
-use surehook_app::alerts::{self, AlertView};
-use surehook_app::builds::{self, BuildQuery, DismissBuilds, DismissedBuilds, ExpectedBuildView};
+use surehook_app::builds::{self, DismissBuilds, DismissedBuilds};
 use surehook_app::deliveries::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use surehook_app::deliveries::feed::{self, Feed, FeedQuery};
 use surehook_app::deliveries::replay::{
@@ -27,10 +26,12 @@ use surehook_app::forges::remotes::{
     self, FetchRemote, FetchedRemote, FollowRemote, RemoteQuery, RemoteView, SavedRemote, UpdateRemote,
 };
 use surehook_app::forges::{self, AddForge, ForgeView, RemoveForge, RemovedForge, SavedForge, SyncForge, UpdateForge};
+use surehook_app::health::alerts::AlertView;
 use surehook_app::installation::storages::{self, ForgottenWorkers, StorageView};
 use surehook_app::jobs::{self, JobQuery, JobView, StartedJob};
 use surehook_app::lookup::ids;
 use surehook_app::manifest::{self, Applied, ApplyManifest, Exported};
+use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::events::{self, EventDetail, EventQuery, EventView};
 use surehook_app::pushes::progress;
 use surehook_app::repositories::import::{self, DetachRepository, DetachedRepository};
@@ -43,7 +44,7 @@ use surehook_app::repositories::{
     self, CreateRepository, RepositoryDetails, RepositoryQuery, RepositorySummary, TrashedRepository, UpdateRepository,
     lost,
 };
-use surehook_app::{AppError, Page, PageRequest, WithWarnings, time};
+use surehook_app::{AppError, Page, PageRequest, WithWarnings, alerts, time};
 use surehook_web::api::identity::{Identity, ResolvedId};
 use uuid::Uuid;
 
@@ -91,7 +92,7 @@ operations! {
         = audit::list, GET["audit"].query(query).query(page);
 
     fn list_builds(query: BuildQuery, page: PageRequest) -> Page<ExpectedBuildView>
-        = builds::list_with_outcomes, GET["builds"].query(query).query(page);
+        = build_list::list_with_outcomes, GET["builds"].query(query).query(page);
     fn dismiss_builds(request: DismissBuilds) -> DismissedBuilds
         = builds::dismiss, POST["builds", "dismiss"].body(request);
 

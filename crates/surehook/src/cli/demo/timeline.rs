@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use surehook_app::builds::statuses::{CommitStatus, Reporter, StatusState};
-use surehook_app::deliveries::has_delivered;
+use surehook_app::diagnosis::attempts::has_delivered;
 use surehook_outbox::Database;
 use surehook_outbox::store::operate::{self, DeliveryFilter, EventFilter};
 use surehook_receiver::store::{self, Build};

@@ -1,17 +1,21 @@
 //! The interface behind which each kind of forge has its routes, its fields and its webhooks.
 
+pub(crate) mod fields;
+pub(crate) mod hooks;
+pub(crate) mod pulls;
+
 use std::pin::Pin;
 
 use http::HeaderMap;
 use serde_json::Value;
 use surehook_core::model::builds::pull_request::PullRequestEvent;
 use surehook_core::model::forges::comparison::PullAction;
-use surehook_core::model::forges::{ForgeError, ForgeKind, ForgeRepository, ForgeStatus, ForgeUrl};
+use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeStatus, ForgeUrl};
 
+use self::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
+use self::pulls::MissedChange;
 use crate::api::{Paging, VersionHeader};
-use crate::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
-use crate::pull_requests::MissedChange;
-use crate::{Client, CommitResults, Profile, gitea, github, gitlab};
+use crate::{Client, CommitResults, Profile};
 
 /// The body of a webhook. The inner error says why it cannot be built.
 pub(crate) type EventFuture<'a> =
@@ -25,14 +29,6 @@ pub(crate) struct ForgeCommit<'a> {
     pub(crate) repository_id: i64,
     pub(crate) full_name: &'a str,
     pub(crate) sha: &'a str,
-}
-
-pub(crate) fn of(kind: ForgeKind) -> &'static dyn Dialect {
-    match kind {
-        ForgeKind::Github => &github::Github,
-        ForgeKind::Gitea => &gitea::Gitea,
-        ForgeKind::Gitlab => &gitlab::Gitlab,
-    }
 }
 
 /// One kind of forge. Routes are relative to the base of the API.

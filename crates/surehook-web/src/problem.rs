@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 
 use crate::status_of;
 
-pub(super) const MEDIA_TYPE: &str = "application/problem+json";
+pub(crate) const MEDIA_TYPE: &str = "application/problem+json";
 
 /// The reason why a request failed (RFC 9457).
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
@@ -48,11 +48,11 @@ impl Problem {
         }
     }
 
-    pub(super) fn malformed(detail: impl Into<String>) -> Self {
+    pub(crate) fn malformed(detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, detail)
     }
 
-    pub(super) fn hint(self, hint: impl Into<String>) -> Self {
+    pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
     }
 }
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn every_code_is_documented() {
-        let reference = include_str!("../../../../docs/reference/api.md");
+        let reference = include_str!("../../../docs/reference/api.md");
         for code in ErrorCode::VARIANTS {
             assert!(reference.contains(&format!("| `{code}` |")), "{code}");
         }

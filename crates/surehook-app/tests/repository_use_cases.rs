@@ -1,14 +1,15 @@
 //! The use cases as a server calls them: without the command line's validation, and with or without a storage.
 
+use surehook_app::ErrorKind::{self, Conflict, Invalid, NotFound, Unavailable};
+use surehook_app::alerts::doctor;
+use surehook_app::installation::backup::{self, BackupRequest};
+use surehook_app::repositories::import::{DetachRepository, ImportRepository};
+use surehook_app::repositories::lifecycle::DeleteRepository;
+use surehook_app::repositories::*;
+use surehook_app::{App, AppError, PageRequest, WithWarnings};
+use surehook_capture::repository::hosted;
 use surehook_outbox::Database;
 use uuid::Uuid;
-
-use super::import::{DetachRepository, ImportRepository};
-use super::lifecycle::DeleteRepository;
-use super::*;
-use crate::ErrorKind::{self, Conflict, Invalid, NotFound, Unavailable};
-use crate::alerts::doctor;
-use crate::installation::backup::{self, BackupRequest};
 
 /// The `Send` bound is what an HTTP handler requires.
 async fn failure<T>(call: impl Future<Output = Result<T, AppError>> + Send) -> Option<ErrorKind> {
@@ -34,13 +35,12 @@ async fn use_cases_validate_page_and_require_the_storage_only_where_needed() {
     assert_bad_requests_fail(&server).await;
     assert_storage_is_required(&worker, data.path().join("unused")).await;
 
-    let first = list(&worker, RepositoryQuery::default(), PageRequest::first(2)).await.unwrap().map(|item| item.name);
-    assert_eq!(first.items, ["a", "b"]);
-    let last = list(&worker, RepositoryQuery::default(), PageRequest { limit: 2, cursor: first.next_cursor })
-        .await
-        .unwrap()
-        .map(|item| item.name);
-    assert_eq!((last.items, last.next_cursor), (vec!["c".to_owned()], None));
+    let first = list(&worker, RepositoryQuery::default(), PageRequest::first(2)).await.unwrap();
+    assert_eq!(Vec::from_iter(first.items.iter().map(|item| &item.name)), ["a", "b"]);
+    let last =
+        list(&worker, RepositoryQuery::default(), PageRequest { limit: 2, cursor: first.next_cursor }).await.unwrap();
+    assert_eq!(Vec::from_iter(last.items.iter().map(|item| &item.name)), ["c"]);
+    assert_eq!(last.next_cursor, None);
     let first_by_origin = first_names(&worker).await.unwrap();
     assert_eq!(first_by_origin.hosted.as_deref(), Some("a"));
     assert_eq!(first_by_origin.followed, None);

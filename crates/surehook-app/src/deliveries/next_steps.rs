@@ -1,0 +1,190 @@
+//! Diagnoses a delivery or dead letter: why it waits, why it failed, and which steps apply in its current state.
+
+use serde::{Deserialize, Serialize};
+use surehook_capture::payload::subject::subject_of;
+use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::operate::{
+    self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
+};
+use surehook_outbox::store::workers;
+use utoipa::ToSchema;
+
+use super::dead_letters;
+use super::replay::newer_state;
+use crate::diagnosis::Action;
+use crate::diagnosis::attempts::has_withheld;
+use crate::diagnosis::cause::{Cause, CauseKind};
+use crate::diagnosis::waiting::Waiting;
+use crate::wording::{count, when};
+use crate::{App, AppError, endpoints};
+
+/// The reason for a delivery's status, and the next steps.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct Diagnosis {
+    /// The status in plain words.
+    pub summary: String,
+    /// Set for a pending delivery.
+    pub waiting: Option<Waiting>,
+    /// The last failure of this delivery, or of the one that it is queued behind.
+    pub cause: Option<Cause>,
+    /// Other facts that affect the next step.
+    pub notes: Vec<String>,
+    /// Suggested steps: fixes first, then alternatives for the delivery itself.
+    pub actions: Vec<Action>,
+}
+
+impl Diagnosis {
+    fn new(summary: impl Into<String>) -> Self {
+        Self { summary: summary.into(), waiting: None, cause: None, notes: Vec::new(), actions: Vec::new() }
+    }
+
+    /// All sentences in reading order, each with a label.
+    pub fn statements(&self) -> Vec<(&'static str, String)> {
+        let mut statements = vec![("status", self.summary.clone())];
+        statements.extend(self.waiting.iter().map(|waiting| ("waiting", waiting.message.clone())));
+        if let Some(Cause { message, error, fix, .. }) = self.cause.clone() {
+            statements.extend([("cause", message), ("error", error), ("fix", fix)]);
+        }
+        statements.extend(self.notes.iter().map(|note| ("note", note.clone())));
+        statements
+    }
+
+    async fn suggest_fixes(&mut self, app: &App, facts: &Explanation) -> Result<(), AppError> {
+        if let Some(cause) = self.cause.as_ref().filter(|_| facts.endpoint_state != EndpointState::Removed) {
+            self.actions.extend(cause.actions(&facts.delivery.endpoint_name, &facts.delivery.webhook_url));
+            if let Some(status) = cause.status_code.filter(|_| cause.kind == CauseKind::Redirect && app.actor.is_admin)
+            {
+                let endpoint = endpoints::find(app, &facts.delivery.endpoint_name).await?;
+                self.notes.extend(endpoints::accept_redirect_advice(&endpoint, status));
+            }
+        }
+        // The redirect's target has neither the URL's credentials nor its template, so adopting it would drop them.
+        if let Some(position) = self.actions.iter().position(|action| matches!(action, Action::SetUrl { .. })) {
+            let endpoint = endpoints::show(app, &facts.delivery.endpoint_name).await?.endpoint;
+            if endpoint.record.options.basic_auth || endpoint.template.path.is_some() {
+                self.actions.remove(position);
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(super) async fn of_delivery(
+    app: &App,
+    facts: &Explanation,
+    blocker: Option<&Blocker>,
+) -> Result<Diagnosis, AppError> {
+    let delivery = &facts.delivery;
+    let attempts = count(delivery.attempts, "attempt", "attempts");
+    let mut cause = last_failure(app, delivery.delivery_id).await?;
+    let summary = match delivery.status {
+        DeliveryStatus::Pending => return of_pending(app, facts, blocker).await,
+        DeliveryStatus::Failed => match dead_letters::find(app, delivery.delivery_id).await? {
+            Some(letter) => return of_dead_letter(app, &letter, Some(facts)).await,
+            None => format!("Became a dead letter after {attempts}. The dead letter has expired."),
+        },
+        DeliveryStatus::Published => {
+            // A timeout still matters after a success, because it explains a duplicate.
+            cause = cause.filter(|cause| cause.kind == CauseKind::Timeout);
+            format!("Delivered {} after {attempts}.", when(delivery.published_at.unwrap_or(facts.as_of), facts.as_of))
+        }
+        DeliveryStatus::Skipped if facts.attempts.last().is_some_and(has_withheld) => {
+            "Not sent, because the CI server gets this event from the forge.".into()
+        }
+        DeliveryStatus::Skipped => "Skipped by an operator. It will not be sent.".into(),
+        DeliveryStatus::Cancelled => "Cancelled because its endpoint was removed.".into(),
+    };
+    Ok(Diagnosis { cause, ..Diagnosis::new(summary) })
+}
+
+async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -> Result<Diagnosis, AppError> {
+    let progress = match (facts.ahead, facts.head_attempts) {
+        (0, 0) => "not sent yet".into(),
+        (0, attempts) => count(attempts, "failed attempt", "failed attempts"),
+        (ahead, _) => format!("behind {}", count(ahead, "earlier delivery", "earlier deliveries")),
+    };
+    let mut diagnosis =
+        Diagnosis::new(format!("Pending: queued {}, {progress}.", when(facts.delivery.created_at, facts.as_of)));
+    if facts.head_last_error.is_some() {
+        diagnosis.cause = last_failure(app, facts.head_delivery_id.unwrap_or(facts.delivery.delivery_id)).await?;
+    }
+    if let Some(head) = facts.head_delivery_id {
+        diagnosis.notes.push(format!("Deliveries are sent in order. The one being tried first is {head}."));
+        diagnosis.actions.push(Action::Explain { delivery_id: head });
+    } else if facts.head_strikes > 0 {
+        let limit = facts.max_attempts;
+        let rejected = facts.head_strikes;
+        diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
+    }
+    diagnosis.suggest_fixes(app, facts).await?;
+    diagnosis.waiting = Waiting::new(facts, blocker, workers::count_alive(&app.database).await?);
+    diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
+    Ok(diagnosis)
+}
+
+/// `facts` is `None` if the dead letter has outlived its delivery.
+pub(super) async fn of_dead_letter(
+    app: &App,
+    letter: &DeadLetter,
+    facts: Option<&Explanation>,
+) -> Result<Diagnosis, AppError> {
+    let delivery_id = letter.replaced_by.unwrap_or(letter.delivery_id);
+    let replayed =
+        |summary: &str| Diagnosis { actions: vec![Action::Explain { delivery_id }], ..Diagnosis::new(summary) };
+    let state = match letter.state {
+        DeadLetterState::Delivered => return Ok(Diagnosis::new("A replay was delivered.")),
+        DeadLetterState::Replaying => return Ok(replayed("A replay is pending.")),
+        DeadLetterState::Replaced => return Ok(replayed(&format!("Replayed under the new id {delivery_id}."))),
+        DeadLetterState::Dead => "It is no longer retried automatically.",
+        DeadLetterState::Dismissed => "It was dismissed.",
+    };
+    let attempts = count(letter.attempts, "attempt", "attempts");
+    let mut diagnosis =
+        Diagnosis::new(format!("Became a dead letter after {attempts} ({}). {state}", reason_label(letter.reason)));
+    diagnosis.cause = last_failure(app, letter.delivery_id).await?;
+    if let Some(facts) = facts {
+        diagnosis.suggest_fixes(app, facts).await?;
+        if facts.delivery.webhook_url != letter.url && !letter.url.ends_with(crate::views::mask::HIDDEN) {
+            diagnosis.notes.push(format!("The endpoint's URL has since changed to {}", facts.delivery.webhook_url));
+            diagnosis.actions.retain(|action| !matches!(action, Action::SetUrl { .. }));
+        }
+        if facts.endpoint_state == EndpointState::Paused {
+            diagnosis.notes.push("The endpoint is paused, so a replay will wait.".into());
+            diagnosis.actions.push(Action::ResumeEndpoint { endpoint: facts.delivery.endpoint_name.clone() });
+        }
+    }
+    match operate::replay_refusal(&app.database, delivery_id, Some(subject_of)).await? {
+        None => diagnosis.actions.push(Action::Replay { delivery_id, force: false }),
+        Some(Replayed::Outdated { by, published, subject }) => {
+            let state = newer_state(published);
+            diagnosis.notes.push(format!("A newer event for {subject} {state} (delivery {by})."));
+            diagnosis.actions.push(Action::Replay { delivery_id, force: true });
+        }
+        Some(Replayed::EndpointRemoved) => {
+            diagnosis.notes.push("It cannot be replayed: its endpoint was removed.".into());
+        }
+        Some(_) => diagnosis.notes.push("It cannot be replayed: its body is no longer stored.".into()),
+    }
+    if facts.is_some_and(|facts| facts.lane == LaneStatus::Blocked && facts.delivery.is_head) {
+        diagnosis.notes.push("It blocks later deliveries until it is replayed or skipped.".into());
+        diagnosis.actions.push(Action::Skip { delivery_id });
+    } else if letter.state == DeadLetterState::Dead {
+        diagnosis.actions.push(Action::Dismiss { delivery_id });
+    }
+    Ok(diagnosis)
+}
+
+fn reason_label(reason: DeadLetterReason) -> &'static str {
+    match reason {
+        DeadLetterReason::MaxAttempts => "attempt limit reached",
+        DeadLetterReason::MaxUnanswered => "too many timeouts or connection failures",
+        DeadLetterReason::MaxAge => "retry period expired",
+        DeadLetterReason::RowMissing => "stored data is missing",
+        DeadLetterReason::CrashedWorker => "workers crashed while sending it",
+    }
+}
+
+async fn last_failure(app: &App, delivery_id: uuid::Uuid) -> Result<Option<Cause>, AppError> {
+    let mut failures = surehook_outbox::internal::last_failures(&app.database, &[delivery_id]).await?;
+    Ok(failures.remove(&delivery_id).map(Cause::new))
+}

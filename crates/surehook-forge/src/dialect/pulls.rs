@@ -1,0 +1,73 @@
+//! A pull request as the dialects read it, and a change of it whose webhook they build. Pure.
+
+use jiff::Timestamp;
+use serde_json::Value;
+use surehook_core::model::forges::comparison::{PullAction, PullState};
+
+use super::Dialect;
+use crate::time;
+
+/// A pull request with all its fields.
+#[derive(Clone, Debug)]
+pub struct PullDetails {
+    /// Its number in its repository.
+    pub number: i64,
+    /// Its current state.
+    pub state: PullState,
+    /// By the forge's clock.
+    pub created_at: Timestamp,
+    pub(crate) fields: Value,
+}
+
+/// A change of a pull request whose webhook is missing.
+#[derive(Clone, Copy)]
+pub(crate) struct MissedChange<'a> {
+    pub(crate) pull: &'a PullDetails,
+    pub(crate) action: PullAction,
+    pub(crate) previous_head: Option<&'a str>,
+    pub(crate) sender: &'a Value,
+}
+
+impl MissedChange<'_> {
+    /// The title before a change of the draft mark, on a forge where one of `prefixes` is that mark. `None` for other
+    /// changes. The API lacks the old title, so this is a likely one.
+    pub(crate) fn previous_title(self, prefixes: &[&str]) -> Option<String> {
+        let title = self.pull.fields["title"].as_str().unwrap_or_default();
+        match self.action {
+            PullAction::ConvertedToDraft => Some(without_prefix(title, prefixes).unwrap_or(title).to_owned()),
+            PullAction::ReadyForReview => Some(format!("{} {title}", prefixes.first()?)),
+            _ => None,
+        }
+    }
+}
+
+/// The rest of a title that starts with one of `prefixes`, in any case.
+pub(crate) fn without_prefix<'a>(title: &'a str, prefixes: &[&str]) -> Option<&'a str> {
+    prefixes.iter().find_map(|prefix| {
+        let (start, rest) = title.split_at_checked(prefix.len())?;
+        start.eq_ignore_ascii_case(prefix).then_some(rest.trim_start())
+    })
+}
+
+/// Reads a pull request from the API or from a webhook.
+pub(crate) fn state_of(dialect: &dyn Dialect, fields: &Value) -> Option<PullState> {
+    let is_object_id = |text: &&str| matches!(text.len(), 40 | 64) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    Some(PullState {
+        // It has none if its branch is missing.
+        head: dialect.head(fields).as_str().filter(is_object_id).unwrap_or_default().to_owned(),
+        // GitLab locks a merge request while it merges it.
+        is_open: matches!(fields["state"].as_str()?, "open" | "opened" | "locked"),
+        is_draft: dialect.is_draft(fields),
+        updated_at: whole_seconds(&fields["updated_at"])?,
+    })
+}
+
+/// GitLab's API has milliseconds, and its webhooks have none, in a format such as `2026-01-31 12:00:00 UTC`.
+pub(crate) fn whole_seconds(value: &Value) -> Option<Timestamp> {
+    let from_hook = || {
+        let (local, zone) = value.as_str()?.rsplit_once(' ')?;
+        format!("{local}{}", if zone == "UTC" { "Z" } else { zone }).parse().ok()
+    };
+    let parsed: Timestamp = time(value).or_else(from_hook)?;
+    Timestamp::from_second(parsed.as_second()).ok()
+}
