@@ -38,7 +38,7 @@ UNIT_TESTS = {
         "a_large_response_without_a_permit_keeps_only_its_status",
     ),
     "Results in a list page": (
-        "surehook-web/tests/push_list.rs",
+        "surehook-web/tests/pushes/list.rs",
         "only_the_first_hundred_changes_of_a_page_have_an_outcome",
     ),
     "Free space": THRESHOLDS,

@@ -2,11 +2,16 @@
 
 mod builds;
 mod causes;
+mod conditions;
+mod detection;
 mod endpoints;
 mod heartbeat;
 mod members;
+mod pager;
 mod paging;
+mod problem_causes;
 mod replaced_pagers;
 mod restarts;
 mod tokens;
 mod transitions;
+mod wording;

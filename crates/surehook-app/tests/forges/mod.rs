@@ -1,19 +1,17 @@
 //! Forge connections, against the mock of each forge.
 
 mod absences;
-mod build_checks;
 mod catching_up;
 mod first_pushes;
 mod identities;
 mod lifecycle;
 mod listings;
-mod statuses;
 mod transfers;
 mod waiting_pushes;
 
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 
-async fn new_site(dialect: Dialect) -> ForgeSite {
+pub(crate) async fn new_site(dialect: Dialect) -> ForgeSite {
     ForgeSite::new(TestApp::new().await, dialect).await
 }

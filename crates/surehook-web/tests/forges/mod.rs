@@ -5,16 +5,10 @@ mod alerts;
 mod app_setup;
 mod apps;
 mod budget;
-mod build_results;
-mod build_runs;
-mod build_verdicts;
-mod builds;
-mod filtered_builds;
 mod hooks;
 mod lossy_hooks;
 mod outdated_pull_requests;
 mod poll_requests;
-mod pull_request_builds;
 mod pull_requests;
 mod pull_schedule;
 mod push_hooks;
@@ -26,6 +20,6 @@ use surehook_testkit::forge::Dialect;
 
 use crate::problems::observed_app;
 
-async fn new_site(dialect: Dialect) -> ForgeSite {
+pub(crate) async fn new_site(dialect: Dialect) -> ForgeSite {
     ForgeSite::new(observed_app().await, dialect).await
 }

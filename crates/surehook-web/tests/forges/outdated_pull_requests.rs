@@ -6,8 +6,8 @@ use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, PullRequest};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::build_results::{APP, prepare};
-use crate::resending::{DeliveryIds, assert_never_sent_again, last_delivery, marked_letters, outdating_event};
+use crate::builds::forge_results::{APP, prepare};
+use crate::builds::resending::{DeliveryIds, assert_never_sent_again, last_delivery, marked_letters, outdating_event};
 
 async fn send(site: &ForgeSite, number: usize, action: &str) -> DeliveryIds {
     assert_eq!(site.mock.send_pull_hook(&site.mock.pull_hook_body(APP, number, action)).await.status, 202);

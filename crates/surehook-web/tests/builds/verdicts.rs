@@ -5,8 +5,8 @@ use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
 use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use super::build_results::{APP, deliver, prepare, push};
-use crate::builds::assert_status;
+use super::deadlines::assert_status;
+use super::forge_results::{APP, deliver, prepare, push};
 use crate::problems::assert_reported;
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use surehook_test_app::{TestApp, request};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 
-use crate::builds::{deliver, deliver_commit, prepare};
+use super::deadlines::{deliver, deliver_commit, prepare};
 
 const APP: &str = "team/app";
 

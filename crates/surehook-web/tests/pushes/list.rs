@@ -52,7 +52,7 @@ async fn seeded() -> TestApp {
 }
 
 async fn add_history(test: &TestApp, first: u32, last: u32) {
-    let sql = include_str!("push_list.sql").replace(":first", &first.to_string()).replace(":last", &last.to_string());
+    let sql = include_str!("list.sql").replace(":first", &first.to_string()).replace(":last", &last.to_string());
     test.execute(&sql).await;
 }
 

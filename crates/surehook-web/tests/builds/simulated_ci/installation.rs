@@ -16,7 +16,7 @@ use crate::support::test_app;
 /// Longer than any scene.
 pub(super) const DEADLINE_S: u64 = 600;
 const RETENTION_DAYS: u16 = 7;
-const CLOCK: &str = include_str!("../../../surehook-app/tests/pager/clock.sql");
+const CLOCK: &str = include_str!("../../../../surehook-app/tests/alerts/pager/clock.sql");
 const BUSY_LANES: &str = "outbox_lanes WHERE ready_at <= now() OR owner IS NOT NULL";
 
 pub(super) struct Installation {

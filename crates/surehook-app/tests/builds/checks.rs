@@ -6,7 +6,7 @@ use surehook_app::builds;
 use surehook_test_app::{ForgeSite, view};
 use surehook_testkit::forge::{Dialect, TokenKind};
 
-use super::new_site;
+use crate::forges::new_site;
 
 const HOUR: SignedDuration = SignedDuration::from_hours(1);
 

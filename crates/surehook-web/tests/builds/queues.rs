@@ -7,10 +7,10 @@ use surehook_core::model::state::StateWord as _;
 use surehook_test_app::{TestApp, view};
 use surehook_testkit::receiver::Receiver;
 
+use super::deadlines::{assert_status, deliver_commit, prepare};
+use super::statuses::StatusClient;
 use crate::browser::Browser;
-use crate::builds::{assert_status, deliver_commit, prepare};
 use crate::problems::{assert_reported, observed_app};
-use crate::statuses::StatusClient;
 
 /// Moves the deliveries and the statuses so far into the past.
 async fn pass_minutes(test: &TestApp, minutes: u32) {

@@ -8,10 +8,10 @@ use surehook_testkit::forge::Dialect;
 use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::Receiver;
 
-use super::build_results::{APP, prepare};
-use crate::builds::assert_status;
+use super::deadlines::assert_status;
+use super::forge_results::{APP, prepare};
+use super::statuses::StatusClient;
 use crate::problems::{assert_cleared, assert_reported, observed_app};
-use crate::statuses::StatusClient;
 
 async fn clone(site: &ForgeSite) -> Checkout<'_> {
     let checkout = site.test.git.clone(site.mock.path(APP).to_str().unwrap(), "work").await;

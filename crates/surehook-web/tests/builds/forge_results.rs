@@ -11,14 +11,14 @@ use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, Fault};
 use surehook_testkit::receiver::Receiver;
 
-use super::new_site;
-use crate::builds::assert_status;
+use super::deadlines::assert_status;
+use crate::forges::new_site;
 use crate::problems::{assert_cleared, assert_reported};
 
-pub(super) const APP: &str = "acme/app";
+pub(crate) const APP: &str = "acme/app";
 
 /// Follows `acme/app`, whose endpoint `ci` expects any status within an hour. Also returns the new connection.
-pub(super) async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: Value) -> (ForgeSite, Value) {
+pub(crate) async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: Value) -> (ForgeSite, Value) {
     let site = new_site(dialect).await;
     site.create(APP, &[]);
     let added = site.connect(json!({})).await;
@@ -30,13 +30,13 @@ pub(super) async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: 
     (site, added)
 }
 
-pub(super) async fn push(site: &ForgeSite, branch: &str) -> String {
+pub(crate) async fn push(site: &ForgeSite, branch: &str) -> String {
     let sha = site.mock.commit(APP, branch);
     deliver(site).await;
     sha
 }
 
-pub(super) async fn deliver(site: &ForgeSite) {
+pub(crate) async fn deliver(site: &ForgeSite) {
     site.fetch(APP).await;
     site.test.drained().await;
 }

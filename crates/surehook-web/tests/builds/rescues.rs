@@ -11,10 +11,10 @@ use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use uuid::Uuid;
 
+use super::deadlines::{assert_status, deliver, deliver_commit, prepare};
+use super::statuses::StatusClient;
 use crate::browser::Browser;
-use crate::builds::{assert_status, deliver, deliver_commit, prepare};
 use crate::problems::{assert_reported, observed_app};
-use crate::statuses::StatusClient;
 
 const APP: &str = "team/app";
 const IS_RETRYING: &str = "EXISTS (SELECT FROM outbox_lanes WHERE attempts > 0 AND owner IS NULL)";

@@ -10,9 +10,9 @@ use surehook_testkit::git::Checkout;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use tokio_util::sync::CancellationToken;
 
+use super::statuses::StatusClient;
 use crate::browser::Browser;
 use crate::problems::{assert_cleared, assert_reported, assert_shown_everywhere, observed_app};
-use crate::statuses::StatusClient;
 
 /// Creates a repository, and the endpoint `ci`, which expects `ci/*` within an hour.
 pub(crate) async fn prepare<'a>(

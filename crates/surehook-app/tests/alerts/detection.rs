@@ -30,7 +30,7 @@ async fn an_old_transaction_is_a_blocker_if_it_locks_the_lane_of_a_repository() 
     test.push(&work, "HEAD:main").await;
     let enqueue = "SELECT outbox_enqueue('OrderPaid', 'order', '{}')";
     test.execute(enqueue).await;
-    test.execute(crate::pager::CLOCK).await;
+    test.execute(super::pager::CLOCK).await;
     let list = async || blockers::list(&test.database, &[Blocker::TableLock, Blocker::RowLock]).await.unwrap();
 
     let holder = postgres::connect(test.database_url()).await;
@@ -94,7 +94,7 @@ async fn a_renamed_organization_is_reported_after_a_minute_with_its_remedy() {
     let test = &site.test;
     site.create("acme/app", &[]);
     site.connect(json!({})).await;
-    test.execute(crate::pager::CLOCK).await;
+    test.execute(super::pager::CLOCK).await;
     site.mock.fail(Fault::Route("/acme", MockResponse::with_header(307, "location", "/api/v1/orgs/apex/repos")));
     // Each webhook with the new name triggers a listing.
     for _ in 0..6 {

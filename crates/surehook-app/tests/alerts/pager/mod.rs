@@ -17,7 +17,7 @@ use proptest::test_runner::TestRunner;
 type Seconds = i64;
 
 /// Statements that let the test advance the clock of its database.
-pub(super) const CLOCK: &str = include_str!("clock.sql");
+pub(crate) const CLOCK: &str = include_str!("clock.sql");
 
 /// Takes its seed from `PROPTEST_RNG_SEED`. A case takes seconds, so `PROPTEST_CASES` does not apply, and none is shrunk.
 fn check<S: Strategy>(cases: u32, strategy: S, run: impl AsyncFn(S::Value) -> Result<(), String>) {

@@ -8,9 +8,9 @@ use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, Fault, PullRequest};
 use surehook_testkit::receiver::Receiver;
 
-use super::build_results::{APP, prepare};
+use super::deadlines::assert_status;
+use super::forge_results::{APP, prepare};
 use crate::browser::Browser;
-use crate::builds::assert_status;
 use crate::problems::{assert_cleared, assert_reported};
 
 /// The pull request with this number comes from a fork.

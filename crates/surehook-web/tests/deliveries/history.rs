@@ -12,7 +12,7 @@ fn sequences(page: &Value) -> Vec<i64> {
 #[tokio::test]
 async fn a_token_finds_and_pulls_only_its_repositories_events() {
     let app = test_app().await;
-    app.execute(&include_str!("../../../benches/lists.sql").replace(":deliveries", "1200")).await;
+    app.execute(&include_str!("../../../../benches/lists.sql").replace(":deliveries", "1200")).await;
     let get = async |token: &str, path: &str| app.call(token, "GET", &format!("/api/v1/{path}"), None).await.json();
     let admin_token = app.token(json!({ "is_admin": true })).await;
     let own_token = app.token(json!({ "read": ["dormant"] })).await;

@@ -7,8 +7,8 @@ use surehook_test_app::ForgeSite;
 use surehook_testkit::forge::{Dialect, TokenKind};
 use surehook_testkit::receiver::Receiver;
 
-use super::build_results::{APP, prepare, push};
-use crate::builds::assert_status;
+use super::deadlines::assert_status;
+use super::forge_results::{APP, prepare, push};
 
 /// Adds a run, or replaces the one with its id.
 fn set_run(site: &ForgeSite, mut run: Value) {

@@ -12,7 +12,7 @@ use surehook_test_app::{TestApp, request};
 use surehook_testkit::forge::{Dialect, Fault, MockForge};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
-use crate::builds::assert_status;
+use super::deadlines::assert_status;
 use crate::problems::{assert_cleared, assert_reported, observed_app};
 
 /// Adds the endpoint `ci`, which expects `ci/*` within an hour.

@@ -1,0 +1,4 @@
+//! Tests of builds.
+
+mod checks;
+mod forge_statuses;

@@ -1,0 +1,6 @@
+//! Tests of deliveries.
+
+mod deleted_repositories;
+mod history;
+mod redeliveries;
+mod sending;

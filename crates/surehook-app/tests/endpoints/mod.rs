@@ -1,0 +1,6 @@
+//! Tests of endpoints.
+
+mod backfills;
+mod many;
+mod routing;
+mod stored_routing;

@@ -1,0 +1,4 @@
+//! Tests of installation.
+
+mod changed_world;
+mod upgrades;

@@ -1,0 +1,4 @@
+//! Tests of repositories.
+
+mod ids;
+mod use_cases;

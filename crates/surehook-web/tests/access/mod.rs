@@ -1,0 +1,3 @@
+//! Tests of access.
+
+mod owner_tokens;

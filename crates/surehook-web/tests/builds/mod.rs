@@ -1,0 +1,14 @@
+//! Tests of builds.
+
+mod deadlines;
+mod filters;
+mod forge_reads;
+pub(crate) mod forge_results;
+mod pull_requests;
+mod queues;
+mod rescues;
+pub(crate) mod resending;
+mod runs;
+mod simulated_ci;
+mod statuses;
+mod verdicts;

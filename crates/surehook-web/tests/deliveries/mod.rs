@@ -1,0 +1,4 @@
+//! Tests of deliveries.
+
+mod history;
+mod unmatched_events;

@@ -1,0 +1,3 @@
+//! Tests of pushes.
+
+mod list;
