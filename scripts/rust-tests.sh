@@ -3,7 +3,7 @@
 # selected by the same filters, so together they are all of its tests.
 
 # The crates that check the product from outside. ./test leaves them to ./test --full.
-supporting_crates='surehook-drill surehook-models'
+supporting_crates='surehook-drill surehook-model-checks'
 # The test binaries that take longest. They start first.
 longest_binaries='product web outbox app capture store'
 

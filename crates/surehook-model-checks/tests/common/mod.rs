@@ -1,6 +1,6 @@
 //! What the walks through both models demand.
 
-use surehook_models::checker::{Checkable, check, find};
+use surehook_model_checks::checker::{Checkable, check, find};
 
 /// All of it holds, in at least so many states, and this is reached.
 pub(crate) fn holds(run: &str, model: impl Checkable, states_min: usize, reached: &[&str]) {

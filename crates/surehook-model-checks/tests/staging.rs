@@ -1,6 +1,6 @@
 //! Checks the model of publishing and fan-out, and that it fails without each of its protections.
 
-use surehook_models::delivery::staging::{LATE_COMMIT, NOT_SKIPPED, ONCE, ORDER, Staging, WOKEN};
+use surehook_model_checks::delivery::staging::{LATE_COMMIT, NOT_SKIPPED, ONCE, ORDER, Staging, WOKEN};
 
 use crate::common::{breaks, holds};
 

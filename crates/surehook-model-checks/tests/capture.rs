@@ -1,11 +1,11 @@
 //! Checks the capture model, that removing a guard breaks a property, and the documented limits.
 //! Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
-use surehook_models::capture::properties::{
+use surehook_model_checks::capture::properties::{
     ALL_CAPTURED, CAPTURED_AFTER_KILL, CAPTURED_AGAIN, GUESSED, INVENTED, LOST, NUMBERS, VERDICT, nothing_is_lost,
 };
-use surehook_models::capture::{Bounds, CaptureModel};
-use surehook_models::checker::find;
+use surehook_model_checks::capture::{Bounds, CaptureModel};
+use surehook_model_checks::checker::find;
 
 fn with(change: impl Fn(&mut CaptureModel)) -> CaptureModel {
     let mut model = CaptureModel::new(Bounds::CALM);

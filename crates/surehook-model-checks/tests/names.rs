@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use surehook_models::capture::Action;
-use surehook_models::delivery::{Response, Step, staging};
-use surehook_models::lease;
+use surehook_model_checks::capture::Action;
+use surehook_model_checks::delivery::{Response, Step, staging};
+use surehook_model_checks::lease;
 
 /// What follows the name of a step in its debug text is left away; the rest is written like the name of a function.
 fn function_name(step: &impl std::fmt::Debug) -> String {

@@ -1,10 +1,10 @@
 //! Checks the delivery model, and that removing any one guard breaks a property.
 //! Prints what each walk took, and each story that breaks a property, with `--nocapture`.
 
-use surehook_models::delivery::properties::{
+use surehook_model_checks::delivery::properties::{
     CHANGED_MIND, DISCARDED, FINISHED, IN_HAND, INNOCENT, NO_LOSS, ONE, ORDER, RECOVERS, REPEAT, TAKEOVER,
 };
-use surehook_models::delivery::{Bounds, Delivery, Guards};
+use surehook_model_checks::delivery::{Bounds, Delivery, Guards};
 
 fn with(change: impl Fn(&mut Bounds)) -> Bounds {
     let mut bounds = Bounds::CALM;

@@ -1,6 +1,6 @@
 //! Checks the model of the storage lease, and that it fails without each of its safeguards.
 
-use surehook_models::lease::{FENCED, HELD, Lease, NO_FORCE_PUSH, RESUMED};
+use surehook_model_checks::lease::{FENCED, HELD, Lease, NO_FORCE_PUSH, RESUMED};
 
 use crate::common::{breaks, holds};
 
