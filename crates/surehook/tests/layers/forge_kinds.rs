@@ -10,14 +10,14 @@ use super::{PRODUCT, assert_none, is_within};
 /// The modules that may name a kind.
 const ALLOWED: &[&str] = &[
     // The enum.
-    "surehook_core::model::forge",
+    "surehook_core::model::forges",
     // The dialects, and the choice between them.
-    "surehook_forge::dialect",
+    "surehook_forge::kinds",
     "surehook_forge::gitea",
     "surehook_forge::github",
     "surehook_forge::gitlab",
     // The free allowance of each service. It is below `Dialect`, with the simulation that tests it.
-    "surehook_core::model::budget",
+    "surehook_core::model::forges::budget",
     // Payload formats, which have the names of the forges that they imitate.
     "surehook_capture::payload::formats",
     "surehook_app::manifest::references",
@@ -40,7 +40,7 @@ fn only_a_dialect_knows_its_kind_of_forge() {
 fn each_way_to_name_a_kind_is_detected() {
     for (text, is_detected) in [
         ("fn f() { kind == ForgeKind::Github }", true),
-        ("use surehook_core::model::forge::ForgeKind::{Gitea as Forgejo};", true),
+        ("use surehook_core::model::forges::ForgeKind::{Gitea as Forgejo};", true),
         ("use ForgeKind as Kind; fn f() { Kind::Gitlab }", true),
         ("use ForgeKind::*;", true),
         (r#"fn f() { kind.as_str() == "gitea" }"#, true),

@@ -14,18 +14,42 @@ use source::{Reference, Source, crate_directory, files, is_word};
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
 
-/// The crates of the server, with the layers of those that contain several.
+/// The crates of the server, with the layers of those that prescribe an order.
 const PRODUCT: &[(&str, Option<Layers>)] = &[
     ("surehook", Some(&[&["cli"], &["server"]])),
     ("surehook_web", None),
-    ("surehook_app", None),
+    ("surehook_app", Some(APP)),
     ("surehook_alerting", None),
     ("surehook_capture", Some(&[&["repository"], &["capture"], &["routing"], &["payload"]])),
     ("surehook_receiver", None),
-    ("surehook_store", None),
+    ("surehook_store", Some(STORE)),
     ("surehook_forge", None),
     ("surehook_git", None),
     ("surehook_core", Some(&[&["listener"], &["model", "config", "telemetry", "blocking", "files", "text", "manual"]])),
+];
+
+const APP: Layers = &[
+    &["alerts", "manifest", "receiver", "token_reads"],
+    &["deliveries"],
+    &["pushes", "forges"],
+    &["builds"],
+    &["lookup"],
+    &["endpoints"],
+    &["repositories"],
+    &["installation", "diagnosis", "health", "jobs"],
+    &["access"],
+    &["views", "time", "wording", "error"],
+];
+
+const STORE: Layers = &[
+    &["health", "manifest", "postgres"],
+    &["builds"],
+    &["pushes"],
+    &["installation"],
+    &["forges"],
+    &["repositories"],
+    &["endpoints", "alerts", "access"],
+    &["conditions", "ids", "json"],
 ];
 
 const OUTBOX: Layers = &[
@@ -50,16 +74,13 @@ const FORBIDDEN: &[(&str, &str)] = &[
 /// The embedded server is in the store's crate, but the command line starts it.
 const ALLOWED: (&str, &str) = ("surehook::cli", "surehook_store::postgres");
 
-/// An exported macro has a path at the root of its crate, whichever module defines it.
-const MACROS: &[&str] = &["surehook_core::message"];
-
 #[test]
 fn imports_point_down() {
     let outbox = Source::read("surehook_outbox");
     let compat = compat_paths(&outbox);
     assert!(compat.iter().any(|path| path == "surehook_outbox::supervision::loops::Pulse"), "{compat:?}");
     let mut found = violations(&outbox, Some(OUTBOX), &compat);
-    for (name, layers) in PRODUCT {
+    for (name, layers) in PRODUCT.iter().chain(&[("surehook_webhook", None)]) {
         found.extend(violations(&Source::read(name), *layers, &compat));
     }
     assert_none(found);
@@ -112,6 +133,9 @@ fn each_kind_of_violation_is_detected() {
         let found = violations(&source, Some(&[&["cli"], &["git", "store"]]), &compat_paths(&source));
         let is_expected = expected.map_or(found.is_empty(), |reason| found.iter().any(|line| line.contains(reason)));
         assert!(is_expected, "{text}: {found:?}");
+        if expected == Some("cycle") {
+            assert_eq!(violations(&source, None, &[]), found, "in a crate without layers");
+        }
     }
 }
 
@@ -119,7 +143,7 @@ fn assert_none(violations: BTreeSet<String>) {
     assert!(violations.is_empty(), "\n{}", Vec::from_iter(violations).join("\n"));
 }
 
-/// Without `layers`, the crate is one layer, whose modules may import each other freely.
+/// Without `layers`, the crate is one layer, whose modules may import each other, but not in a cycle.
 fn violations(source: &Source, layers: Option<Layers>, compat: &[String]) -> BTreeSet<String> {
     let is_layered = layers.is_some();
     let layers = layers.unwrap_or_default();
@@ -138,13 +162,15 @@ fn violations(source: &Source, layers: Option<Layers>, compat: &[String]) -> BTr
         let to = target.get(1).filter(|_| target[0] == reference.module[0]).unwrap_or(from);
         let (module, path) = (reference.module.join("::"), target.join("::"));
         let is_match = |(user, used): &(&str, &str)| is_within(&module, user) && is_within(&path, used);
+        // `lib.rs` itself defines a few items that the whole crate shares, such as `App`.
+        let is_root_item = to != "*" && !source.top_level_modules.contains(to);
         let reason = if to == "compat" || compat.iter().any(|old| is_within(&path, old)) {
             "a compat path"
         } else if FORBIDDEN.iter().any(is_match) && !is_match(&ALLOWED) {
             "forbidden"
-        } else if to == from || !is_layered || MACROS.contains(&path.as_str()) {
+        } else if to == from || is_root_item {
             continue;
-        } else if row(to).is_none() {
+        } else if !source.top_level_modules.contains(to) {
             "in no layer"
         } else if row(to) < row(from) {
             "in a higher layer"

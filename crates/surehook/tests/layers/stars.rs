@@ -17,8 +17,8 @@ const EXCEPTIONS: &[(&str, usize)] = &[
     // Not SQL: the keyword that a migration's text is searched for, and the patterns for all repositories and event types.
     ("surehook_outbox::store::migrate::locks", 2),
     ("surehook_store::forges", 1),
-    ("surehook_store::scopes", 3),
-    ("surehook_store::tokens", 1),
+    ("surehook_store::endpoints::scopes", 3),
+    ("surehook_store::access::tokens", 1),
 ];
 
 #[test]
