@@ -1,4 +1,4 @@
-//! The use cases, one module per noun.
+//! The use cases, by subject.
 //!
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.

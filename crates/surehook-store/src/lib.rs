@@ -1,4 +1,4 @@
-//! The server's SQL, by table, and the embedded [`postgres`] server. The outbox's tables are accessed only through
+//! The server's SQL, by subject, and the embedded [`postgres`] server. The outbox's tables are accessed only through
 //! `surehook_outbox`.
 //!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.

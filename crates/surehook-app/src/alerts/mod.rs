@@ -1,4 +1,11 @@
-//! Alerts, with the steps that resolve them.
+//! Finds problems, and lists their alerts.
+//!
+//! `doctor/` has one file of checks for each area. The command `doctor` runs them on request, and `doctor/monitor` runs
+//! them in a server, to open and resolve alerts. Other code reports a problem in its own transaction, or in
+//! `LocalProblems` if the database may be unavailable. The crate `surehook-alerting` decides which alerts page.
+//!
+//! This file lists alerts, and `overview` summarizes the installation. The health that lists show is in
+//! [`crate::health`].
 
 pub mod doctor;
 pub mod overview;

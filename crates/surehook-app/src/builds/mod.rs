@@ -1,4 +1,16 @@
-//! The builds that endpoints expect: lists them, and dismisses missing ones.
+//! Compares the builds that endpoints expect with the statuses that CI servers report.
+//!
+//! The rules are in core's `model/builds`. These files gather their facts and carry out their decisions:
+//!
+//! - Statuses arrive through `statuses`, or `reader` copies them from a forge when `forge` finds a read due. `relayed`
+//!   records what a forge's webhook means for builds.
+//! - `checker` turns deliveries into expected builds and applies the deadlines, with facts from `heads`, `queues` and
+//!   `declines`. `overdue` carries out the verdict on a late build.
+//! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
+//! - `survey` reads existing heads for precedents, and `check/` compares them with an endpoint's settings.
+//! - `view` has a build's current state. `missing_text` and `without_ci` explain a missing one.
+//!
+//! This file dismisses missing builds. [`crate::pushes`] lists builds with their results.
 
 mod check;
 mod checker;

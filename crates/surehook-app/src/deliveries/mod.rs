@@ -1,4 +1,12 @@
-//! Lists, shows, retries and skips deliveries.
+//! The operator's view of deliveries. The crate `surehook-outbox` sends and retries them.
+//!
+//! - This file lists, retries and skips deliveries, as the types in `views`. `request` rebuilds what was sent.
+//! - `explanation` and `next_steps` say why one waits or has failed, and what to do, from [`crate::diagnosis`].
+//! - `dead_letters` lists those that have failed for good, `causes` groups them, and `replay` sends them again.
+//! - `publish` adds an application's event, and `catch_up` serves events to a receiver that polls.
+//! - `feed` and `statistics` report on attempts.
+//!
+//! The list of events shows the result of each push, so it is in [`crate::pushes::events`].
 
 pub mod catch_up;
 pub mod causes;

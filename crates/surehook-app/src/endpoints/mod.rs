@@ -1,4 +1,10 @@
 //! Endpoints. Every use case accepts a name or an id; a removed endpoint is found only by its id.
+//!
+//! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
+//!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
+//! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
+//! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
+//! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
 
 pub mod backfill;
 mod credentials;

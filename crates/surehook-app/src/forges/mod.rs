@@ -1,6 +1,15 @@
 //! Forge connections, which follow every repository of an organization with one credential and one inbound hook.
 //!
-//! A listing only registers repositories. Their first poll clones them, like any mirror whose files are missing.
+//! - This file saves connections, from `requests` and `credential`. `views`, `steps`, `access`, `budget` and
+//!   `app_setup` describe them.
+//! - `listing` reads a connection's repositories, `coverage` selects them, and `reconcile` registers them by the
+//!   forge's ids and creation times. Their first poll clones them, like any mirror whose files are missing.
+//! - `relay` verifies the forge's webhooks. `push_hooks` stores one about a ref update and makes a poll due; any other
+//!   event goes straight into the outbox.
+//! - `recovery` requests missed webhooks from GitHub, and `comparison/` reconstructs those of pull requests.
+//! - `remotes/` follows single repositories, with or without a connection.
+//!
+//! The crate `surehook-forge` makes the requests, and `repository/remote` in `surehook-capture` fetches.
 
 mod access;
 mod app_setup;

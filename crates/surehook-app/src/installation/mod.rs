@@ -1,4 +1,10 @@
-//! Keeps a data directory with its own database, and pauses and resumes a copy of an installation.
+//! The installation as a whole: its database, its data directories and their copies.
+//!
+//! At a start, `migrations` prepares the tables, and this file checks that the data directory belongs to that database.
+//! It also pauses and resumes a copy. `disk_access` then gives use cases the repositories on disk.
+//!
+//! `backup/` writes and restores backups, `encryption` manages the master key, and `storages` lists and forgets data
+//! directories. `export` and `apply` need every subject, so they are in [`crate::manifest`].
 
 pub mod backup;
 pub(crate) mod disk_access;

@@ -1,4 +1,13 @@
-//! Pushes.
+//! Shows what became of each push and pull request. The crate `surehook-capture` records pushes.
+//!
+//! `progress/` combines deliveries and builds into one line for each endpoint, and `progress/outcome` reduces those
+//! lines to the push's result. The lists all show that result:
+//!
+//! - `events` lists all events, including those of applications, and `list` only pushes and pull requests.
+//! - `build_list` lists expected builds.
+//! - `search` finds events, repositories and endpoints from one term.
+//!
+//! `labels` reads the ref and the commit of a row from its payload.
 
 pub mod build_list;
 pub mod events;

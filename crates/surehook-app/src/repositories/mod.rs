@@ -1,4 +1,10 @@
-//! Creates, lists, shows and configures repositories. These work whether or not a server is running.
+//! Hosted, imported and watched repositories. These use cases work whether or not a server is running.
+//!
+//! This file creates, lists and configures repositories, as the types in `views`. `import` and `watches` add those that
+//! another program hosts. `lifecycle` renames, deletes, restores and confirms them, and `lost` handles those whose
+//! files are unreachable. `errors` and `locations` explain failures.
+//!
+//! `repository` in `surehook-capture` changes the files. Followed repositories are in [`crate::forges::remotes`].
 
 mod errors;
 pub mod import;

@@ -1,4 +1,4 @@
-//! Views.
+//! The parts from which every subject builds its results: pages, warnings, open enums and masked secrets.
 
 pub mod mask;
 pub(crate) mod open_enum;

@@ -1,4 +1,8 @@
-//! Finds a valid token and the repositories that it can read.
+//! Tokens, sessions and the audit log.
+//!
+//! This file finds a valid token and the repositories that it can read. `tokens` stores tokens and their grants,
+//! `sessions` the dashboard's sessions, and `audit` each change. `token_expiry` and `database_roles` serve health
+//! checks. A Git request is authorized in `repositories/permissions`.
 
 pub mod audit;
 pub mod database_roles;

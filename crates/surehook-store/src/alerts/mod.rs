@@ -1,4 +1,9 @@
-//! The `alerts` table.
+//! Alerts, their pages, and the facts that only health checks read.
+//!
+//! This file opens and resolves single rows of `alerts`, and `changes` does so in bulk. The planner reads them with
+//! their `scopes`, and stores what it has sent in `pages`. `monitors` shows which release decides during an upgrade.
+//!
+//! The checks read `blockers`, `capacity`, `duplicate_ids`, `outages`, `process_starts` and `public_urls`.
 
 pub mod blockers;
 pub mod capacity;

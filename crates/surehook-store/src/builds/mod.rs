@@ -1,4 +1,12 @@
-//! Builds.
+//! Commit statuses and expected builds. The rules are in core's `model/builds`.
+//!
+//! - `statuses` stores what CI servers report, within the limit of `unknown_statuses`. `forge_statuses` schedules the
+//!   reads of a forge, and `status_reads` the extra ones.
+//! - `expected` has a row for each delivered or withheld update, and `demands` applies the endpoint's filters to it.
+//!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
+//! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents` and `rescues` serve the rules
+//!   of the same names.
+//! - `missing` is read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 
 pub mod deadline_checks;
 pub mod demands;

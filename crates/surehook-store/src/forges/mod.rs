@@ -1,4 +1,12 @@
-//! The table `forges`: connections that follow all repositories of an organization.
+//! Forge connections and followed repositories.
+//!
+//! - This file has the table `forges`, with `credentials`, `access`, `app_setup` and `site_headers`.
+//! - `listings` schedules the listings, which update `members`, `identities` and `hints`. `remotes/` schedules the
+//!   polls. `schedule` has the rules of all such work as SQL, and `budgets` counts its requests.
+//! - `relay` records each inbound webhook. `reports/` keeps those about ref updates until a fetch confirms them, and
+//!   `waiting_events` keeps other events behind them. `unselected_hooks` limits those that no endpoint takes, and
+//!   `silence` notices that none arrive.
+//! - `comparisons`, `pull_reads` and `pull_requests` find the missed events of pull requests.
 
 pub mod access;
 pub mod app_setup;

@@ -1,4 +1,8 @@
-//! Queries that show whether a database holds an installation, and whether that installation can deliver.
+//! The state of the installation as a whole.
+//!
+//! This file shows whether a database holds an installation, and whether that can deliver. A server takes one of the
+//! `leases` of the `storages`, and records its `self_checks`. `rewinds` notices a database that was restored, and
+//! `clock` corrects stored times after the database's clock was set back.
 
 pub mod clock;
 pub mod leases;

@@ -1,4 +1,6 @@
 //! Selects the repositories that a manifest describes.
+//!
+//! An apply holds the `lock`, and stores in `references` which variables and files it has used.
 
 pub mod lock;
 pub mod references;

@@ -1,4 +1,4 @@
-//! Pushes.
+//! Pushes. `running` has a row for each until its capture, and `list` and `search` then find their events.
 
 pub mod list;
 pub mod running;

@@ -1,4 +1,10 @@
-//! The tables `storages` and `repositories`: the location and state of each repository.
+//! Repositories and their refs.
+//!
+//! - This file has the tables `storages` and `repositories`, with `reason_codes`. `lookup` finds rows by name.
+//! - A push is authorized in `permissions`. Its capture advances `cursors`, `evidence` and `sequence`, and reads the
+//!   URLs for its payload from `identity`.
+//! - `lifecycle` renames and deletes, and a rename leaves `former_names` and `departures`.
+//! - `watches` and `links` locate the repositories that another program hosts.
 
 pub mod cursors;
 pub mod departures;

@@ -1,4 +1,7 @@
-//! Alerts and their kinds.
+//! Problems, and the alerts that record them.
+//!
+//! A check finds a `problem`, which has a kind, a cause and members. `problem/kinds` lists every kind. This file has
+//! the stored alert, `problem/page` what a person receives, and `runbook` the first steps for each kind.
 
 pub mod problem;
 pub mod runbook;

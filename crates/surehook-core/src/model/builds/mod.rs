@@ -1,9 +1,13 @@
 //! Decides when the build of a push or pull request is missing. Pure.
 //!
-//! The store gathers the facts as [`Reports`]. `attribution` and `rivals` decide which statuses belong to an update, and
-//! `checks` which of those are current. `coverage` adds later updates and the end of the ref. [`Expectation::advance`] applies
-//! the deadlines, and [`Queue::decide`] postpones them while the CI server works on earlier builds.
-//! `verdict` then decides what becomes of an overdue build, from the facts of `precedent` and `rescue`.
+//! 1. `endpoints/filter/demand` decides whether an endpoint expects a build of a branch, tag or `pull_request` at all.
+//! 2. The store gathers each `update` and `status` as [`Reports`]. `attribution` and `rivals` decide which statuses
+//!    belong to an update, and `checks` which of those are current. `coverage` adds later updates and the ref's end.
+//! 3. [`Expectation::advance`] applies the deadlines, and `queue` postpones them behind earlier builds.
+//! 4. `verdict` decides what becomes of an overdue build. With `usual`, it needs a `precedent` for the update's
+//!    `class`. `rescue` searches for a reason not to send a withheld webhook.
+//!
+//! `sample` compares an endpoint's settings with existing heads.
 
 mod attribution;
 mod checks;

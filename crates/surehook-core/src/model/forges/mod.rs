@@ -1,4 +1,11 @@
-//! The settings of a forge connection, and what a forge's API returns. Pure.
+//! The rules for forge connections and followed repositories. Pure.
+//!
+//! This file has a connection's settings and what a forge's API returns, and `remote/` the settings of one followed
+//! repository. `schedule/` decides when work is due, and `budget/` whether its request may start.
+//!
+//! After a listing, `identity` decides whether a repository is still the same one. After a fetch, `first_fetch` decides
+//! which refs of a new repository are sent, and `reports/` which of the forge's webhooks become events. `comparison`
+//! decides which event of a pull request is missing.
 
 pub mod budget;
 pub mod comparison;

@@ -1,4 +1,4 @@
-//! Pushes.
+//! A push: its record while it is `running`, and the native `payload` of its events.
 
 pub mod payload;
 pub mod running;
