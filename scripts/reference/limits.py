@@ -107,7 +107,7 @@ def push_payloads() -> Rows:
 
 
 def watched_repositories() -> Rows:
-    unproven = f"{count('core/model/unproven.rs:UNPROVEN_REFS_MAX')} at once or within a minute"
+    unproven = f"{count('core/model/repositories/unproven.rs:UNPROVEN_REFS_MAX')} at once or within a minute"
     records = size("git/hooks/records/files.rs:BYTES_MAX")
     return [
         ("New refs without evidence of a push", unproven, "They are [held](../guides/watch.md#held-refs)"),
@@ -144,7 +144,7 @@ def api() -> Rows:
 
 
 def statuses() -> Rows:
-    unlisted = f"{count('store/unknown_statuses.rs:NEWEST_MAX')} per repository"
+    unlisted = f"{count('store/builds/unknown_statuses.rs:NEWEST_MAX')} per repository"
     return [
         ("Status body", size("web/github/mod.rs:BODY_LIMIT.bytes_max"), "413"),
         ("Status context", count("app/builds/statuses.rs:CONTEXT_CHARS_MAX", "characters"), REJECTED),
@@ -272,7 +272,7 @@ def disks() -> Rows:
         percent = 100 // literal(path, "self.is_below(", function=f"is_{level.lower()}")
         return f"{percent}%, but at most {size(f'{path}:{level}_BYTES')} or {count(f'{path}:{level}_INODES')} inodes"
 
-    search = f"{seconds('app/doctor/files.rs:SEARCH_TIME_MAX')}, without loose objects"
+    search = f"{seconds('app/alerts/doctor/files.rs:SEARCH_TIME_MAX')}, without loose objects"
     return [
         ("Free space", threshold("LOW"), "`disk_low` opens"),
         ("Last free space", threshold("FULL"), "`disk_full` opens, and `/readyz` fails"),
