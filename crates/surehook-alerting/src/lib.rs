@@ -1,6 +1,9 @@
 //! A check finds a *problem*, which is stored as an *alert* and sent in one or more *pages*. The [`monitor`] sends pages
 //! through the outbox, the [`watchdog`] sends them directly, and one planner decides for both.
 //!
+//! `planner/` compares the causes and members of the open problems with the pages that were sent, and decides which
+//! pages to open, combine and resolve.
+//!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]

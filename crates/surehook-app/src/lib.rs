@@ -3,6 +3,13 @@
 //! A use case is a function that takes the [`App`] and a request, and returns a serializable view or an [`AppError`]. It
 //! validates its input, and neither prints nor depends on how it was called.
 //!
+//! ARCHITECTURE.md lists the subjects. These modules span several of them:
+//!
+//! - Above the subjects, [`manifest`] has `export` and `apply`, [`token_reads`] what restricted tokens may read, and
+//!   [`receiver`] the builds of `surehook receive`.
+//! - Below the subjects that use them, [`health`] rates endpoints and repositories, [`diagnosis`] explains a delivery's
+//!   failure, [`jobs`] runs replays, backfills and purges, and [`lookup`] resolves names and ids.
+//!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]

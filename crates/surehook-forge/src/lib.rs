@@ -3,6 +3,10 @@
 //! [`Client`] has the operations, `api` makes the requests, and [`hooks`] reads webhooks. Each forge is one `Dialect` in
 //! its own directory. The code above this crate asks its [`Profile`], and never names a kind of forge.
 //!
+//! A new kind of forge needs a `Dialect`, a line in `kinds`, and a mock in the testkit, against which `tests/` runs.
+//! Its `ForgeKind` also needs an allowance in core's `model/forges/budget`, a payload format, and a migration that
+//! accepts its name.
+//!
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 

@@ -5,6 +5,17 @@
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
+//!
+//! To add an option, add its column to `endpoints` in a migration, and then:
+//!
+//! 1. Add a row to `endpoint_options` in the outbox's `model/settings.rs`: type, default, validation, and whether a
+//!    change retries waiting deliveries. The SQL, the API, the OpenAPI document and manifests follow from it.
+//! 2. Add a row with its key, flag and label to core's `model/message/setting.rs`, for error messages.
+//! 3. Add the flag, and its row in `endpoint show`, to `cli/endpoint/options.rs`.
+//! 4. Add the form's field to `dashboard/pages/endpoints/fields.rs`. Like the flag's file, it does not compile until it
+//!    names the option.
+//! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`. Released structs, such as
+//!    `Endpoint`, never gain a field.
 
 pub mod backfill;
 mod credentials;

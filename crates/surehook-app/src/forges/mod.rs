@@ -7,7 +7,7 @@
 //! - `relay` verifies the forge's webhooks. `push_hooks` stores one about a ref update and makes a poll due; any other
 //!   event goes straight into the outbox.
 //! - `recovery` requests missed webhooks from GitHub, and `comparison/` reconstructs those of pull requests.
-//! - `remotes/` follows single repositories, with or without a connection.
+//! - `remotes/` follows single repositories, with or without a connection. `remotes/hook` checks every signature.
 //!
 //! The crate `surehook-forge` makes the requests, and `repository/remote` in `surehook-capture` fetches.
 

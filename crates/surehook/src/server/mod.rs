@@ -4,6 +4,20 @@
 //! Startup order: migrations, the lease, interrupted repository operations, workers, the scan, then the listener, so a
 //! server that responds is also delivering. Shutdown order: reject new pushes, let work in flight finish within the grace
 //! period, abort the rest without counting it as failed, release the lease, then close the database connections.
+//!
+//! - A capture starts in `backend` for a hosted repository, `hook_socket` for an imported one, `watch/` for a watched
+//!   one, and `follow` for a followed one. `scan` repeats those that a crash has interrupted.
+//! - `forges` schedules the listings of forge connections. A forge's webhook only makes a poll due, and a trigger wakes
+//!   the server.
+//! - `lease` keeps the lease that makes this server the active one of its storage.
+//! - `health` opens and resolves alerts. `self_check/` finds the failures that have no kind of their own, by sending a
+//!   test event along the path of a push. The heartbeat and the lease depend on its result, but not on that of
+//!   `self_check/public_url`.
+//! - `capture_delays` reports a capture that commits nothing, and `watch/write_tests` tests each watch. Both record in
+//!   `disks` which disks the other loops must avoid.
+//!
+//! A new periodic task is a `PeriodicTask` in its own file, and one line in `loops`. If its feature can be unused, give
+//! it a `precondition` from a store's `conditions`.
 #![expect(clippy::disallowed_methods, reason = "this is where tasks are started and joined")]
 
 mod alert_retention;

@@ -1,6 +1,15 @@
 //! The fan-out loop: turns published events into deliveries, in batches.
 //!
 //! While it keeps up it waits for notifications. Under load it polls, so that producers do not pay for NOTIFY.
+//!
+//! Every source of events uses the same SQL steps: `outbox_match_events`, `outbox_extend_lanes`, which locks lanes in
+//! id order and reserves their numbers, `outbox_insert_events` and `outbox_insert_deliveries`. There are two shortcuts:
+//!
+//! - For one published event on an idle lane, `outbox_append_claimed` replaces the last three. Under a light load, the
+//!   worker first tries `outbox_fan_out_single`, which handles only that case.
+//! - For a batch that claims no lanes, `outbox_move_staged` inserts the events straight from the staged rows.
+//!
+//! In a backlog, `outbox_share_batch` divides each batch among scopes and aggregates.
 
 mod deferred;
 
