@@ -7,10 +7,11 @@ use surehook_core::model::forges::ForgeKind;
 use super::source::Source;
 use super::{PRODUCT, assert_none, is_within};
 
-/// The modules that may name a kind.
+/// The module that defines the enum. Its submodules are not exempt.
+const DEFINITION: &str = "surehook_core::model::forges";
+
+/// The other modules that may name a kind, with their submodules.
 const ALLOWED: &[&str] = &[
-    // The enum.
-    "surehook_core::model::forges",
     // The dialects, and the choice between them.
     "surehook_forge::kinds",
     "surehook_forge::gitea",
@@ -30,7 +31,9 @@ fn only_a_dialect_knows_its_kind_of_forge() {
     for allowed in ALLOWED {
         assert!(all.iter().any(|(module, _)| is_within(module, allowed)), "{allowed} no longer needs its exception");
     }
-    let forbidden = all.iter().filter(|(module, _)| !ALLOWED.iter().any(|allowed| is_within(module, allowed)));
+    let forbidden = all
+        .iter()
+        .filter(|(module, _)| module != DEFINITION && !ALLOWED.iter().any(|allowed| is_within(module, allowed)));
     assert_none(
         forbidden.map(|(module, text)| format!("{module} names {text}; ask surehook_forge::Profile")).collect(),
     );
