@@ -1,4 +1,5 @@
-//! Access to a repository: by a token, by public read, and to protected branches.
+//! Access to a repository: by a token, by public read, and to protected branches. `protection.sh` in `surehook-git`
+//! enforces the patterns that are stored here.
 
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;

@@ -1,7 +1,8 @@
 //! The rules for forge connections and followed repositories. Pure.
 //!
 //! This file has a connection's settings and what a forge's API returns, and `remote/` the settings of one followed
-//! repository. `schedule/` decides when work is due, and `budget/` whether its request may start.
+//! repository. `schedule/` decides when work is due, and `budget/` admits polls and slows API requests.
+//! `api` in `surehook-forge` refuses requests during the forge's own rate limit.
 //!
 //! After a listing, `identity` decides whether a repository is still the same one. After a fetch, `first_fetch` decides
 //! which refs of a new repository are sent, and `reports/` which of the forge's webhooks become events. `comparison`
