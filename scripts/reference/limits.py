@@ -282,6 +282,7 @@ def disks() -> Rows:
 
 def time() -> Rows:
     fetch = "web/git/fetch.rs:ANONYMOUS_OPENING"
+    busy = f"503. While other fetches make progress, a fetch waits up to {seconds('web/git/slots.rs:FETCH_WAIT_MAX')}"
     opening = f"{seconds(f'{fetch}_TIMEOUT')} for the first {size(f'{fetch}_BYTES')}"
     return [
         ("TLS handshake", seconds(f"{CONNECTION}:HANDSHAKE_TIMEOUT"), "The connection is closed"),
@@ -290,7 +291,7 @@ def time() -> Rows:
         ("Start of an anonymous fetch request", opening, "408"),
         ("API or webhook upload", seconds("web/api/extract.rs:BODY_TIMEOUT"), "408"),
         ("Pause in a Git request", seconds(f"{GIT}:body_idle_max"), "408"),
-        ("Wait for a Git process", seconds(f"{GIT}:slot_wait_max"), "503"),
+        ("Wait for a Git process", seconds(f"{GIT}:slot_wait_max"), busy),
     ]
 
 

@@ -45,13 +45,13 @@ impl Activity {
         InFlight(Arc::clone(self))
     }
 
-    /// Completes when the connection must close.
-    pub(super) async fn evicted(&self) {
+    /// Completes when the connection must close, and returns whether that loses a response.
+    pub(super) async fn evicted(&self) -> bool {
         loop {
             self.eviction.notified().await;
             // A request may have arrived since the connection was chosen.
-            if self.evictable_since().is_some() {
-                return;
+            if let Some((is_responding, _)) = self.evictable_since() {
+                return is_responding;
             }
         }
     }

@@ -66,6 +66,9 @@ impl Client {
         }
         self.begin();
         let sent = tokio::time::timeout(self.stall_max, self.pieces.send(bytes)).await;
+        if sent.is_err() {
+            tracing::warn!("aborted a Git response, because its client has read nothing for {:?}", self.stall_max);
+        }
         if !matches!(sent, Ok(Ok(()))) {
             self.presence = Presence::Gone;
         }

@@ -109,7 +109,11 @@ fn too_many_anonymous() -> Refused {
 
 /// Completes when a wait for the client has taken too long for an anonymous fetch.
 async fn stalled(service: &GitService, granted: &Granted) {
-    if is_anonymous(granted) { service.inner.slots.anonymous_deadline().await } else { std::future::pending().await }
+    if !is_anonymous(granted) {
+        return std::future::pending().await;
+    }
+    service.inner.slots.anonymous_deadline().await;
+    tracing::warn!(repository = %granted.repository.name, "aborted an anonymous fetch, because its client has stalled");
 }
 
 /// A read-only Git process, and the bytes that precede its output.
@@ -263,5 +267,6 @@ async fn pass(
         if sent.presence == Presence::Gone {
             return sent;
         }
+        service.inner.slots.record_fetch_progress();
     }
 }

@@ -9,7 +9,7 @@ pub struct GitHttpSettings {
     pub fetches_max: usize,
     /// Most concurrent Git processes for pushes. The limit is separate so that clones cannot starve pushes.
     pub pushes_max: usize,
-    /// How long a request waits for a process slot before it gets a 503.
+    /// How long a request waits for a process slot before it gets a 503. A fetch waits longer while others make progress.
     pub slot_wait_max: Duration,
     /// How long a push waits for maintenance or a conflicting push.
     pub lock_wait_max: Duration,

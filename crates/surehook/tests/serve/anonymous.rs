@@ -80,6 +80,7 @@ async fn stalled_anonymous_requests_block_no_other_client() {
     work.ok(["ls-remote", &public]).await;
     assert_eq!(status(&mut fetches[0]).await, 408);
     assert_eq!(world.log().matches("reached the limit on concurrent anonymous fetches").count(), 1);
+    assert_eq!(world.log().matches("aborted an anonymous fetch").count(), 1);
 }
 
 #[tokio::test]
