@@ -84,7 +84,9 @@ def test_the_proxy_gets_only_checked_addresses_and_is_never_bypassed(exposed, tm
         surehook("endpoint", "add", "proxied", *target)
         push_over_tls(exposed, repository, tmp_path)
         error = wait_for("a refusal", lambda: surehook("endpoint", "show", "proxied")["last_error"])
-        assert "proxy" in error and not received
+        assert f"proxy http://127.0.0.1:{proxy.port}/ refused" in error and "HTTP 403" in error and not received
+        [delivery] = surehook("delivery", "list", "--endpoint=proxied")
+        assert "outbound.proxy" in run([*surehook.command, "delivery", "explain", delivery["delivery_id"]])
         proxy.target = port
         repository.assert_published(1)
     assert {destination for destination, _ in proxy.requests} <= {f"127.0.0.1:{port}", f"[::1]:{port}"}
@@ -98,13 +100,14 @@ def test_https_is_verified_through_the_tunnel(exposed):
     url = f"https://127.0.0.1:{surehook.port}/healthz"
     Repository(surehook, "tunneled").add_endpoint(url, "native", "--accept-status=405")
     with tunneling_proxy() as proxy:
-        proxy.target = surehook.port
         probe = [*surehook.command, "endpoint", "test", "tunneled", "--json"]
         env = environment(SUREHOOK_PROXY=f"http://127.0.0.1:{proxy.port}")
+        assert "outbound.proxy" in json.loads(run(probe, 1, env=env))["hint"]
+        proxy.target = surehook.port
         assert "certificate" in json.loads(run(probe, 1, env=env))["attempts"][0]["error"]
         surehook("endpoint", "set", "tunneled", f"--ca-file={exposed.cert}")
         run(probe, env=env)
-        assert len(proxy.requests) == 2
+        assert len(proxy.requests) == 3
 
 
 def test_a_client_certificate_is_presented_through_the_tunnel(surehook, repository, tmp_path):

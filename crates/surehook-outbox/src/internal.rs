@@ -8,7 +8,7 @@ pub use crate::client::worker::{Listener, WorkerParts};
 pub use crate::http::api::{ApiBody, ApiClient, ApiError};
 pub use crate::http::connect::resolve_public;
 use crate::http::direct::Direct;
-use crate::http::{Sender, Sent};
+use crate::http::{Exchange, Sender, Sent};
 pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
 pub use crate::store::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
@@ -50,6 +50,11 @@ pub fn error_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static 
     crate::error::sources(error).find_map(|error| {
         crate::store::error_code::database_code(error).or_else(|| crate::http::connection_code(error))
     })
+}
+
+/// The code of the reason why an exchange has no response, if one is known.
+pub fn exchange_code(exchange: &Exchange) -> Option<&'static str> {
+    exchange.cause_code
 }
 
 /// The correction of stored times after the database's clock was set back.

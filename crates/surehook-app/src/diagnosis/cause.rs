@@ -1,12 +1,14 @@
 //! Classifies a failed attempt and suggests a fix. Pure.
 
 use serde::{Deserialize, Serialize};
+use surehook_core::model::alerts::problem::Cause as Code;
 use surehook_outbox::internal::Failure;
 use url::Url;
 use utoipa::ToSchema;
 
 use super::Action;
 use crate::views::mask::{HIDDEN, Mask};
+use crate::wording::PROXY_FIX;
 
 /// The reason why an attempt failed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
@@ -46,9 +48,13 @@ pub(crate) enum CauseKind {
 }
 
 impl Cause {
-    pub(crate) fn new(Failure { cause, status_code, error, location }: Failure) -> Self {
+    pub(crate) fn new(Failure { cause, code, status_code, error, location }: Failure) -> Self {
         let kind = CauseKind::parse(&cause).unwrap_or(CauseKind::Other);
-        Self { kind, message: kind.message().into(), fix: kind.fix().into(), error, status_code, location }
+        let (message, fix) = match code.as_deref().map(Code::parse) {
+            Some(Code::Proxy) => ("The outbound proxy refused the connection, or is unavailable.", PROXY_FIX),
+            _ => (kind.message(), kind.fix()),
+        };
+        Self { kind, message: message.into(), fix: fix.into(), error, status_code, location }
     }
 
     /// The steps that may fix an endpoint with this name and current URL.
@@ -171,6 +177,7 @@ mod tests {
         ] {
             let cause = Cause::new(Failure {
                 cause: format!("http_{status}"),
+                code: None,
                 status_code: Some(status),
                 error: String::new(),
                 location: Some(location.into()),

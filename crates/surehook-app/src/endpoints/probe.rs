@@ -7,11 +7,12 @@ use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::configure::is_for_alerts;
 use surehook_capture::routing::preview;
 use surehook_core::manual;
+use surehook_core::model::alerts::problem::Cause;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::bodies::find_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
-use surehook_outbox::internal::{admission, retry_recovered};
+use surehook_outbox::internal::{admission, exchange_code, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
@@ -22,6 +23,7 @@ use uuid::Uuid;
 
 use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
 use crate::views::mask::Mask;
+use crate::wording::PROXY_FIX;
 use crate::{App, AppError};
 
 /// How many of an endpoint's newest events are searched for one that passes its filters.
@@ -140,6 +142,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     let (event_type, aggregate_id) = event.map(|event| (event.event_type, event.aggregate_id)).unwrap_or_default();
     let sender = Sender::new();
     let mut attempts = Vec::new();
+    let mut has_proxy_failed = false;
     for webhook in webhooks {
         let now = database_time(database).await?;
         let render_error = webhook.error().map(String::from);
@@ -158,7 +161,9 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
             aggregate_name: String::new(),
             body: None,
         };
-        let attempt = TestAttempt::from(sender.inspect(&target, &delivery, webhook.body, now.as_second()).await);
+        let exchange = sender.inspect(&target, &delivery, webhook.body, now.as_second()).await;
+        has_proxy_failed |= exchange_code(&exchange).map(Cause::parse) == Some(Cause::Proxy);
+        let attempt = TestAttempt::from(exchange);
         // The sender may only notice that a failed rendering has no body.
         attempts.push(TestAttempt { error: render_error.or(attempt.error), ..attempt });
     }
@@ -170,7 +175,7 @@ async fn send_to(app: &App, endpoint: &StoredEndpoint, subject: TestSubject) -> 
     Ok(TestReport {
         event_id,
         accepted: failed.is_none(),
-        hint: failed.map(|attempt| hint(endpoint, subject, attempt)),
+        hint: failed.map(|attempt| if has_proxy_failed { PROXY_FIX.into() } else { hint(endpoint, subject, attempt) }),
         caveat: caveat(endpoint, subject).filter(|_| failed.is_none()),
         attempts,
         custom_headers: endpoint.settings.headers.keys().map(|name| name.to_ascii_lowercase()).collect(),

@@ -117,8 +117,7 @@ async fn connect_via(via: &Intercept, uri: &Uri, ranges: Option<&AddressRanges>)
     let (host, port) = host_and_port(uri)?;
     if ranges.is_none() {
         // With nothing to check, the proxy resolves the name, which this machine may be unable to do.
-        let tunnel = proxy::tunnel(via, format!("{host}:{port}")).await;
-        return tunnel.map_err(|error| format!("cannot connect to {host}:{port}: {error}").into());
+        return Ok(proxy::tunnel(via, format!("{host}:{port}")).await?);
     }
     let addresses = permitted(host, resolve(host, port).await, ranges)?;
     Ok(race(host, addresses, |address| proxy::tunnel(via, address.to_string())).await?)

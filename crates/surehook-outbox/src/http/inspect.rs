@@ -27,6 +27,7 @@ pub struct Exchange {
     pub accepted: bool,
     /// Status, body, error and duration.
     pub sent: Sent,
+    pub(crate) cause_code: Option<&'static str>,
 }
 
 /// A POST request as sent, with credentials, tokens and routing keys replaced by `[redacted]`.
@@ -66,6 +67,7 @@ impl Sender {
             response_truncated: details.is_truncated,
             accepted: verdict.next == Next::Published,
             sent,
+            cause_code: details.code,
         }
     }
 }

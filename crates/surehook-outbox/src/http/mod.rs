@@ -187,13 +187,18 @@ fn failure(error: ExchangeError, timeout: Duration, started: Instant, details: &
     details.cause = cause(&error);
     details.code = match &error {
         ExchangeError::Connect(error) | ExchangeError::Broken(error) => sources(&**error).find_map(connection_code),
-        ExchangeError::ConnectTimeout | ExchangeError::Timeout { .. } => Some("timeout"),
+        ExchangeError::ConnectTimeout { .. } | ExchangeError::Timeout { .. } => Some("timeout"),
         ExchangeError::Unsendable(_) | ExchangeError::Malformed(_) => None,
     };
     let (sent, message) = match error {
         ExchangeError::Unsendable(reason) => return Sent::failed(AttemptResponse::Unsendable, reason, started),
         ExchangeError::Connect(error) => (details.was_resent, with_tls_advice(&*error)),
-        ExchangeError::ConnectTimeout => (details.was_resent, format!("no connection within {timeout:?}")),
+        ExchangeError::ConnectTimeout { proxy: Some(proxy) } => {
+            (details.was_resent, format!("no connection within {timeout:?} through the outbound proxy {proxy}"))
+        }
+        ExchangeError::ConnectTimeout { proxy: None } => {
+            (details.was_resent, format!("no connection within {timeout:?}"))
+        }
         ExchangeError::Broken(error) => (true, with_tls_advice(&*error)),
         ExchangeError::Timeout { is_written: false } => (true, format!("the request was not read within {timeout:?}")),
         ExchangeError::Timeout { is_written: true } => (true, format!("no response within {timeout:?}")),
@@ -209,7 +214,9 @@ fn cause(error: &ExchangeError) -> FailureCause {
     match error {
         ExchangeError::Unsendable(_) => FailureCause::NotSent,
         ExchangeError::Connect(error) | ExchangeError::Broken(error) => connection_cause(&**error),
-        ExchangeError::ConnectTimeout | ExchangeError::Timeout { is_written: false } => FailureCause::Unreachable,
+        ExchangeError::ConnectTimeout { .. } | ExchangeError::Timeout { is_written: false } => {
+            FailureCause::Unreachable
+        }
         ExchangeError::Timeout { is_written: true } => FailureCause::Timeout,
         ExchangeError::Malformed(_) => FailureCause::Other,
     }
@@ -231,6 +238,9 @@ fn connection_cause(error: &(dyn std::error::Error + 'static)) -> FailureCause {
 
 /// The code of an error of a connection. Ignores its sources.
 pub(crate) fn connection_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    if let Some(error) = error.downcast_ref::<proxy::TunnelError>() {
+        return error.code();
+    }
     match (error.downcast_ref(), error.downcast_ref::<hyper::Error>()) {
         (Some(ConnectError::NotPublic { .. }), _) => Some("private_address"),
         (Some(ConnectError::Lookup { source, .. }), _) => system_code(source).or(Some("dns")),

@@ -55,7 +55,7 @@ pub(super) enum ExchangeError {
     /// The connection broke: the request may have arrived.
     Broken(BoxError),
     /// The deadline passed before there was a connection.
-    ConnectTimeout,
+    ConnectTimeout { proxy: Option<String> },
     /// The deadline passed while sending, or while waiting for the response if the request `is_written`.
     Timeout { is_written: bool },
     /// Only the status of the response could be read.
@@ -112,7 +112,10 @@ impl Pool {
             request = build().map_err(ExchangeError::Unsendable)?;
         }
         let connected = timeout_at(deadline.into(), self.connect(origin).boxed()).await;
-        let mut connection = connected.map_err(|_| ExchangeError::ConnectTimeout)?.map_err(ExchangeError::Connect)?;
+        let timed_out = |_| ExchangeError::ConnectTimeout {
+            proxy: super::proxy::select(&origin.uri).map(|via| via.uri().to_string()),
+        };
+        let mut connection = connected.map_err(timed_out)?.map_err(ExchangeError::Connect)?;
         Ok((connection.send(request, deadline).await?, connection))
     }
 

@@ -1,18 +1,25 @@
 //! Tunnels connections through an explicitly configured HTTP proxy.
 
+use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
 
-use http::Uri;
-use hyper_util::client::legacy::connect::proxy::Tunnel;
+use bytes::Bytes;
+use http::{Request, StatusCode, Uri, header};
+use http_body_util::Empty;
+use hyper::client::conn::http1;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use tokio::net::TcpStream;
-use tower::ServiceExt as _;
+use tower::{BoxError, ServiceExt as _};
 use url::Url;
 
 use super::connect::Connector;
 use crate::error::error_chain;
+
+/// The longest head of a response to `CONNECT`.
+const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 static INSTALLED: RwLock<Option<Proxy>> = RwLock::new(None);
 
@@ -47,23 +54,100 @@ pub(super) fn select(destination: &Uri) -> Option<Intercept> {
     INSTALLED.read().as_ref()?.0.intercept(destination)
 }
 
-/// Opens a tunnel to `authority`, which is `HOST:PORT`.
-pub(super) async fn tunnel(proxy: &Intercept, authority: String) -> io::Result<TcpStream> {
+/// Why there is no tunnel. It has no source, so that a failure of the proxy is never classified as the receiver's.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TunnelError {
+    #[error("the outbound proxy {proxy} cannot be used: {reason}")]
+    Unusable { proxy: Uri, reason: String },
+    #[error("the outbound proxy {proxy} refused a tunnel to {authority} with HTTP {status}")]
+    Refused { proxy: Uri, authority: String, status: StatusCode },
+    #[error("the outbound proxy {proxy} could not reach {authority}, and responded with HTTP {status}")]
+    Unreachable { proxy: Uri, authority: String, status: StatusCode },
+}
+
+impl TunnelError {
+    /// The cause code, if the proxy itself is the obstacle.
+    pub(super) fn code(&self) -> Option<&'static str> {
+        match self {
+            Self::Unusable { .. } | Self::Refused { .. } => Some("proxy"),
+            Self::Unreachable { .. } => None,
+        }
+    }
+}
+
+/// Opens a tunnel to `authority`, which is `HOST:PORT`. The error wraps a [`TunnelError`].
+pub(super) async fn tunnel(via: &Intercept, authority: String) -> io::Result<TcpStream> {
+    let proxy = via.uri().clone();
+    let error = match request_tunnel(via, &authority).await {
+        Ok((status, stream)) if status.is_success() => return Ok(stream),
+        Ok((status, _)) if status.is_server_error() => TunnelError::Unreachable { proxy, authority, status },
+        Ok((status, _)) => TunnelError::Refused { proxy, authority, status },
+        Err(error) => TunnelError::Unusable { proxy, reason: error_chain(&*error) },
+    };
+    Err(io::Error::other(error))
+}
+
+/// Sends `CONNECT`. hyper-util has a tunnel too, but its error omits the status.
+async fn request_tunnel(via: &Intercept, authority: &str) -> Result<(StatusCode, TcpStream), BoxError> {
+    let mut request = Request::connect(authority).header(header::HOST, authority).body(Empty::<Bytes>::new())?;
+    if let Some(credentials) = via.basic_auth() {
+        request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
+    }
     // The operator chose the proxy, so its own address may be private.
-    let mut tunnel = Tunnel::new(proxy.uri().clone(), Connector { allow_private: true });
-    if let Some(credentials) = proxy.basic_auth() {
-        tunnel = tunnel.with_auth(credentials.clone());
-    }
-    let destination: Uri = authority.parse().map_err(io::Error::other)?;
-    match tunnel.oneshot(destination).await {
-        Ok(stream) => Ok(stream.into_inner()),
-        Err(error) => Err(io::Error::other(format!("proxy {}: {}", proxy.uri(), error_chain(&error)))),
-    }
+    let mut stream = Connector { allow_private: true }.oneshot(via.uri().clone()).await?.into_inner();
+    // In HTTP and TLS the client sends first, so hyper cannot read beyond the proxy's response.
+    let (mut sender, connection) = http1::Builder::new()
+        .title_case_headers(true)
+        .ignore_invalid_headers_in_responses(true)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .handshake(TokioIo::new(&mut stream))
+        .await?;
+    let response = sender.send_request(request);
+    let drive = async move {
+        // A failure of the connection also fails the response.
+        let _ = connection.without_shutdown().await;
+        std::future::pending::<Infallible>().await
+    };
+    let status = tokio::select! {
+        response = response => response?.status(),
+        never = drive => match never {},
+    };
+    Ok((status, stream))
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_failed_tunnel_names_the_proxy_and_its_status() {
+        for (response, words, code) in [
+            ("HTTP/1.0 403 No\r\n\r\nDenied", "refused a tunnel to ci.test:443 with HTTP 403", Some("proxy")),
+            ("HTTP/1.1 407 No\r\nContent-Length: 9\r\n\r\n", "407 Proxy Authentication Required", Some("proxy")),
+            ("HTTP/1.1 503 No\r\n\r\n", "could not reach ci.test:443, and responded with HTTP 503", None),
+            ("SSH-2.0\r\n", "cannot be used", Some("proxy")),
+            ("", "cannot be used", Some("proxy")),
+        ] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            let proxy = Proxy::new(&format!("http://a:hunter2@{address}"), &[]).unwrap();
+            let via = proxy.0.intercept(&Uri::from_static("https://ci.test/")).unwrap();
+            let respond = async {
+                let (mut stream, _) = listener.accept().await.unwrap();
+                let mut head = Vec::new();
+                while !head.ends_with(b"\r\n\r\n") {
+                    head.push(stream.read_u8().await.unwrap());
+                }
+                stream.write_all(response.as_bytes()).await.unwrap();
+            };
+            let error = tokio::join!(tunnel(&via, "ci.test:443".into()), respond).0.unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains(&format!("proxy http://{address}")) && text.contains(words), "{text}");
+            assert_eq!(crate::error::sources(&error).find_map(crate::http::connection_code), code, "{text}");
+        }
+    }
 
     #[test]
     fn only_listed_hosts_bypass_the_proxy() {

@@ -90,6 +90,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0135_overtaking",
     "m0136_missed_events",
     "m0141_oldest_head",
+    "m0154_proxy_failures",
 ];
 
 /// From this migration on, `functions.sql` applies.

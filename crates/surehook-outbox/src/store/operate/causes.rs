@@ -54,6 +54,8 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
 pub struct Failure {
     /// Its class, as in `outbox_dlq.cause`.
     pub cause: String,
+    /// A more precise code, if one is known.
+    pub code: Option<String>,
     /// The HTTP status, if there was a response.
     pub status_code: Option<i32>,
     /// The error message.
@@ -67,20 +69,23 @@ pub async fn last_failures(
     database: &Database,
     delivery_ids: &[Uuid],
 ) -> Result<HashMap<Uuid, Failure>, DatabaseError> {
-    let sql = "SELECT id, latest.cause, latest.status_code, latest.error, latest.response_headers
+    let sql = "SELECT id, latest.cause, latest.cause_code, latest.status_code, latest.error, latest.response_headers
                  FROM unnest($1::uuid[]) AS id, LATERAL (
                (SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error) AS cause,
-                       a.status_code, a.error, a.response_headers, 1 AS rank
+                       a.cause_code, a.status_code, a.error, a.response_headers, 1 AS rank
                   FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
                  WHERE d.delivery_id = id AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
                  ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1)
-               UNION ALL SELECT cause, last_status_code, last_error, NULL, 2 FROM outbox_dlq WHERE delivery_id = id AND last_error IS NOT NULL
+               UNION ALL SELECT cause, cause_code, last_status_code, last_error, NULL, 2 FROM outbox_dlq WHERE delivery_id = id AND last_error IS NOT NULL
                ORDER BY rank LIMIT 1) AS latest";
     let failure = |row: &Row| {
         let status_code = row.try_get("status_code")?;
         let error: String = row.try_get("error")?;
         let location = redirect::recorded_location(status_code, row.try_get("response_headers")?, &error);
-        Ok((row.try_get("id")?, Failure { cause: row.try_get("cause")?, status_code, error, location }))
+        Ok((
+            row.try_get("id")?,
+            Failure { cause: row.try_get("cause")?, code: row.try_get("cause_code")?, status_code, error, location },
+        ))
     };
     Plan::Indexed.query(database, sql, &[&delivery_ids]).await?.iter().map(failure).collect()
 }

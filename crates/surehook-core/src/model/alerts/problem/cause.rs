@@ -40,6 +40,7 @@ causes! {
     Unreachable = "host unreachable",
     Timeout = "timeout",
     Dns = "DNS lookup failed",
+    Proxy = "outbound proxy refused or unavailable",
     PrivateAddress = "private address not allowed",
     CertificateExpired = "certificate expired",
     CertificateName = "certificate has the wrong name",
@@ -124,6 +125,7 @@ impl Cause {
             Self::ConnectionRefused
             | Self::ConnectionLost
             | Self::Timeout
+            | Self::Proxy
             | Self::DatabaseRestarting
             | Self::Http(408 | 502..=504 | 520..=524 | 530) => Self::Unreachable,
             Self::Http(429) => Self::RateLimited,
