@@ -67,6 +67,12 @@ pub mod conditions {
     pub use crate::store::conditions::{Condition, HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
 }
 
+/// Whether a running process may send from its database.
+pub mod pause {
+    pub use crate::model::pause::PauseState;
+    pub use crate::store::pause::{refresh, watch};
+}
+
 /// The runner for periodic tasks.
 pub mod periodic {
     pub use crate::supervision::loops::LoopProgress;

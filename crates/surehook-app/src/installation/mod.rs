@@ -13,6 +13,7 @@ pub mod migrations;
 pub mod storages;
 
 use std::path::Path;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::json;
@@ -22,7 +23,10 @@ use surehook_capture::repository::hosted::{
 use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::internal::has_own_workers;
+use surehook_outbox::internal::pause::{self, PauseState};
+use surehook_outbox::store::workers;
 use surehook_store::installation::{self, rewinds};
+use uuid::Uuid;
 
 use super::{App, AppError, WithWarnings};
 
@@ -99,24 +103,53 @@ pub async fn is_paused(database: &Database) -> Result<bool, AppError> {
     Ok(installation::is_paused(database).await?)
 }
 
-/// Pauses a copy of a database that another tool has restored. Idempotent.
+/// Whether this process may send, given what it has seen of the database since it started.
+pub async fn pause_state(database: &Database) -> Result<PauseState, AppError> {
+    Ok(pause::refresh(database, &database.session().await?).await?)
+}
+
+/// Pauses a copy of a database that another tool has restored. Idempotent, and takes a few seconds.
 ///
-/// A running worker would not notice the pause, and suggests that this database is the original.
+/// A worker that is delivering suggests that this database is the original, and may be one that ignores the pause.
 pub async fn pause(app: &App) -> Result<PauseChange, AppError> {
-    if has_own_workers(&app.database.session().await?).await? {
-        let settings = app.database.settings();
-        return Err(AppError::conflict(format!("A worker is running on {settings}, so it was not paused."))
+    let database = &app.database;
+    let was_paused = is_paused(database).await?;
+    if has_delivering_worker(database).await? {
+        let result = if was_paused { "and can send despite the pause" } else { "so it was not paused" };
+        return Err(AppError::conflict(format!("A worker is running on {}, {result}.", database.settings()))
             .hint("Check that this database is the copy. If it is, stop its servers and workers, and try again."));
     }
-    let change = installation::set_paused(&app.database, true);
-    let has_changed = app.audited("installation.pause", "installation", json!({}), change).await?;
-    Ok(PauseChange { was_paused: !has_changed })
+    app.audited("installation.pause", "installation", json!({}), installation::pause(database)).await?;
+    Ok(PauseChange { was_paused })
 }
 
 /// Ends the pause. Running servers and workers notice it by themselves. Idempotent.
 pub async fn resume(app: &App) -> Result<PauseChange, AppError> {
-    let change = installation::set_paused(&app.database, false);
-    Ok(PauseChange { was_paused: app.audited("installation.resume", "installation", json!({}), change).await? })
+    let was_paused = is_paused(&app.database).await?;
+    app.audited("installation.resume", "installation", json!({}), installation::resume(&app.database)).await?;
+    Ok(PauseChange { was_paused })
+}
+
+/// Watches the heartbeats, without which no worker sends. One reading proves nothing: a fresh copy has the heartbeats
+/// of the original's workers, and has yet to get those of its own.
+pub(crate) async fn has_delivering_worker(database: &Database) -> Result<bool, AppError> {
+    /// A worker stops sending this long after its last heartbeat.
+    const ROUND: Duration = Duration::from_secs(3);
+    /// Enough for the last heartbeat of a killed worker to expire.
+    const ROUNDS_MAX: usize = 6;
+    let session = database.session().await?;
+    let earlier = workers::others(&session, Uuid::nil()).await?;
+    for _ in 0..ROUNDS_MAX {
+        tokio::time::sleep(ROUND).await;
+        if workers::others(&session, Uuid::nil()).await?.iter().any(|beat| !earlier.contains(beat)) {
+            return Ok(true);
+        }
+        // A worker of the original may only have stalled.
+        if !has_own_workers(&session).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// A paused copy shares its imported and watched repositories, and its remotes, with the original installation.

@@ -10,7 +10,8 @@ use super::Error;
 use crate::maintenance::retention::{self, RetentionSettings};
 use crate::maintenance::sweep;
 use crate::model::endpoint::subscriber_name;
-use crate::store::{Database, encryption, endpoint_lists, worker_records};
+use crate::model::pause::PauseState;
+use crate::store::{Database, encryption, endpoint_lists, pause};
 use crate::supervision::liveness;
 use crate::supervision::loops::{LoopProgress, Loops};
 use crate::worker::notifications::ListenerObserver;
@@ -99,12 +100,13 @@ impl WorkerBuilder {
     }
 
     /// Starts the worker in the background, where it retries through database outages. In a copy of a database that
-    /// `surehook restore --paused` has paused, it delivers nothing.
+    /// `surehook restore --paused` has paused, it delivers nothing. If such a copy is resumed and later refreshed, the
+    /// worker stops delivering until the next resume.
     ///
     /// Fails if an option is invalid, the outbox's tables cannot be read or decrypted, or a handler has no subscriber.
     pub async fn start(self) -> Result<WorkerHandle, Error> {
         self.validate().await?;
-        let is_paused = worker_records::is_paused_copy(&self.database.session().await?).await?;
+        let is_paused = pause::watch(&self.database).await? != PauseState::Sending;
         if is_paused {
             tracing::warn!("this database is a paused copy; to send, run `surehook restore --resume` and restart");
         }
@@ -118,6 +120,7 @@ impl WorkerBuilder {
         let start = |_| SupervisedWorker::start(database.clone(), settings.clone(), wake.clone(), loops.clone());
         let handle = WorkerHandle {
             workers: (0..count).map(start).collect(),
+            database: database.clone(),
             liveness: settings.pulse,
             loops,
             tasks: TaskTracker::new(),
@@ -168,6 +171,7 @@ impl WorkerBuilder {
 #[non_exhaustive]
 pub struct WorkerHandle {
     workers: Vec<SupervisedWorker>,
+    database: Database,
     liveness: liveness::Liveness,
     loops: Loops,
     tasks: TaskTracker,
@@ -179,7 +183,14 @@ impl WorkerHandle {
     /// seconds. It is empty while the worker is healthy, and does no I/O, which suits a health check.
     pub fn problems(&self) -> Vec<String> {
         let failing = self.liveness.failures().into_iter().map(|failure| (failure.name, failure.cause));
-        self.loops.down().into_iter().chain(failing).map(|(name, cause)| format!("{name}: {cause}")).collect()
+        let mut problems: Vec<_> =
+            self.loops.down().into_iter().chain(failing).map(|(name, cause)| format!("{name}: {cause}")).collect();
+        if !self.workers.is_empty()
+            && let Some(problem) = pause::last_state(&self.database).problem()
+        {
+            problems.push(format!("worker: {problem}"));
+        }
+        problems
     }
 
     /// Waits up to the grace period for requests in flight, records their results and joins all tasks. Pending deliveries

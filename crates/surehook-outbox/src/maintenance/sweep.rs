@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::store::{
-    Database, DatabaseError, clock, concurrency, maintenance, partition_roles, repeats, sequences, unmatched,
+    Database, DatabaseError, clock, concurrency, maintenance, partition_roles, pause, repeats, sequences, unmatched,
 };
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
@@ -70,6 +70,7 @@ impl PeriodicTask for Sweep {
         let checked = self.check_role().await;
         sweep(&self.database).await?;
         checked?;
+        pause::refresh(&self.database, &self.database.session().await?).await?;
         Ok(NextRun::AfterInterval)
     }
 }

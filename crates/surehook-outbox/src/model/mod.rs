@@ -16,6 +16,7 @@ mod memory_limit;
 pub(crate) mod owner;
 pub mod pace;
 pub(crate) mod path_keys;
+pub(crate) mod pause;
 pub(crate) mod random;
 pub mod ranges;
 pub(crate) mod redirect;

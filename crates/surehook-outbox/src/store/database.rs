@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use deadpool::managed::{Hook, PoolError, QueueMode, TimeoutType, Timeouts};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio_postgres::{AsyncMessage, Client};
 
@@ -18,6 +19,7 @@ use super::schema::set_search_path;
 use super::session::{DriverCall, Session};
 use super::shortage::{Purpose, Queues, SharedPools, is_refusal};
 use crate::model::admission;
+use crate::model::pause::PauseMemory;
 
 /// How long a worker waits for a statement's response. A pooler or load balancer can keep a connection open after the
 /// server behind it has failed.
@@ -94,6 +96,8 @@ pub struct Database {
     /// Limits the connections that this handle and its clones hold.
     quota: Option<Arc<Semaphore>>,
     condition_poll: Arc<ConditionPoll>,
+    /// Set when a server or a supervised worker starts.
+    pause_memory: Arc<Mutex<Option<PauseMemory>>>,
 }
 
 impl Database {
@@ -164,6 +168,7 @@ impl Database {
             pooler_checked: Arc::default(),
             quota: None,
             condition_poll: Arc::default(),
+            pause_memory: Arc::default(),
         })
     }
 
@@ -292,6 +297,10 @@ impl Database {
     /// How long to wait for an expected response.
     pub(crate) fn response_timeout(&self) -> Duration {
         self.response_timeout
+    }
+
+    pub(super) fn pause_memory(&self) -> &Mutex<Option<PauseMemory>> {
+        &self.pause_memory
     }
 
     pub(super) fn condition_poll(&self) -> &ConditionPoll {

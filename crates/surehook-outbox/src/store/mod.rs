@@ -44,6 +44,7 @@ pub mod operate;
 pub mod options;
 pub(crate) mod overlaps;
 pub(crate) mod partition_roles;
+pub(crate) mod pause;
 mod planned;
 mod plans;
 mod pool;

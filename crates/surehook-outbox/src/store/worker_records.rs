@@ -1,4 +1,4 @@
-//! Finds out which workers are running and whether any may, and deletes the records of lost ones.
+//! Finds out which workers are running, and deletes the records of lost ones.
 
 use std::time::Duration;
 
@@ -35,15 +35,6 @@ pub async fn has_own_workers(session: &Session) -> Result<bool, DatabaseError> {
     let sql = "SELECT EXISTS (SELECT FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s')
                   AND EXISTS (SELECT FROM outbox_identity WHERE identity = outbox_database_identity())";
     Ok(session.query_one(sql, &[]).await?.try_get(0)?)
-}
-
-/// Whether `surehook restore --paused` has paused the database. Only one that the binary has opened has that table.
-pub(crate) async fn is_paused_copy(session: &Session) -> Result<bool, DatabaseError> {
-    let is_readable = "SELECT has_table_privilege(to_regclass('surehook_installation'), 'SELECT') IS TRUE";
-    if !session.query_one(is_readable, &[]).await?.try_get::<_, bool>(0)? {
-        return Ok(false);
-    }
-    Ok(session.query_one("SELECT EXISTS (SELECT FROM surehook_installation WHERE is_paused)", &[]).await?.try_get(0)?)
 }
 
 /// Deletes the records of lost workers with this id, node or host, and returns the id and node of each.

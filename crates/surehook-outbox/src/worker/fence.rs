@@ -45,6 +45,11 @@ impl Fence {
         state.open_until.filter(|until| Instant::now() < *until).map(|_| Generation(state.generation))
     }
 
+    /// Stops claims and requests until the next heartbeat.
+    pub(super) fn close(&self) {
+        self.0.lock().open_until = None;
+    }
+
     /// Records an acknowledged heartbeat: when it was sent, the counter, and when the counter last started from zero.
     pub(super) fn record_heartbeat(&self, sent: Instant, count: i64, started_at: Timestamp) -> FenceChange {
         let mut state = self.0.lock();

@@ -10,8 +10,9 @@ use super::Shared;
 use super::fence::FenceChange;
 use super::observations::Observations;
 use crate::error::error_chain;
+use crate::model::pause::PauseState;
 use crate::store::workers::{self, Beat, Heartbeat};
-use crate::store::{DatabaseError, concurrency};
+use crate::store::{DatabaseError, Session, concurrency, pause};
 use crate::supervision::liveness::Tracker;
 
 /// At this interval, a dead worker is detected within four seconds of its last heartbeat.
@@ -57,13 +58,16 @@ fn stalled(shared: &Shared) -> Option<&'static str> {
     hanging.or(rejected.map(|failure| failure.name))
 }
 
-/// Sends heartbeats and checks other workers on one connection, until it breaks or the worker stops.
+/// Sends heartbeats and checks other workers on one connection, until it breaks, or the worker stops or is paused.
 async fn watch(
     shared: &Arc<Shared>,
     mut observations: Observations,
     tracker: &mut Tracker,
 ) -> Result<(), DatabaseError> {
     let session = shared.database.worker_session().await?;
+    if !confirm_database(shared, &session, tracker).await? {
+        return Ok(());
+    }
     // A takeover runs in its own task. With many due lanes it is slow, and concurrent takeovers wait for each other.
     let mut taking_over = JoinSet::new();
     let mut busy_at = Instant::now();
@@ -73,6 +77,11 @@ async fn watch(
         let Beat { count, started_at, others } = tracker
             .record(workers::beat_with_start(&session, shared.id, &shared.settings.node, stalled(shared)).await)?;
         shared.liveness.heartbeat.beat();
+        // A restore can replace the tables under an open connection. The new ones have no row of this worker.
+        let is_in_doubt = count == 1 || pause::last_state(&shared.database) != PauseState::Sending;
+        if is_in_doubt && !confirm_database(shared, &session, tracker).await? {
+            return Ok(());
+        }
         handle_fence_change(shared, shared.fence.record_heartbeat(sent, count, started_at));
         let (changed, forgotten) = shared.limiter.changed();
         concurrency::write(&session, shared.id, &changed, &forgotten).await?;
@@ -93,6 +102,20 @@ async fn watch(
             () = shared.stops.give_up.cancelled() => return Ok(()),
         }
     }
+}
+
+/// Closes the fence, and returns whether a heartbeat may open it again. It may not in a paused or replaced database.
+async fn confirm_database(shared: &Shared, session: &Session, tracker: &mut Tracker) -> Result<bool, DatabaseError> {
+    if !pause::is_watched(&shared.database) {
+        return Ok(true);
+    }
+    shared.fence.close();
+    // A successful read must not hide that heartbeats keep failing.
+    let state = pause::refresh(&shared.database, session).await.or_else(|error| tracker.record(Err(error)))?;
+    if state != PauseState::Sending {
+        workers::leave(session, shared.id).await?;
+    }
+    Ok(state == PauseState::Sending)
 }
 
 /// The heartbeat's connection is closed after `response_timeout` without traffic.

@@ -31,10 +31,21 @@ pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
     Ok(database.session().await?.query_one("SELECT is_paused FROM surehook_installation", &[]).await?.try_get(0)?)
 }
 
-/// Returns whether that was a change.
-pub async fn set_paused(database: &Database, is_paused: bool) -> Result<bool, DatabaseError> {
-    let sql = "UPDATE surehook_installation SET is_paused = $1 WHERE is_paused <> $1";
-    Ok(database.session().await?.execute(sql, &[&is_paused]).await? > 0)
+/// Pauses the installation, and marks it as a copy of its own.
+pub async fn pause(database: &Database) -> Result<(), DatabaseError> {
+    let sql = "UPDATE surehook_installation SET is_paused = true, pause_id = gen_random_uuid(), resumed_at = NULL";
+    database.session().await?.execute(sql, &[]).await.map(drop)
+}
+
+/// Ends the pause, also for running processes whose database was replaced by this one.
+pub async fn resume(database: &Database) -> Result<(), DatabaseError> {
+    let sql = "UPDATE surehook_installation SET is_paused = false, resumed_at = now()";
+    database.session().await?.execute(sql, &[]).await.map(drop)
+}
+
+/// Removes the pause that a backup has brought along. Running processes that are paused stay so.
+pub async fn clear_pause(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.execute("UPDATE surehook_installation SET is_paused = false", &[]).await.map(drop)
 }
 
 /// A storage that has repositories but no running server.

@@ -107,7 +107,7 @@ async fn resume(globals: &Globals, out: Out) -> Result<(), CliError> {
         let text = if resumed.was_paused {
             "Resumed the installation. Its running servers and workers start to send within seconds."
         } else {
-            "The installation is not paused."
+            "The installation is not paused. Any server or worker that stopped sending when its database was replaced resumes."
         };
         text.to_owned()
     })

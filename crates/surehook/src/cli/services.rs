@@ -15,7 +15,7 @@ use surehook_core::config::network::DEFAULT_LISTEN;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::telemetry::logs::{self, Style};
-use surehook_outbox::{Database, error_chain};
+use surehook_outbox::error_chain;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::config::Selection;
@@ -25,7 +25,6 @@ use super::network::NetworkArgs;
 use super::{CliError, Connected, Globals, LogFormat, Out, inline_values};
 use crate::server::{ServeError, ServeSettings, Server, WatchdogSettings};
 
-const RESUME_POLL_EVERY: Duration = Duration::from_secs(1);
 const PAUSE_QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Options of `serve`.
@@ -242,7 +241,7 @@ enum Stopped {
 async fn until_stopped(mut server: Server, connected: Connected, signals: &mut Signals) -> Stopped {
     let mut stopped = tokio::select! {
         () = signals.next() => Stopped::BySignal,
-        () = until_resumed(&connected.database), if server.is_paused() => Stopped::ToResume,
+        () = server.follow_pause() => Stopped::ToResume,
     };
     match stopped {
         Stopped::BySignal => tracing::info!("stopping: finishing in-flight work; signal again to exit immediately"),
@@ -260,12 +259,6 @@ async fn until_stopped(mut server: Server, connected: Connected, signals: &mut S
     connected.close().await;
     tracing::info!("stopped");
     stopped
-}
-
-async fn until_resumed(database: &Database) {
-    while !matches!(installation::is_paused(database).await, Ok(false)) {
-        tokio::time::sleep(RESUME_POLL_EVERY).await;
-    }
 }
 
 /// SIGTERM and SIGINT.

@@ -35,6 +35,7 @@ mod hook_socket;
 mod lease;
 mod listeners;
 mod loops;
+mod pauses;
 mod recovery;
 mod scan;
 mod self_check;
@@ -61,6 +62,7 @@ use surehook_core::config::file::Config;
 use surehook_core::model::alerts::problem::LocalProblems;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::{Git, GitError, GitSettings};
+use surehook_outbox::internal::pause::{self, PauseState};
 use surehook_outbox::internal::{Listener, WorkerParts};
 use surehook_outbox::{
     Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
@@ -346,7 +348,7 @@ impl Server {
             tracing::warn!("{warning}");
         }
         store::prepare(&database).await?;
-        let is_paused = store::installation::is_paused(&database).await?;
+        let is_paused = pause::watch(&database).await? != PauseState::Sending;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let storage = Storage::open(&data, &database).await?.with_git(git.clone());
         let listeners = Listeners::bind(Some(listen), &config).await?;
@@ -409,7 +411,7 @@ impl Server {
         watchdog: Option<WatchdogSettings>,
     ) -> Result<Self, ServeError> {
         store::prepare(&database).await?;
-        let is_paused = store::installation::is_paused(&database).await?;
+        let is_paused = pause::watch(&database).await? != PauseState::Sending;
         let public_url_route = public_url_router(store::installation::id(&database).await?);
         let listeners = Listeners::bind(listen, &config).await?;
         let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;
@@ -436,11 +438,6 @@ impl Server {
         Self { address, database, engine, git, http: Some(http), closing, grace: config.grace() }
     }
 
-    /// Whether the installation was paused when this server started.
-    pub(crate) fn is_paused(&self) -> bool {
-        self.engine.is_paused
-    }
-
     /// Shuts down gracefully: gives work in flight the grace period, joins every task and closes the pool. Idempotent.
     pub async fn stop(&mut self) {
         self.engine.ready.store(false, Ordering::SeqCst);
@@ -458,6 +455,13 @@ impl Server {
 
     /// Aborts requests and pushes in flight. Accepted pushes are delivered after the next start.
     pub async fn stop_now(&mut self) {
+        self.abort_work().await;
+        self.close_http(Duration::ZERO).await;
+        self.database.close().await;
+    }
+
+    /// Stops everything except the listener and the pool.
+    async fn abort_work(&self) {
         let pushes = async {
             if let Some(git) = &self.git {
                 let _ = tokio::time::timeout(Duration::from_secs(2), git.stop(Duration::ZERO)).await;
@@ -465,8 +469,6 @@ impl Server {
         };
         tokio::join!(pushes, self.engine.stop(None));
         self.release_lease().await;
-        self.close_http(Duration::ZERO).await;
-        self.database.close().await;
     }
 
     async fn release_lease(&self) {

@@ -60,10 +60,21 @@ impl Restore {
         // pg_restore commits asynchronously if that is the default.
         diagnostics::flush_commits(database).await?;
         surehook_store::prepare(database).await?;
-        surehook_store::installation::set_paused(database, is_paused).await?;
+        if is_paused {
+            surehook_store::installation::pause(database).await?;
+        } else {
+            surehook_store::installation::clear_pause(database).await?;
+        }
+        let is_pause_ignored = is_paused && crate::installation::has_delivering_worker(database).await?;
         surehook_store::installation::leases::release_all(database).await?;
         surehook_store::installation::self_checks::remove_all(database).await?;
         repeats::note_database_restored(database).await?;
+        if is_pause_ignored {
+            return Err(AppError::conflict(
+                "The backup was restored and paused, but a running worker may have sent from it.",
+            )
+            .hint("Stop the servers and workers of this database."));
+        }
         if let Err(error) = encryption::require_key(database).await {
             self.manifest.warnings.push(error.with_hint().into());
         }

@@ -1,7 +1,7 @@
 //! Copies of a database that `pg_dump` has made, with and without data.
 
-use surehook_outbox::Outbox;
-use surehook_testkit::postgres;
+use surehook_outbox::{Database, Outbox, Wake, Worker, WorkerSettings};
+use surehook_testkit::{DEADLINE, eventually, postgres};
 
 use super::{empty_world, execute, run, subscribe};
 use crate::databases::assert_mentions;
@@ -77,4 +77,76 @@ async fn a_paused_copy_sends_nothing_until_it_is_resumed() {
 
     copy.run(&["restore", "--resume"]);
     assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+}
+
+/// Replaces the schema `hooks` under the open connections of running processes.
+async fn refresh(world: &World, dump: &str) {
+    // The statement can deadlock with those processes.
+    eventually(DEADLINE, async || world.sql.batch_execute("DROP SCHEMA hooks CASCADE").await.ok()).await;
+    postgres::load(&world.database_url, dump);
+}
+
+async fn until_logged(world: &World, words: &str, times: usize) {
+    eventually(DEADLINE, async || (world.log().matches(words).count() >= times).then_some(())).await;
+}
+
+#[tokio::test]
+async fn a_running_worker_sends_from_its_own_backup_but_not_from_a_refresh() {
+    let production = empty_world(Some("hooks")).await;
+    let receiver = subscribe(&production).await;
+    let without_events = postgres::dump(&production.database_url, &[]);
+    execute(&production, "SELECT hooks.outbox_publish('T', 'a', '1')").await;
+    let dump = postgres::dump(&production.database_url, &[]);
+    let staging = copy_of(&production, Some("hooks"), &[]).await;
+    staging.run(&["restore", "--paused"]);
+    let worker = staging.worker();
+
+    refresh(&staging, &dump).await;
+    until_logged(&staging, "the database was replaced", 1).await;
+    staging.run(&["restore", "--paused"]);
+    assert!(receiver.requests().is_empty());
+    staging.run(&["restore", "--resume"]);
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+
+    // The worker is sending when the next refresh begins.
+    refresh(&staging, &without_events).await;
+    until_logged(&staging, "the database was replaced", 2).await;
+    execute(&staging, "SELECT hooks.outbox_publish('T', 'a', '2')").await;
+    eventually(DEADLINE, async || (worker.get("/readyz").await == (503, "stopping\n".into())).then_some(())).await;
+    assert_eq!((worker.get("/healthz").await.0, receiver.requests().len()), (200, 1));
+    let own_backup = postgres::dump(&staging.database_url, &[]);
+    staging.run(&["restore", "--resume"]);
+    assert_eq!(payloads(&receiver.wait_for(2).await), [1, 2]);
+
+    refresh(&staging, &own_backup).await;
+    assert_eq!(payloads(&receiver.wait_for(3).await), [1, 2, 2]);
+}
+
+#[tokio::test]
+async fn a_library_worker_stops_in_another_database_until_it_is_resumed() {
+    let world = World::new().await;
+    let receiver = subscribe(&world).await;
+    let outbox = Outbox::builder(&world.database_url).connect().await.unwrap();
+    let worker = outbox.worker().start().await.unwrap();
+    world.until("a heartbeat", "SELECT count(*) FROM outbox_workers WHERE heartbeat > 1").await;
+    execute(&world, "UPDATE surehook_installation SET installation_id = gen_random_uuid(); DELETE FROM outbox_workers")
+        .await;
+    eventually(DEADLINE, async || worker.problems().concat().contains("was replaced").then_some(())).await;
+    execute(&world, "SELECT outbox_publish('T', 'a', '1')").await;
+    world.until("the fan-out", "SELECT count(*) FROM outbox_lanes WHERE ready_at IS NOT NULL AND owner IS NULL").await;
+    assert!(receiver.requests().is_empty());
+    world.run(&["restore", "--resume"]);
+    assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
+    worker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pause_is_refused_if_a_worker_would_ignore_it() {
+    let copy = World::new().await;
+    execute(&copy, "UPDATE outbox_identity SET identity = 'of the original'").await;
+    let database = Database::connect(&copy.database_url, "test", 2).unwrap();
+    let worker = Worker::start(database, WorkerSettings::default(), Wake::default());
+    copy.until("a heartbeat", "SELECT count(*) FROM outbox_workers").await;
+    assert_mentions(&run(&copy, 1, &["restore", "--paused"]), &["A worker is running", "not paused"]);
+    worker.stop().await;
 }

@@ -1,0 +1,34 @@
+//! Stops a server's work when its database is paused or replaced, and notices when it may start again.
+
+use std::time::Duration;
+
+use surehook_app::installation::pause_state;
+use surehook_outbox::internal::pause::PauseState;
+
+use super::Server;
+
+/// Workers do not depend on this poll: their heartbeat checks a database that may have been replaced.
+const POLL_EVERY: Duration = Duration::from_secs(2);
+
+impl Server {
+    /// Completes when a pause has ended, and the server must be started again with all its tasks.
+    ///
+    /// Until then the process neither exits nor stops answering `/healthz`, because a new process would not know that
+    /// the database was replaced.
+    pub(crate) async fn follow_pause(&self) {
+        if !self.engine.is_paused {
+            self.wait_for_state(|state| state != PauseState::Sending).await;
+            self.abort_work().await;
+        }
+        self.wait_for_state(|state| state == PauseState::Sending).await;
+    }
+
+    async fn wait_for_state(&self, is_awaited: impl Fn(PauseState) -> bool) {
+        loop {
+            tokio::time::sleep(POLL_EVERY).await;
+            if pause_state(&self.database).await.is_ok_and(&is_awaited) {
+                return;
+            }
+        }
+    }
+}
