@@ -1,5 +1,6 @@
 """The programs in examples/ publish with minimal privileges, and only when their transaction commits."""
 
+import json
 from pathlib import Path
 from urllib.parse import quote
 
@@ -18,7 +19,12 @@ EXAMPLES = [
 
 
 @pytest.fixture(scope="module")
-def shop(surehook, tmp_path_factory):
+def worker_log(tmp_path_factory):
+    return tmp_path_factory.mktemp("worker") / "log"
+
+
+@pytest.fixture(scope="module")
+def shop(surehook, worker_log):
     """Follows examples/README.md in the server's cluster. Yields the application's URL and the received requests."""
     binary, _, data = surehook.command
     socket = quote((Path(data) / "postgres.socket").read_text().strip(), safe="")
@@ -33,7 +39,7 @@ def shop(surehook, tmp_path_factory):
     run([*psql, url("surehook"), "-f", SETUP])
     with recorder() as (hook, requests):
         outbox("endpoint", "add", "orders", "--repo=*", "--event-type=order.placed", "--url", hook, "--allow-private")
-        with server([*outbox.command, "worker"], None, tmp_path_factory.mktemp("worker") / "log"):
+        with server([*outbox.command, "worker"], None, worker_log):
             yield url("shop"), requests
 
 
@@ -51,3 +57,15 @@ def test_only_the_committed_order_is_delivered(shop, driver, command):
     assert [request.payload for request in requests] == [{"order_id": driver, "item": ITEM}, 0]
     headers = [requests[0].headers[name] for name in ("x-event-id", "x-event-type", "x-aggregate-id")]
     assert headers == [event_id, "order.placed", driver]
+
+
+@pytest.mark.pg
+def test_a_payload_that_is_encoded_twice_is_sent_with_one_warning(shop, worker_log):
+    url, requests = shop
+    for payload, warnings in [({"order": 17}, 0), ("[urgent] text", 0), ("17", 0), ('{"order":17}', 1), ("[17]", 1)]:
+        requests.clear()
+        publish = f"SELECT surehook.outbox_publish('order.placed', 'twice', '{json.dumps(payload)}')"
+        run(["psql", "-X", "-d", url, "-c", publish])
+        wait_for("the webhook", lambda: requests)
+        assert requests[0].payload == payload
+        wait_for("the log", lambda expected=warnings: worker_log.read_text().count("encoded twice") == expected)

@@ -6,6 +6,7 @@
 pub(crate) mod api;
 pub(crate) mod connect;
 pub mod direct;
+mod double_encoding;
 mod headers;
 mod idle;
 mod inspect;
@@ -154,6 +155,7 @@ impl Sender {
                 return (failure(ExchangeError::Unsendable(reason), target.timeout, started, &mut details), details);
             }
         };
+        double_encoding::warn_once(&delivery.event_type, &body);
         let build = || route.request(delivery, body.clone(), now_s);
         let exchange = self.pool.exchange(&route.origin, build, started + target.timeout, &mut details.was_resent);
         let (response, mut connection) = match exchange.await {
