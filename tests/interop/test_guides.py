@@ -10,7 +10,7 @@ from harness import mock_forge
 from harness.directories import public_directory
 from harness.history import Clone
 from harness.processes import TIMEOUT_S, environment, run
-from harness.surehook import start
+from harness.surehook import Repository, start
 from harness.web import recorder
 
 pytestmark = pytest.mark.guides
@@ -46,7 +46,7 @@ class Reader:
         assert set(hosts) <= {"127.0.0.1"}, script
         return script
 
-    def follow(self, guide, first=0, end=None):
+    def follow(self, guide, first=0, end=None, **shell_variables):
         """Runs the guide's shell blocks in one shell, and returns the output."""
         found = re.findall(r"```sh\n(.*?)```", (GUIDES / guide).read_text(encoding="utf-8"), re.DOTALL)[first:end]
         assert found
@@ -55,6 +55,7 @@ class Reader:
             HOME=str(self.directory),
             SUREHOOK_DATA=str(self.surehook.command[-1]),
             GIT_ASKPASS="askpass",
+            **shell_variables,
         )
         script = "".join(found)
         command = ["bash", "-eu", "-c", self.localize(script)]
@@ -86,9 +87,38 @@ def reader(surehook):
 
 
 def test_repositories_guide_pushes_renames_and_deletes(reader):
-    output = reader.follow("repositories.md")
+    output = reader.follow("repositories.md", end=-1)
     assert "HEAD -> main" in output
     assert reader.surehook("repo", "list") == reader.surehook("repo", "trash") == []
+
+
+def test_repositories_guide_removes_a_secret_and_disturbs_no_webhook(reader):
+    repository, clone = Repository(reader.surehook, "leaky"), reader.clone
+    repository.add_endpoint(reader.url, "native")
+    clone.remotes = (repository.remote,)
+    path = f"{reader.surehook.command[-1]}/repositories/team/leaky.git"
+    pushes = [clone.push("start")]
+    for is_packed in (False, True):
+        clone.commit("Add the settings", "secret.env")
+        leaked = clone.git("rev-parse", "HEAD", "HEAD:secret.env").split()
+        pushes.append(clone.push("leak"))
+        clone.git("reset", "--hard", "HEAD~")
+        if is_packed:
+            run(["git", "--git-dir", path, "repack", "-d", "--cruft"])
+            clone.commit("Add the settings again", "example.env")
+        pushes.append(clone.push("rewrite"))
+        repository.assert_published(len(pushes))
+        objects = ["git", "--git-dir", path, "cat-file", "--batch-all-objects", "--batch-check=%(objectname)"]
+        assert set(leaked) <= set(run(objects).split())
+        output = reader.follow("repositories.md", first=-1, repository=path, commit=leaked[0])
+        assert f"{leaked[0]} missing" in output
+        assert set(leaked).isdisjoint(run(objects).split())
+        run(["git", "--git-dir", path, "fsck"])
+    clone.commit("Continue", "README.md")
+    pushes.append(clone.push("next"))
+    repository.assert_published(len(pushes))
+    received = [(request.payload["before"], request.payload["after"]) for request in reader.requests]
+    assert received == [(push.before, push.after) for push in pushes]
 
 
 def test_endpoints_guide_sends_a_ping_and_removes_the_endpoint(reader):
