@@ -74,7 +74,7 @@ pub fn parse_org(kind: ForgeKind, text: &str) -> Result<String, &'static str> {
 pub struct CommitResults {
     /// The newest statuses, check runs, workflow runs and pipelines, in no particular order.
     pub statuses: Vec<ForgeStatus>,
-    /// Why its check runs cannot be read.
+    /// Which of its results are invisible and why, as a clause.
     pub unreadable: Option<String>,
 }
 
@@ -195,10 +195,16 @@ impl Client {
         Ok(new_name.is_some_and(|name| surehook_core::model::forges::name_in(name, &self.settings.org).is_none()))
     }
 
-    /// Reads everything that CI servers have reported about a commit.
-    pub async fn results(&self, id: i64, full_name: &str, sha: &str) -> Result<CommitResults, ForgeError> {
+    /// Reads everything that CI servers have reported about a commit. `is_private` is false if that is unknown.
+    pub async fn results(
+        &self,
+        id: i64,
+        full_name: &str,
+        sha: &str,
+        is_private: bool,
+    ) -> Result<CommitResults, ForgeError> {
         let statuses = self.statuses(id, full_name, sha).await?;
-        self.dialect().add_runs(self, ForgeCommit { repository_id: id, full_name, sha }, statuses).await
+        self.dialect().add_runs(self, ForgeCommit { repository_id: id, full_name, sha, is_private }, statuses).await
     }
 
     /// The newest plain statuses of a commit, in no particular order.

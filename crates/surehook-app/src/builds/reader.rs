@@ -110,11 +110,17 @@ impl<'a> Reader<'a> {
         if self.done.contains(&commit) {
             return Ok(());
         }
-        let found = match self.fetch(source, &source.name, sha).await {
+        let identity =
+            forges::identities::find(&self.database.session().await?, source.connection_id, source.repository_id)
+                .await?;
+        let is_private = identity.is_some_and(|identity| identity.is_private == Some(true));
+        let found = match self.fetch(source, &source.name, sha, is_private).await {
             // The repository may have been renamed, deleted or hidden from the token since the last listing.
             Err(error @ (ForgeError::NotFound(_) | ForgeError::Rejected(_))) => {
                 match self.client.repository(source.upstream_id).await? {
-                    Some(now) if now.full_name != source.name => self.fetch(source, &now.full_name, sha).await,
+                    Some(now) if now.full_name != source.name => {
+                        self.fetch(source, &now.full_name, sha, is_private).await
+                    }
                     Some(_) => Err(error),
                     None => {
                         let text =
@@ -154,8 +160,14 @@ impl<'a> Reader<'a> {
         Ok(true)
     }
 
-    async fn fetch(&mut self, source: &ForgeSource, name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
-        let results = self.client.results(source.upstream_id, name, sha).await?;
+    async fn fetch(
+        &mut self,
+        source: &ForgeSource,
+        name: &str,
+        sha: &str,
+        is_private: bool,
+    ) -> Result<Vec<ForgeStatus>, ForgeError> {
+        let results = self.client.results(source.upstream_id, name, sha, is_private).await?;
         if let Some(reason) = results.unreadable {
             self.notes.insert(source.repository_id, reason);
         }

@@ -5,6 +5,7 @@
 
 mod installation;
 mod response;
+pub(super) mod visibility;
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -22,6 +23,7 @@ use surehook_outbox::internal::ApiClient;
 
 use self::installation::{Installation, permission_error};
 use self::response::{Content, date_of, reason, request_failed, status_error};
+use self::visibility::CheckRunAccess;
 use super::cache::{Cache, approximate_bytes};
 use super::meter::Meter;
 use super::rate_limit::{self, Allowance};
@@ -86,6 +88,7 @@ struct Call<'a> {
 pub(super) struct Api {
     pub(super) credential: Credential,
     pub(super) token_expiry: Arc<TokenExpiry>,
+    pub(super) check_runs: Arc<CheckRunAccess>,
     base: String,
     org: String,
     /// Whether a rate limit of the API also applies to Git.
@@ -124,6 +127,7 @@ impl Api {
         Self {
             credential: credential.clone(),
             token_expiry: Arc::default(),
+            check_runs: Arc::default(),
             base: super::api_url(settings),
             org: settings.org.clone(),
             limits_git: profile.limits_git_with_api,

@@ -29,6 +29,7 @@ pub(crate) struct ForgeCommit<'a> {
     pub(crate) repository_id: i64,
     pub(crate) full_name: &'a str,
     pub(crate) sha: &'a str,
+    pub(crate) is_private: bool,
 }
 
 /// One kind of forge. Routes are relative to the base of the API.

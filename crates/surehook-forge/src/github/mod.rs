@@ -29,11 +29,10 @@ const PROFILE: Profile = Profile {
     has_apps: true,
     limits_git_with_api: false,
     compared_repositories_per_interval: 50,
-    token_scopes: "repo",
+    token_scopes: "read access to Contents, Metadata, Pull requests, Commit statuses and Actions (fine-grained)",
     visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
         a classic one the scope repo",
-    results_permission: "Grant read access to Commit statuses, Actions and Pull requests. The check runs of another \
-        CI need a classic token with the scope repo, or an app with read access to Checks.",
+    results_permission: "Grant read access to Commit statuses, Actions and Pull requests.",
     hooks: hooks::PROFILE,
 };
 
@@ -101,7 +100,7 @@ impl Dialect for Github {
         commit: ForgeCommit<'a>,
         statuses: Vec<ForgeStatus>,
     ) -> ResultsFuture<'a> {
-        Box::pin(runs::add(client, commit.full_name, commit.sha, statuses))
+        Box::pin(runs::add(client, commit, statuses))
     }
 
     fn status(&self, fields: &Value) -> Option<ForgeStatus> {

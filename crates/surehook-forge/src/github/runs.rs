@@ -8,6 +8,8 @@ use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Status
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
+use crate::api::visibility;
+use crate::dialect::ForgeCommit;
 use crate::{Client, CommitResults, line, text, time};
 
 /// The app whose check suites are workflow runs.
@@ -26,23 +28,26 @@ struct WorkflowRun {
 /// Adds the runs of a commit to its plain statuses.
 pub(super) async fn add(
     client: &Client,
-    full_name: &str,
-    sha: &str,
+    ForgeCommit { full_name, sha, is_private, .. }: ForgeCommit<'_>,
     mut statuses: Vec<ForgeStatus>,
 ) -> Result<CommitResults, ForgeError> {
     // By default, a suite lists only one of its jobs with the same name.
     let route = format!("/repos/{full_name}/commits/{sha}/check-runs?filter=all");
     let parse = |fields: &Value| check_run(fields, client.clock());
     let mut unreadable = None;
-    match client.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id).await {
-        // A fine-grained token cannot have this permission.
-        Err(error @ (ForgeError::Rejected(_) | ForgeError::NotFound(_))) => unreadable = Some(error.to_string()),
-        jobs => statuses.extend(jobs?),
+    let request = Box::pin(client.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id));
+    match client.api.check_runs.read(is_private, request).await? {
+        Ok(jobs) => statuses.extend(jobs),
+        Err(reason) => unreadable = Some(reason),
     }
     let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
     let runs = match client.api.newest(&route, PAGING, Some("workflow_runs"), workflow_run, |run| run.suite_id).await {
         // The suites and their times then tell the check runs apart.
-        Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Vec::new(),
+        Err(ForgeError::NotFound(_)) => Vec::new(),
+        Err(ForgeError::Rejected(_)) => {
+            unreadable = unreadable.as_deref().map(visibility::without_actions);
+            Vec::new()
+        }
         runs => runs?,
     };
     let has_push_run = runs.iter().any(|run| run.event == "push");

@@ -159,8 +159,9 @@ async fn a_missing_permission_is_named_and_hides_no_pull_request() {
     }
     let (forge, client) = installed().await;
     forge.set_app_permissions(&["contents", "statuses"]);
-    let message = client.results(1, "acme/a", SHA).await.unwrap().unreadable.unwrap();
-    assert!(message.starts_with("the app lacks the permission checks=read"), "{message}");
+    let message = client.results(1, "acme/a", SHA, true).await.unwrap().unreadable.unwrap();
+    assert!(message.contains("invisible: the app lacks the permission checks=read"), "{message}");
+    assert!(message.starts_with("GitHub Actions is invisible"), "{message}");
 }
 
 #[tokio::test]

@@ -341,7 +341,7 @@ async fn statuses_and_check_runs_have_the_four_states() {
             forge.set_check_run("acme/app", SHA, state, conclusion);
         }
         let statuses = client.statuses(id, "acme/app", SHA).await.unwrap();
-        let runs = client.results(id, "acme/app", SHA).await.unwrap().statuses.split_off(statuses.len());
+        let runs = client.results(id, "acme/app", SHA, true).await.unwrap().statuses.split_off(statuses.len());
         assert_eq!(runs.is_empty(), dialect != Dialect::Github);
         for found in [statuses].into_iter().chain((!runs.is_empty()).then_some(runs)) {
             assert_eq!(Vec::from_iter(found.iter().map(|status| status.state)), [Error, Failure, Success, Pending]);
