@@ -214,10 +214,14 @@ pub async fn statuses_of(
 }
 
 /// The latest statuses of a repository.
+///
+/// With `repository_id = $1`, the index on the time alone would also give this order. The planner chooses that one if
+/// a few repositories have most statuses, and then reads all of them for a quiet repository.
 pub async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
     let sql = format!(
         "SELECT {REPORT_COLUMNS} FROM commit_statuses AS s LEFT JOIN status_origins AS o ON o.status_id = s.status_id
-          WHERE s.repository_id = $1 ORDER BY s.created_at DESC LIMIT {LATEST_STATUSES_MAX}"
+          WHERE s.repository_id BETWEEN $1 AND $1
+          ORDER BY s.repository_id DESC, s.created_at DESC LIMIT {LATEST_STATUSES_MAX}"
     );
     Plan::Indexed.query(database, &sql, &[&repository_id]).await?.iter().map(report).collect()
 }

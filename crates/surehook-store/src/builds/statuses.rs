@@ -169,7 +169,7 @@ pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
 
 /// Whether any status of a repository was ever stored.
 pub async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
-                   OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)";
-    Ok(database.session().await?.query_one(sql, &[&repository_id]).await?.try_get(0)?)
+    let sql = "SELECT WHERE EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                         OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)";
+    Ok(!Plan::Indexed.query(database, sql, &[&repository_id]).await?.is_empty())
 }
