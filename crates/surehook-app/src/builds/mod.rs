@@ -44,7 +44,7 @@ use surehook_store::builds::{facts, precedents};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-pub use self::check::{BuildCheck, check};
+pub use self::check::{BuildCheck, CheckExtent, CheckProgress, check, check_to_extent};
 pub use self::checker::Checker;
 pub use self::forge::read_forges;
 pub(crate) use self::forge::refresh;

@@ -1,10 +1,14 @@
 //! The check of an expected status against the heads that a forge already has.
 
+use std::time::Duration;
+
 use jiff::SignedDuration;
 use serde_json::{Value, json};
-use surehook_app::builds;
+use surehook_app::App;
+use surehook_app::builds::{self, CheckExtent};
+use surehook_outbox::Database;
 use surehook_test_app::{ForgeSite, view};
-use surehook_testkit::forge::{Dialect, TokenKind};
+use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 
 use crate::forges::new_site;
 
@@ -31,7 +35,15 @@ async fn check(site: &ForgeSite, name: &str, mut options: Value) -> Value {
     options["repository"] = "acme/*".into();
     options["url"] = Value::Null;
     site.test.add_endpoint(name, "", options).await;
-    view(Box::pin(builds::check(&site.test.app, name)).await.unwrap())
+    check_again(site, name).await
+}
+
+async fn check_again(site: &ForgeSite, name: &str) -> Value {
+    view(Box::pin(builds::check_to_extent(&site.test.app, name, CheckExtent::Complete, &|_| {})).await.unwrap())
+}
+
+fn requested_paths(site: &ForgeSite) -> Vec<String> {
+    site.mock.requests().into_iter().map(|request| request.path).collect()
 }
 
 fn assert_warns(report: &Value, text: &str) {
@@ -89,16 +101,110 @@ async fn unreadable_results_are_not_taken_for_a_lack_of_ci() {
     let sha = site.mock.commit("acme/app", "main");
     site.mock.set_check_run("acme/app", &sha, "test", Some("success"));
     site.connect_without_fetching(json!({})).await;
-    let assert_gap = async |name: &str, text: &str| {
+    let assert_gap = async |name: &str, text: &str, checked: i64| {
         let report = check(&site, name, json!({ "expect_status": "*" })).await;
         assert_warns(&report, text);
         assert_eq!(report["findings"]["without_ci"], json!([]));
-        assert_eq!(report["checked_repositories"], 0);
+        assert_eq!(report["checked_repositories"], checked);
     };
     site.mock.set_token_kind(TokenKind::FineGrained);
-    assert_gap("fine-grained", "need a classic token").await;
+    assert_gap("fine-grained", "check runs are invisible to a fine-grained token", 1).await;
     site.mock.set_token("another");
-    assert_gap("revoked", "rejected the token").await;
+    assert_gap("revoked", "rejected the token", 0).await;
     site.test.execute("UPDATE remotes SET connection_id = NULL, upstream_id = NULL").await;
-    assert_gap("followed", "--include REPO").await;
+    assert_gap("followed", "--include REPO", 0).await;
+}
+
+#[tokio::test]
+async fn every_unbuilt_default_branch_of_200_repositories_is_named() {
+    let site = new_site(Dialect::Github).await;
+    site.mock.set_token_kind(TokenKind::FineGrained);
+    site.mock.create("other/template");
+    let [parent, head] = ["First", "Second"].map(|message| commit(&site, "other/template", "main", message, &[]));
+    let names = Vec::from_iter((0..200).map(|number| format!("acme/app-{number:03}")));
+    let unbuilt = Vec::from_iter(names.iter().skip(7).step_by(16));
+    for name in &names {
+        site.mock.create(name);
+        for directory in ["objects", "refs"] {
+            let link = site.mock.path(name).join(directory);
+            std::fs::remove_dir(&link).unwrap();
+            std::os::unix::fs::symlink(site.mock.path("other/template").join(directory), link).unwrap();
+        }
+        site.mock.add_status(name, if unbuilt.contains(&name) { &parent } else { &head }, "ci/test", "success");
+    }
+    site.mock.update("acme/app-150", |repository| repository.is_private = false);
+    site.connect_without_fetching(json!({})).await;
+    site.test.execute("UPDATE remote_hints SET activity_at = now() - interval '1 hour'").await;
+
+    site.mock.throttle(Duration::from_secs(1));
+    let report = check(&site, "ci", json!({ "expect_status": "*" })).await;
+    assert_eq!((&report["checked_repositories"], &report["warnings"]), (&json!(200), &json!([])));
+    let rows = serde_json::from_value::<builds::BuildCheck>(report).unwrap().rows();
+    assert_eq!(rows[0], ("no build", Vec::from_iter(unbuilt.iter().map(|name| format!("{name}, main, {head:.7}")))));
+
+    let paths = requested_paths(&site);
+    assert!(paths.len() < 1000, "{}", paths.len());
+    assert!(paths[paths.len() - 200..].iter().all(|path| path.contains("/pulls")), "pull requests come last");
+    // Each of the four readers can be refused once, and a public repository is always asked.
+    let check_runs = Vec::from_iter(paths.iter().filter(|path| path.contains("/check-runs")));
+    assert!(check_runs.len() <= 5 && check_runs.last().unwrap().contains("app-150"), "{check_runs:?}");
+
+    site.mock.fail(Fault::Unavailable);
+    assert_warns(&check_again(&site, "ci").await, "ended early. To read everything, run: surehook endpoint test ci");
+    assert!(requested_paths(&site).len() - paths.len() < 20, "an unavailable forge ends the check");
+}
+
+#[tokio::test]
+async fn a_mirror_is_trusted_while_the_listing_shows_no_later_push() {
+    let site = new_site(Dialect::Github).await;
+    site.create("acme/app", &[]);
+    site.connect(json!({})).await;
+    let commit_lists = || requested_paths(&site).iter().filter(|path| path.contains("/commits?")).count();
+    let age = "UPDATE remotes SET last_success_at = now() - interval '20 minutes';
+               UPDATE remote_hints SET blind_until = now() - interval '1 hour'";
+    site.test.execute(age).await;
+    check(&site, "ci", json!({ "expect_status": "*" })).await;
+    assert_eq!(commit_lists(), 0);
+    site.test.execute("UPDATE remote_hints SET changed_at = now()").await;
+    check_again(&site, "ci").await;
+    assert_eq!(commit_lists(), 1);
+}
+
+/// The rows and index entries that were read from the statuses. A connection reports them when it closes.
+async fn statuses_read(site: &mut ForgeSite) -> i64 {
+    let test = &mut site.test;
+    test.database.close().await;
+    let clients = "FROM pg_stat_activity WHERE datname = current_database() AND backend_type = 'client backend'";
+    test.until(&format!("(SELECT count(*) {clients}) = 1")).await;
+    test.database = Database::connect(test.database_url(), "test", 2).unwrap();
+    test.app = App::new(test.database.clone());
+    test.count("SELECT sum(pg_stat_get_tuples_returned(oid))::bigint FROM pg_class WHERE relname ~ '^commit_statuses'")
+        .await
+}
+
+#[tokio::test]
+async fn the_check_reads_no_more_at_ten_times_the_history() {
+    let mut site = new_site(Dialect::Gitea).await;
+    for name in ["acme/busy", "acme/quiet"] {
+        site.create(name, &[]);
+    }
+    site.mock.add_status("acme/quiet", &site.mock.commit("acme/quiet", "main"), "ci/test", "success");
+    site.connect_without_fetching(json!({})).await;
+    check(&site, "ci", json!({ "expect_status": "*" })).await;
+    let mut costs = Vec::new();
+    for numbers in ["1, 2000", "2001, 20000"] {
+        let history = format!(
+            "INSERT INTO commit_statuses (repository_id, sha, state, context, creator)
+             SELECT repository_id, md5(n::text) || '00000000', 'success', 'ci/test', 'ci'
+               FROM repositories, generate_series({numbers}) AS n WHERE name = 'acme/busy';
+             ANALYZE commit_statuses;
+             SELECT pg_stat_force_next_flush()"
+        );
+        site.test.execute(&history).await;
+        let before = statuses_read(&mut site).await;
+        assert_eq!(check_again(&site, "ci").await["checked_repositories"], 2);
+        costs.push(statuses_read(&mut site).await - before);
+    }
+    println!("statuses read: {costs:?}");
+    assert!((1..=costs[0]).contains(&costs[1]), "{costs:?}");
 }

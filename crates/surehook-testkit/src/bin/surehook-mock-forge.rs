@@ -3,7 +3,7 @@
 //! It prints its URL and token as a line of JSON, then responds to each command on standard input with another.
 
 use serde_json::{Value, json};
-use surehook_testkit::forge::{Dialect, MockForge, TOKEN};
+use surehook_testkit::forge::{Dialect, MockForge, TOKEN, TokenKind};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() {
@@ -24,6 +24,7 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["fork", source, name] => return json!(forge.fork(source, name)),
         ["commit", name, branch] => return json!(forge.commit(name, branch)),
         ["branch", name, branch] => return json!(forge.git(name, ["branch", branch, "main"])),
+        ["pull", name, head] => return json!(forge.open_pull(name, head, jiff::SignedDuration::ZERO)),
         ["send-hook", event, body] => return json!(forge.send_hook(event, body).await.status),
         ["counts"] => {
             let counts = forge.counts();
@@ -32,6 +33,9 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["publish", name] => forge.update(name, |repository| repository.is_private = false),
         ["status", name, sha, context, state] => forge.add_status(name, sha, context, state),
         ["check-run", name, sha, run, conclusion] => forge.set_check_run(name, sha, run, Some(conclusion)),
+        ["token-kind", "classic"] => forge.set_token_kind(TokenKind::Classic),
+        ["token-kind", "fine-grained"] => forge.set_token_kind(TokenKind::FineGrained),
+        ["latency", ms] => forge.set_api_latency(std::time::Duration::from_millis(ms.parse().expect("milliseconds"))),
         ["hook", url, secret] => forge.set_hook(url, secret),
         ["pass-time", seconds] => forge.pass_time(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),
         ["throttle", seconds] => forge.throttle(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),

@@ -101,7 +101,11 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
             .chain([("Date", date), ("Content-Type", "application/json".to_owned())]);
         let headers = headers.map(|(name, value)| (name.to_owned(), value)).collect();
         let body = if reply.code == 304 { Vec::new() } else { reply.body.to_string().into_bytes() };
-        return MockResponse::Status { code: reply.code, headers, body };
+        let response = MockResponse::Status { code: reply.code, headers, body };
+        return match state.api_latency {
+            Some(latency) => response.after(latency),
+            None => response,
+        };
     }
     let Some((name, rest)) = path[1..].split_once(".git/") else { return MockResponse::status(404) };
     if !call.has_token(&state.token) && !apps::may_fetch(&state, &call) {

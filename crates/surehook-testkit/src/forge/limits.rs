@@ -14,6 +14,11 @@ const HOUR: Duration = Duration::from_secs(3600);
 const MINUTE: SignedDuration = SignedDuration::from_mins(1);
 
 impl MockForge {
+    /// Delays each response of the API.
+    pub fn set_api_latency(&self, latency: Duration) {
+        self.state.lock().api_latency = Some(latency);
+    }
+
     /// Sets how many Git operations GitLab allows in a minute.
     pub fn set_git_operations_max(&self, operations: usize) {
         self.state.lock().git_operations_max = operations;

@@ -123,6 +123,7 @@ struct State {
     git_operations: Vec<Timestamp>,
     git_operations_max: usize,
     clock_offset: SignedDuration,
+    api_latency: Option<Duration>,
     counts: Counts,
     /// The URL and secret.
     hook: Option<(String, String)>,
@@ -178,6 +179,7 @@ impl MockForge {
             git_operations: Vec::new(),
             git_operations_max: GIT_OPERATIONS_MAX,
             clock_offset: SignedDuration::ZERO,
+            api_latency: None,
             counts: Counts::default(),
             hook: None,
             hook_source: "organization",

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use surehook_app::Page;
-use surehook_app::builds::{self, BuildCheck};
+use surehook_app::builds::{self, BuildCheck, CheckExtent};
 use surehook_app::endpoints::backfill::{self, BackfillPreview, BackfillRequest, StartedBackfill};
 use surehook_app::endpoints::probe::{self, TestReport, TestSubject};
 use surehook_app::endpoints::{
@@ -160,13 +160,25 @@ async fn send_test(
     ok(probe::send(&app, &name, request.subject.unwrap_or(TestSubject::Ping)).await?.masked(mask()))
 }
 
+#[derive(Default, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+struct CheckBuilds {
+    /// Reads all repositories, for up to nine minutes instead of eight seconds.
+    complete: bool,
+}
+
 /// Compare the expected status with existing builds
 ///
-/// Reads a sample of default branches and open pull requests, for up to eight seconds. It sends no webhook and opens no alert.
+/// Reads the default branches, and then a sample of open pull requests. It sends no webhook and opens no alert.
 #[utoipa::path(post, path = "/endpoints/{name}/check-builds", params(("name" = String, Path)),
-    responses((status = 200, body = BuildCheck)))]
-async fn check_builds(Admin(app): Admin, Path(name): Path<String>, _: Body<NoFilter>) -> Reply<BuildCheck> {
-    ok(builds::check(&app, &name).await?)
+    request_body = Option<CheckBuilds>, responses((status = 200, body = BuildCheck)))]
+async fn check_builds(
+    Admin(app): Admin,
+    Path(name): Path<String>,
+    Body(request): Body<CheckBuilds>,
+) -> Reply<BuildCheck> {
+    let extent = if request.complete { CheckExtent::OneRequest } else { CheckExtent::Brief };
+    ok(builds::check_to_extent(&app, &name, extent, &|_| {}).await?)
 }
 
 /// Start a job that delivers the past events that an endpoint has not received

@@ -2,7 +2,6 @@
 
 use std::mem::discriminant;
 use std::path::Path;
-use std::sync::atomic::Ordering;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads;
@@ -41,9 +40,26 @@ pub(super) enum Gap {
         permission: &'static str,
     },
     Failed(ForgeError),
+    /// It has no matching build, and some kinds of result are invisible for this reason.
+    Invisible(String),
+}
+
+/// What has been read of one repository.
+pub(super) struct RepositoryReading {
+    pub(super) sample: RepositorySample,
+    pub(super) gap: Option<Gap>,
+    /// False while its pull requests remain to be read.
+    pub(super) is_final: bool,
+    /// Without their statuses, of which there can be thousands.
+    heads: Vec<SampledHead>,
+    unreadable_runs: Option<String>,
 }
 
 impl Gap {
+    pub(super) fn is_failure(&self) -> bool {
+        !matches!(self, Self::Invisible(_))
+    }
+
     /// The texts of errors cannot be compared, because each names its own request.
     pub(super) fn has_same_cause(&self, other: &Self) -> bool {
         match (self, other) {
@@ -64,16 +80,17 @@ struct Sampler<'a> {
     unreadable_runs: Option<String>,
 }
 
+/// Reads the default branch, or adds the pull requests to an `earlier` reading.
 pub(super) async fn read(
     run: &CheckRun<'_>,
     repository: &SampledRepository,
-) -> Result<(RepositorySample, Option<Gap>), DatabaseError> {
+    earlier: Option<&RepositoryReading>,
+) -> Result<RepositoryReading, DatabaseError> {
     let mut sampler = Sampler { run, repository, forge: None, heads: Vec::new(), gap: None, unreadable_runs: None };
-    match sampler.read_heads().await {
+    match sampler.read_heads(earlier).await {
         Ok(()) => {}
         Err(ReadError::Database(error)) => return Err(error),
         Err(ReadError::Forge(error)) if error.cause() == Cause::CredentialsRejected => {
-            run.is_token_rejected.store(true, Ordering::Relaxed);
             sampler.gap = Some(Gap::Failed(error));
         }
         Err(ReadError::Forge(ForgeError::Rejected(reason))) => sampler.note_refusal(reason.to_string()),
@@ -81,14 +98,26 @@ pub(super) async fn read(
     }
     let others = facts::latest_statuses(run.database, repository.repository_id).await?;
     let mut sample = RepositorySample::new(&repository.name, &sampler.heads, &others);
-    sample.is_incomplete = sampler.gap.is_some();
-    Ok((sample, sampler.gap))
+    let is_final = earlier.is_some() || sampler.forge.is_none() || sampler.gap.is_some();
+    // The check runs do not matter if the CI server's results arrive in another way.
+    if sampler.gap.is_none() && !sampler.has_build() {
+        sampler.gap = sampler.unreadable_runs.clone().map(Gap::Invisible);
+    }
+    let Sampler { mut heads, gap, unreadable_runs, .. } = sampler;
+    sample.is_incomplete = gap.is_some() || !is_final;
+    for head in &mut heads {
+        head.reports = Vec::new();
+    }
+    Ok(RepositoryReading { sample, gap, is_final, heads, unreadable_runs })
 }
 
 impl Sampler<'_> {
-    async fn read_heads(&mut self) -> Result<(), ReadError> {
+    async fn read_heads(&mut self, earlier: Option<&RepositoryReading>) -> Result<(), ReadError> {
         let database = self.run.database;
         let repository_id = self.repository.repository_id;
+        if let Some(earlier) = earlier {
+            self.resume(earlier).await?;
+        }
         if let Some(source) = status_reads::source(database, repository_id).await? {
             if self.repository.is_paused || self.run.is_installation_paused {
                 self.gap = Some(Gap::Paused);
@@ -99,14 +128,19 @@ impl Sampler<'_> {
             self.gap = Some(Gap::NoConnection);
             return Ok(());
         }
-        Box::pin(self.read_default_branch()).await?;
-        Box::pin(self.read_pull_requests()).await?;
-        // The check runs do not matter if the CI server's results arrive in another way.
-        if !self.has_build()
-            && let Some(reason) = self.unreadable_runs.take()
-        {
-            self.note_refusal(reason);
+        match earlier {
+            None => Box::pin(self.read_default_branch()).await,
+            Some(_) => Box::pin(self.read_pull_requests()).await,
         }
+    }
+
+    async fn resume(&mut self, earlier: &RepositoryReading) -> Result<(), DatabaseError> {
+        let commits = Vec::from_iter(earlier.heads.iter().map(|head| head.commit.as_str()));
+        let mut stored = facts::statuses_of(self.run.database, self.repository.repository_id, &commits).await?;
+        for head in &earlier.heads {
+            self.heads.push(SampledHead { reports: stored.remove(&head.commit).unwrap_or_default(), ..head.clone() });
+        }
+        self.unreadable_runs.clone_from(&earlier.unreadable_runs);
         Ok(())
     }
 

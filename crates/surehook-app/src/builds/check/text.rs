@@ -5,12 +5,11 @@ use surehook_core::model::builds::sample::{SampleFindings, UnbuiltHead};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 
-use super::BuildCheck;
 use super::sampler::Gap;
+use super::{BuildCheck, CheckExtent};
 use crate::wording::count;
 
 const NAMES_MAX: usize = 6;
-const HEADS_MAX: usize = 10;
 
 impl BuildCheck {
     /// What was read, and the main result.
@@ -34,6 +33,9 @@ impl BuildCheck {
         } else {
             format!("{} usual build.", count(unbuilt.len(), "head lacks its", "heads lack their"))
         };
+        if self.has_ended_early {
+            return format!("Checked the default branches of {extent}, but not all pull requests.\n{result}");
+        }
         format!("Checked the default branches and open pull requests of {extent}.\n{result}")
     }
 
@@ -41,7 +43,7 @@ impl BuildCheck {
     pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
         let findings = &self.findings;
         let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![names(all)] };
-        let heads = |all: &[UnbuiltHead]| shortened(&Vec::from_iter(all.iter().map(describe)), HEADS_MAX);
+        let heads = |all: &[UnbuiltHead]| Vec::from_iter(all.iter().map(describe));
         let mut rows = vec![
             ("no build", heads(&findings.unbuilt)),
             ("too recent to tell", heads(&findings.too_recent)),
@@ -62,9 +64,15 @@ pub(super) fn gap_warnings(gaps: &[(String, Gap)]) -> Vec<Warning> {
     while let Some((_, first)) = remaining.first().copied() {
         let same = remaining.extract_if(.., |(_, gap)| gap.has_same_cause(first));
         let repositories = Vec::from_iter(same.map(|(repository, _)| repository.clone()));
-        warnings.push(format!("Cannot read all builds of {}: {}", names(&repositories), explain(first)).into());
+        let problem = if first.is_failure() { "Cannot read all builds" } else { "Saw no matching build" };
+        warnings.push(format!("{problem} of {}: {}", names(&repositories), explain(first)).into());
     }
     warnings
+}
+
+pub(super) fn early_end_warning(extent: CheckExtent, endpoint: &str) -> Warning {
+    let place = if extent == CheckExtent::OneRequest { " on the server" } else { "" };
+    format!("The check ended early. To read everything, run{place}: surehook endpoint test {endpoint}").into()
 }
 
 /// The reason, and the next step.
@@ -77,6 +85,7 @@ fn explain(gap: &Gap) -> String {
         Gap::Paused => "the connection or the installation is paused. Resume it, and check again.".to_owned(),
         Gap::NoFiles => "this process cannot read the repository's files. Check again on its server.".to_owned(),
         Gap::Refused { reason, permission } => format!("{reason}. {permission}"),
+        Gap::Invisible(reason) => format!("{reason}."),
         Gap::Failed(error) => format!("{error}. Check the connection with: surehook forge list"),
     }
 }
@@ -128,15 +137,11 @@ fn describe(UnbuiltHead { repository, pull_request, branch, commit }: &UnbuiltHe
 }
 
 fn names(all: &[String]) -> String {
-    shortened(all, NAMES_MAX).join(", ")
-}
-
-fn shortened(all: &[String], count_max: usize) -> Vec<String> {
-    let mut shown = Vec::from_iter(all.iter().take(count_max).cloned());
-    if all.len() > count_max {
-        shown.push(format!("and {} more", all.len() - count_max));
+    let mut shown = Vec::from_iter(all.iter().take(NAMES_MAX).cloned());
+    if all.len() > NAMES_MAX {
+        shown.push(format!("and {} more", all.len() - NAMES_MAX));
     }
-    shown
+    shown.join(", ")
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ mod remote;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use surehook_app::alerts::doctor::{self, DoctorReport};
+use surehook_app::builds::{self, BuildCheck, CheckExtent, CheckProgress};
 use surehook_app::{App, AppError, Page, PageRequest};
 
 use self::remote::Call;
@@ -40,6 +41,29 @@ impl<'a> Client<'a> {
         match self {
             Self::Local(app) => Ok(doctor::check(app).await),
             Self::Remote(remote) => remote.call(Call::new(http::Method::GET, &[&"doctor"])).await,
+        }
+    }
+
+    /// Runs the check of an expected status to its end. Only a local one reports its progress.
+    pub(super) async fn check_all_builds(
+        self,
+        name: &str,
+        on_progress: &(dyn Fn(CheckProgress) + Sync),
+    ) -> Result<BuildCheck, AppError> {
+        match self {
+            Self::Local(app) => builds::check_to_extent(app, name, CheckExtent::Complete, on_progress).await,
+            Self::Remote(remote) => {
+                let call = Call::new(http::Method::POST, &[&"endpoints", &name, &"check-builds"]);
+                if let Ok(check) = remote.call(call.clone().body(serde_json::json!({ "complete": true }))).await {
+                    return Ok(check);
+                }
+                // A proxy may end a long request, and an older server has only the brief check.
+                let mut check: BuildCheck = remote.call(call).await?;
+                if check.has_ended_early {
+                    check.warnings.push("The request for the complete check failed, so run it on the server.".into());
+                }
+                Ok(check)
+            }
         }
     }
 

@@ -22,6 +22,8 @@ pub const EXTRA_LISTING_BACKLOG_MAX: Duration = Duration::from_secs(460);
 const API_BACKLOG_MAX: Duration = Duration::from_secs(540);
 /// A request to the API then waits at most this long, because its caller has a deadline.
 const API_WAIT_MAX: Duration = Duration::from_secs(8);
+/// The check of existing builds waits above this backlog, so it yields to every poll except a first fetch.
+const BUILD_CHECK_BACKLOG_MAX: Duration = Duration::from_secs(380);
 /// How long a poll of the sweep may have to wait for the budget on an ordinary day.
 const SWEEP_WAIT_S: u32 = 60;
 /// The requests an hour for repositories whose pushes a listing cannot show.
@@ -209,6 +211,11 @@ impl Backlog {
     pub fn admits(self, priority: Priority) -> bool {
         let limit = Self::limit(priority);
         self.total <= limit.total && self.git <= limit.git
+    }
+
+    /// How long the check of existing builds waits before it reads another repository.
+    pub fn build_check_wait(self) -> Duration {
+        self.total.saturating_sub(BUILD_CHECK_BACKLOG_MAX)
     }
 
     /// How long a request to the API waits before it is sent.
