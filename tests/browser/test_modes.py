@@ -72,6 +72,13 @@ def test_each_mode_is_chosen_first_and_checked_on_a_phone(new_page, surehook, fo
         assert ("whsec_" in page.content()) == (mode != "never")
         saved = surehook("endpoint", "show", "ci")
         assert (saved["send"], saved["format"], saved["expect_builds"]) == (mode, "gitea", "usual")
+        if mode == "never":
+            assert (saved["event_types"], saved["expect_result_within_s"]) == (["push", "pull_request"], 3600)
+            page.goto("./")
+            see(page, "No push is recorded yet")
+            check_page(page)
+            press(page, "Check builds")
+            see(page, "acme/app, main")
         if mode != "always":
             surehook("endpoint", "remove", "ci")
     check_page(page)

@@ -2,6 +2,7 @@
 //!
 //! - A request becomes a `patch`, with `flag_names`, `scopes` and `credentials`, and `save` stores it. `preview` only
 //!   validates it. `errors`, `sending`, `owned`, `pagers`, `mismatches` and `verification` have the errors and advice.
+//! - `alert_only` has the advised settings of an endpoint that only alerts.
 //! - `read` lists endpoints, with their settings from `record` and their backlog from `status`.
 //! - This file pauses and retries one. `resume` ends a pause, `backfill` sends past events, and `probe` sends a test.
 //! - `removal` removes and erases an endpoint, and `owners` erases everything of one owner.
@@ -17,6 +18,7 @@
 //! 5. Act on it. A worker reads `target.settings()`, and the product `endpoint.settings`. Released structs, such as
 //!    `Endpoint`, never gain a field.
 
+pub mod alert_only;
 pub mod backfill;
 mod credentials;
 mod errors;

@@ -82,6 +82,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     warnings.extend(owned::wide_scope_warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
+    warnings.extend(sending::pull_request_warning(&endpoint));
     // An ordered endpoint gets newer pushes first only if the job is cancelled and resumed.
     let outdated = if endpoint.settings.ordered { OutdatedPushes::Skip } else { OutdatedPushes::Send };
     let job = match &backfill {

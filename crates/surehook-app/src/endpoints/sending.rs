@@ -1,5 +1,7 @@
 //! The errors and warnings for the option `send`.
 
+use surehook_capture::payload::formats::Format;
+use surehook_capture::payload::relayed::Relayed;
 use surehook_core::message;
 use surehook_core::model::forges::ForgeKind;
 use surehook_core::model::message::{Part, Setting, Warning, WarningCode};
@@ -8,7 +10,7 @@ use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint};
 use surehook_outbox::model::target::NATIVE;
 use surehook_store::forges::relay;
 
-use super::{EndpointPatch, receiver_needs_secret};
+use super::{EndpointPatch, alert_only, receiver_needs_secret};
 use crate::AppError;
 
 /// The error for a request that would send to an endpoint without a URL.
@@ -36,6 +38,20 @@ pub(super) async fn format_warning(client: &impl Sql, endpoint: &StoredEndpoint)
         }
     }
     Ok(None)
+}
+
+/// Warns about a new endpoint that only alerts, and expects builds of the pull requests that it does not select.
+pub(super) fn pull_request_warning(endpoint: &StoredEndpoint) -> Option<Warning> {
+    let Format::Forge(kind) = Format::parse(&endpoint.format)? else { return None };
+    let settings = &endpoint.settings;
+    let is_selected = settings.event_types.iter().flatten().any(|name| name == Relayed::pull_request(kind).name);
+    if is_selected || !settings.url.is_empty() || settings.expect_pull_requests == "none" {
+        return None;
+    }
+    let types = Part::List(Setting::EventTypes, alert_only::event_types(kind));
+    let problem =
+        format!("Endpoint {} does not watch pull requests. Unless another endpoint does, use ", endpoint.name);
+    Some(message![problem, types, "."].into())
 }
 
 /// Warns about a change that gives an endpoint its first URL. The secret stays, because the receiver may have it.

@@ -91,8 +91,7 @@ pub use values::{SecretArgs, Since, parse_duration_ms};
     after_help = "Examples:\n  \
                   surehook demo                                          run an end-to-end demo\n  \
                   surehook serve                                         run the server\n  \
-                  surehook forge add acme --kind github --org acme --token-file token.txt\n  \
-                  surehook endpoint add ci --repo 'acme/*' --format github --expect-status '*' --expect-builds usual\n  \
+                  surehook forge add acme --kind github --org acme --token-file token.txt --check-builds\n  \
                   surehook repo create team/app                          create a repository\n  \
                   surehook endpoint add ci --repo team/app --url URL     send its pushes to a CI server\n  \
                   surehook status --wait                                 wait for the build of HEAD\n  \

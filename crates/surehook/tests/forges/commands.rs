@@ -108,3 +108,43 @@ async fn a_long_wait_is_announced_and_can_be_interrupted_or_skipped() {
     site.mock.create("other/app");
     assert_eq!(site.run("forge add other {forge} --org other --no-wait")["pending"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_flag_and_the_hint_add_the_same_endpoint() {
+    let site = Site::new(Dialect::Gitlab).await;
+    site.create("acme/team/app", &[]);
+    let output = |line: &str| {
+        let output = site.command(line).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let settings = || {
+        let shown = site.run("endpoint show acme-builds");
+        let names = "repositories format event_types send expect_status expect_builds expect_result_within_s";
+        json!(Vec::from_iter(names.split(' ').map(|name| &shown[name])))
+    };
+    let advised = json!([["acme/*"], "gitlab", ["push", "tag_push", "merge_request"], "never", "*", "usual", 3600]);
+    let add = "forge add acme {forge} --org acme";
+
+    let added = site.run(&format!("{add} --check-builds"));
+    assert!(added["hook_secret"].is_string());
+    assert_eq!(added["build_check"]["findings"]["without_ci"], json!(["acme/team/app"]));
+    assert_eq!(settings(), advised);
+    site.run("forge remove acme");
+    assert!(output(&format!("{add} --check-builds")).contains("keeps its settings"));
+
+    site.run("forge remove acme");
+    site.run("endpoint remove acme-builds");
+    let printed = output(add);
+    let hint = printed.lines().find_map(|line| line.split_once("endpoint add ")).unwrap().1;
+    assert!(!output(&format!("endpoint add {}", hint.replace('\'', ""))).contains("warning"));
+    assert_eq!(settings(), advised);
+
+    for (line, warning) in [
+        ("endpoint add ci --repo acme/* --format gitlab --expect-status *", "does not watch pull requests"),
+        ("endpoint set ci --expect-pull-requests all", "no effect unless --event-type includes merge_request"),
+        ("endpoint add chat --repo acme/* --url {url} --allow-private --expect-builds usual", "no effect without"),
+    ] {
+        assert!(output(line).contains(warning), "{line}");
+    }
+}

@@ -36,8 +36,10 @@ pub(super) async fn show(visit: Visit) -> PageResult {
     }
     let Overview { pending, oldest_pending_at, dead_letters, .. } = overview;
     let charts = statistics::section(&visit, None, Backlog { pending, oldest_pending_at, dead_letters }).await?;
+    let offer = if latest_pushes.0.is_empty() { check_offer(&visit, &overview.endpoints) } else { None };
     Ok(screen.actions(statistics::range_tabs(&visit)).show_live(html! {
-        (attention(&problems))
+        @if offer.is_none() || !problems.is_empty() { (attention(&problems)) }
+        @if let Some(offer) = offer { (offer) }
         (latest_pushes)
         (charts)
         (ui::card("Endpoints by health", endpoint_table(&overview.endpoints)))
@@ -59,6 +61,21 @@ async fn latest(visit: &Visit) -> Result<(Markup, Markup), AppError> {
     let mut others = visit.caller().events(EventQuery::default(), page).await?.items;
     others.retain(|event| !event.is_unused_webhook());
     Ok((html! {}, html! { @if !others.is_empty() { (ui::card("Latest events", events::table(&others))) } }))
+}
+
+/// Before the first push, only the check can show that a build is missing. `None` if no endpoint is there to watch builds.
+fn check_offer(visit: &Visit, endpoints: &[EndpointSummary]) -> Option<Markup> {
+    let mut items = Vec::new();
+    for endpoint in endpoints.iter().filter(|endpoint| endpoint.withholds_webhooks).take(PROBLEMS_SHOWN) {
+        let path = format!("{}/check-builds", links::endpoint(endpoint.endpoint_id));
+        let description = html! {
+            strong { (endpoint.name) }
+            small { "Earlier commits open no alert. Find the default branches and pull requests that have no build." }
+        };
+        items.push(ui::issue(&endpoint.name, Tone::Busy, description, visit.button(&path, "Check builds")));
+    }
+    (!items.is_empty())
+        .then(|| ui::card("No push is recorded yet", html! { ul.issues { @for item in &items { (item) } } }))
 }
 
 fn is_unused(endpoint: &EndpointSummary) -> bool {

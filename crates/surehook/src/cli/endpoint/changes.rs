@@ -24,7 +24,8 @@ pub(super) async fn run(client: Client<'_>, mut args: SetArgs, mask: Mask, out: 
     let before = if out.is_json() { None } else { client.show_endpoint(&name).await.ok() };
     let before = before.as_ref().map(|detail| &detail.endpoint);
     let secret_rows = secret_rows(&patch, before.is_some_and(|endpoint| endpoint.record.rotating_secret));
-    let mut saved = client.update_endpoint(&name, patch).await?;
+    let mut saved = client.update_endpoint(&name, patch.clone()).await?;
+    super::ineffective::warn_about_options(&patch, &saved.detail.endpoint.record);
     print_warnings(&saved.detail);
     if let Some(since) = backfill_since {
         let request = BackfillRequest { since: since.into(), rate: None, force: false };

@@ -2,6 +2,7 @@
 
 mod changes;
 mod check;
+mod ineffective;
 mod options;
 mod probe;
 mod purge;
@@ -16,6 +17,7 @@ use secrecy::ExposeSecret as _;
 use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch, EndpointQuery};
 use surehook_core::manual;
 
+pub(super) use self::check::print_with_complete_check;
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
 pub(super) use self::secret::SecretSource;
@@ -38,7 +40,6 @@ pub enum EndpointCommand {
         surehook endpoint add job --repo team/app --url 'https://ci.example.com/build?commit={{ after }}'\n  \
         surehook endpoint add audit --repo '*' --url https://audit.example.com/ --secret-file secret.txt\n  \
         surehook endpoint add services --repo 'team/svc-*' --repo tools/ci --url https://ci.example.com/hook\n  \
-        surehook endpoint add actions --repo 'team/*' --format github --event-type push,pull_request --expect-status '*' --expect-builds usual\n  \
         surehook endpoint add ci2 --repo team/app --url https://ci2.example.com/hook --backfill 7d\n\n\
         The secret comes from --secret-file, --secret or SUREHOOK_SECRET, in that order. Without them, one is \
         generated and printed once. The format cannot be changed later.")]
@@ -132,7 +133,7 @@ pub enum EndpointCommand {
         surehook endpoint test ci --latest\n\n\
         The request is sent once, from this machine or from --server. Exits with 1 if it is not accepted.\n\
         Read the response body: some receivers return 2xx for a request that they ignore.\n\
-        An expected status is also compared with existing builds. Without a URL, that is the whole test.")]
+        An expected status is also compared with the existing builds of all repositories, which can take minutes. Without a URL, that is the whole test.")]
     Test(TestArgs),
     /// Generate a new signing secret, and keep the old one until --finish
     #[command(after_help = "Examples:\n  \
@@ -161,7 +162,8 @@ async fn execute(client: Client<'_>, command: EndpointCommand, globals: &Globals
             let secret_source = args.secret_source(globals);
             let request = args.into_request().await?;
             let supplied_secret = request.settings.secret.clone();
-            let saved = client.create_endpoint(request).await?;
+            let saved = client.create_endpoint(request.clone()).await?;
+            ineffective::warn_about_options(&request.settings, &saved.detail.endpoint.record);
             show::added(client, &saved, secret_source, supplied_secret.as_deref(), mask, out).await
         }
         EndpointCommand::Backfill(args) => backfill::run(client, args, out).await,

@@ -21,17 +21,17 @@ const WARNINGS_MAX: usize = 10;
 /// The option of the commands that can find new repositories.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
-    /// Return at once, and leave the first fetches to the server
+    /// Leave the first fetches to the server, instead of waiting for them
     #[arg(long)]
     no_wait: bool,
 }
 
 /// Prints a saved change if the command is interrupted, because the hook's secret is shown only once.
-struct UnprintedChange {
-    saved: WithWarnings<SavedForge>,
-    out: Out,
-    text: fn(&SavedForge) -> String,
-    is_interrupted: bool,
+pub(super) struct UnprintedChange {
+    pub(super) saved: WithWarnings<SavedForge>,
+    pub(super) out: Out,
+    pub(super) text: fn(&SavedForge) -> String,
+    pub(super) is_interrupted: bool,
 }
 
 impl Drop for UnprintedChange {
@@ -49,7 +49,7 @@ impl WaitArgs {
         if self.no_wait { Ok(leave_to_server(forge)) } else { wait_for_fetches(client, forge).await }
     }
 
-    /// Waits, and prints a saved change. A failure of the wait is only a warning.
+    /// Waits, and prints a saved change.
     pub(super) async fn wait_and_print(
         self,
         client: Client<'_>,
@@ -58,16 +58,19 @@ impl WaitArgs {
         text: fn(&SavedForge) -> String,
     ) -> Result<(), CliError> {
         let mut change = UnprintedChange { saved, out, text, is_interrupted: true };
-        let waited = self.wait(client, change.saved.value.forge.clone()).await;
+        self.wait_for_change(client, &mut change.saved).await;
         change.is_interrupted = false;
-        let saved = &mut change.saved;
-        match waited {
+        out.with_warnings(&change.saved, text)
+    }
+
+    /// Waits, and updates a saved change. A failure of the wait is only a warning.
+    pub(super) async fn wait_for_change(self, client: Client<'_>, saved: &mut WithWarnings<SavedForge>) {
+        match self.wait(client, saved.value.forge.clone()).await {
             Ok(forge) => saved.value.forge = forge,
             Err(error) => {
                 saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into());
             }
         }
-        out.with_warnings(saved, text)
     }
 }
 

@@ -1,5 +1,6 @@
 //! `surehook forge`: connections that follow all repositories of an organization.
 
+mod builds;
 mod fetches;
 mod text;
 
@@ -24,7 +25,7 @@ use super::{CliError, Globals};
 pub enum ForgeCommand {
     /// Follow every repository of an organization, group or user
     #[command(after_help = "Examples:\n  \
-        surehook forge add acme --kind github --org acme --token-file token.txt\n  \
+        surehook forge add acme --kind github --org acme --token-file token.txt --check-builds\n  \
         surehook forge add acme --kind github --org acme --app-id 123456 --app-key-file app.pem\n  \
         surehook forge add acme --kind gitea --url https://git.example.com --org acme --token-file token.txt --exclude 'old-*'\n\n\
         Existing branches and tags send no webhooks. The command returns once each repository is fetched. With \
@@ -87,6 +88,10 @@ pub struct AddArgs {
     /// File with an access token that can list and clone the repositories; - reads standard input
     #[arg(long, value_name = "FILE", required_unless_present_any = ["app_id", "app_key_file"])]
     token_file: Option<PathBuf>,
+    /// Also add the endpoint NAME-builds, which sends nothing and alerts if a push or pull request lacks its usual
+    /// build, and check the existing builds
+    #[arg(long)]
+    check_builds: bool,
     #[command(flatten)]
     settings: SettingsArgs,
     #[command(flatten)]
@@ -150,7 +155,7 @@ struct SettingsArgs {
 
 pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> Result<(), CliError> {
     with_client(globals, async |client| match command {
-        ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, settings, wait }) => {
+        ForgeCommand::Add(AddArgs { name, kind, url, org, token_file, check_builds, settings, wait }) => {
             let UpdateForge {
                 token,
                 app_id,
@@ -183,7 +188,11 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 push_body_from,
                 paused: false,
             };
-            wait.wait_and_print(client, client.add_forge(request).await?, out, text::added).await
+            let saved = client.add_forge(request).await?;
+            if check_builds {
+                return Box::pin(builds::watch_and_check(client, saved, wait, out)).await;
+            }
+            wait.wait_and_print(client, saved, out, text::added).await
         }
         ForgeCommand::List => {
             let all = client.list_forges().await?;

@@ -1,5 +1,6 @@
 //! Renders forge connections as text.
 
+use surehook_app::endpoints::alert_only;
 use surehook_app::forges::steps::{self, HookSetup};
 use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
 
@@ -9,16 +10,30 @@ pub(super) const NONE: &str = "There are no forge connections. To add one, see: 
 const LISTED_MAX: usize = 20;
 
 pub(super) fn added(saved: &SavedForge) -> String {
-    let ForgeView { name, kind, org, url, budget, repositories, hook_url, .. } = &saved.forge;
+    let ForgeView { name, kind, org, .. } = &saved.forge;
+    let command = alert_only::command(name, *kind, org);
+    format!("{}\n\nNext, find the pushes and pull requests that get no build:\n  {command}", connected(saved))
+}
+
+pub(super) fn added_with_endpoint(saved: &SavedForge) -> String {
+    format!(
+        "{}\n\nAdded endpoint {}. It sends nothing, and alerts if a push or pull request lacks its usual build.\n\
+         Alerts reach a person only through an endpoint for alerts, such as:\n  \
+         surehook endpoint add chat --alerts --format slack --url URL",
+        connected(saved),
+        alert_only::name(&saved.forge.name)
+    )
+}
+
+pub(super) fn connected(saved: &SavedForge) -> String {
+    let ForgeView { name, org, url, budget, repositories, hook_url, .. } = &saved.forge;
     let secret = saved.hook_secret.as_deref().unwrap_or_default();
     format!(
         "Following {} of {org} at {url}. The server polls each repository every {}, and finds new ones.\n\n\
          A webhook in the forge is optional: it reduces the delay to seconds, and relays pull requests.\n  \
          URL:    {hook_url}\n  \
          Secret: {secret}\n\
-         The secret is shown only once. For the steps, run: surehook forge show {name}\n\n\
-         Next, find the pushes that get no build:\n  \
-         surehook endpoint add ci --repo '{org}/*' --format {kind} --expect-status '*' --expect-builds usual",
+         The secret is shown only once. For the steps, run: surehook forge show {name}",
         count(*repositories, "repository", "repositories"),
         span_words(budget.sweep_s.into())
     )

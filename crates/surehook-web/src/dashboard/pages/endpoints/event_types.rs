@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use surehook_app::AppError;
+use surehook_app::endpoints::alert_only;
 use surehook_capture::payload::formats::Format;
 use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure;
@@ -71,6 +72,9 @@ fn checkboxes(forge: ForgeKind, values: &Params) -> Markup {
 /// In the order of the format's known types.
 fn initially_checked(forge: ForgeKind, values: &Params) -> Vec<String> {
     if !values.has("format") {
+        if values.text("send") == "never" {
+            return alert_only::event_types(forge);
+        }
         return configure::default_event_types(Format::Forge(forge)).unwrap_or_default();
     }
     let stored = values.has("event_types").then(|| values.lines("event_types"));

@@ -1,6 +1,8 @@
 //! The form that adds or edits an endpoint.
 
 use maud::{Markup, html};
+use surehook_app::endpoints::alert_only;
+use surehook_app::forges::ForgeView;
 use surehook_app::repositories::{self, RepositoryQuery};
 use surehook_app::views::mask::Mask;
 use surehook_app::{AppError, PageRequest, endpoints, forges};
@@ -34,8 +36,8 @@ pub(super) async fn add(visit: Visit) -> PageResult {
     let is_for_pushes = !is_for_alerts && !is_for_events;
     let tabs = html! { div.row { (purposes([is_for_pushes, is_for_events, is_for_alerts])) } };
     let screen = Screen::new("Add an endpoint").parent("endpoints", "Endpoints");
-    if is_for_pushes && !forges::list(visit.admin()?).await?.is_empty() {
-        return Ok(screen.show(html! { (tabs) (beside_forge(&visit, &scopes)) }));
+    if is_for_pushes && let Some(forge) = forges::list(visit.admin()?).await?.first() {
+        return Ok(screen.show(html! { (tabs) (beside_forge(&visit, forge, &scopes)) }));
     }
     let (formats, secret_hint) = if is_for_alerts {
         (ALERT_FORMATS, "Leave empty to generate one. For PagerDuty, enter the routing key and no URL.")
@@ -67,7 +69,7 @@ pub(super) async fn add(visit: Visit) -> PageResult {
 }
 
 /// A forge has webhooks of its own, so the mode has no default, and the form appears only after it is chosen.
-fn beside_forge(visit: &Visit, scopes: &[String]) -> Markup {
+fn beside_forge(visit: &Visit, forge: &ForgeView, scopes: &[String]) -> Markup {
     let given = visit.params();
     let chosen = MODES.into_iter().map(|(mode, ..)| mode).find(|mode| *mode == given.text("send"));
     let choices = html! {
@@ -84,30 +86,37 @@ fn beside_forge(visit: &Visit, scopes: &[String]) -> Markup {
     html! {
         div.stack.narrow {
             (ui::card("What should surehook do?", choices))
-            @if let Some(mode) = chosen { (visit.form("add-endpoint", fields_of_mode(mode, given, scopes))) }
+            @if let Some(mode) = chosen { (visit.form("add-endpoint", fields_of_mode(mode, given, forge, scopes))) }
         }
     }
 }
 
-fn fields_of_mode(mode: &str, given: &Params, scopes: &[String]) -> Markup {
+fn fields_of_mode(mode: &str, given: &Params, forge: &ForgeView, scopes: &[String]) -> Markup {
     let blank = Params::default();
     let sends = mode != "never";
     // A receiver of every webhook may be a chat or a deployment, which reports no status.
-    let expected_status = if mode == "always" { "" } else { "*" };
+    let expected_status = if mode == "always" { "" } else { alert_only::EXPECT_STATUS };
+    let mut advised = Params::default();
+    advised.set("send", mode);
+    advised.set("expect_builds", alert_only::EXPECT_BUILDS);
+    if !sends {
+        advised.set("expect_result_within_s", alert_only::EXPECT_RESULT_WITHIN_S.to_string());
+    }
+    let chosen_format = if sends || given.has("format") { given.text("format") } else { forge.kind.as_str() };
     let format = Field::new("format", "Payload format").hint("The format that the CI expects. It cannot be changed.");
     html! {
         input type="hidden" name="send" value=(mode);
         (ui::card("Endpoint", html! {
             div.fields {
                 (Field::new("name", "Name").example("ci").required().input(""))
-                (format.select(given.text("format"), PUSH_FORMATS))
+                (format.select(chosen_format, PUSH_FORMATS))
             }
             (repository(given, scopes))
             (fields::expected_status(expected_status))
             @if sends { (receiver(&blank, "Enter the secret of the CI's own webhook, if it has one.", true)) }
         }))
-        (filters(&blank))
-        (ui::collapsed("Builds", fields::build_rules(&blank)))
+        (filters(&advised))
+        (ui::collapsed("Builds", fields::build_rules(&advised)))
         @if sends { (request(&blank, true)) (retries(&blank)) (ui::collapsed("Customer", owner(&blank))) }
         div.row { button.primary { "Add endpoint" } a.button.quiet href="endpoints" { "Cancel" } }
     }

@@ -1,0 +1,49 @@
+//! `forge add --check-builds`: adds the endpoint that only alerts, and checks the existing builds.
+
+use surehook_app::endpoints::alert_only;
+use surehook_app::forges::{ForgeView, SavedForge};
+use surehook_app::{ErrorCode, WithWarnings};
+
+use super::fetches::{UnprintedChange, WaitArgs};
+use super::text;
+use crate::cli::client::Client;
+use crate::cli::endpoint::print_with_complete_check;
+use crate::cli::output::{Out, warn};
+use crate::cli::{CliError, suggestions};
+
+pub(super) async fn watch_and_check(
+    client: Client<'_>,
+    saved: WithWarnings<SavedForge>,
+    wait: WaitArgs,
+    out: Out,
+) -> Result<(), CliError> {
+    let ForgeView { name, kind, org, .. } = &saved.value.forge;
+    let request = alert_only::request(name, *kind, org);
+    let endpoint = request.name.clone();
+    let mut change = UnprintedChange { saved, out, text: text::added, is_interrupted: true };
+    // Before the wait, so that an interrupted command leaves the builds watched.
+    match client.create_endpoint(request).await {
+        Ok(created) => {
+            change.text = text::added_with_endpoint;
+            change.saved.warnings.extend(created.detail.warnings);
+        }
+        // Removing a connection keeps its endpoint.
+        Err(error) if error.code == ErrorCode::NameTaken => {
+            change.text = text::connected;
+            warn(&format!(
+                "Endpoint {endpoint} already exists, and keeps its settings: surehook endpoint show {endpoint}"
+            ));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    wait.wait_for_change(client, &mut change.saved).await;
+    for warning in change.saved.warnings.drain(..) {
+        warn(&warning.to_string());
+    }
+    // Text is printed before the check, but JSON after it.
+    change.is_interrupted = out.is_json();
+    let text = suggestions::complete(&(change.text)(&change.saved.value));
+    let printed = print_with_complete_check(client, Some(&endpoint), &change.saved.value, &text, out).await;
+    change.is_interrupted = false;
+    printed
+}
