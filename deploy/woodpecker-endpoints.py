@@ -34,6 +34,12 @@ event_types = ["pull_request", "release"]
 expect_status = "ci/woodpecker/pr/*"
 {shared}
 """
+DEFAULT_SETTINGS = """
+send = "if-missing"
+expect_builds = "usual"
+expect_result_within_s = 3600
+allow_private = true
+"""
 SHARED_KEYS = """
 format = "gitea"
 repositories = [{repository}]
@@ -92,10 +98,10 @@ def main() -> int:
     parser.add_argument("--woodpecker", required=True, metavar="URL", help="as it appears in Gitea's webhooks")
     parser.add_argument("--org", required=True)
     parser.add_argument("--token-file", required=True, type=Path, help="an organization owner's read-only token")
-    parser.add_argument("--settings", required=True, type=Path, help="a file with manifest keys for every endpoint")
+    parser.add_argument("--settings", type=Path, help="a file with manifest keys that replace the default settings")
     options = parser.parse_args()
 
-    settings = options.settings.read_text()
+    settings = options.settings.read_text() if options.settings else DEFAULT_SETTINGS
     # Gitea allows no "--" in a name, so this is not the prefix of another organization's endpoints.
     name_prefix = f"woodpecker-{options.org.lower()}--"
     manifest = ""

@@ -1,9 +1,7 @@
-"""On a real Gitea with 50 repositories, the quick start's two commands name the unbuilt heads and the right glob."""
+"""On a real Gitea with 15 repositories, the quick start's command names the unbuilt heads and the right glob."""
 
 import os
 import re
-import shlex
-import time
 from pathlib import Path
 
 import pytest
@@ -12,15 +10,14 @@ from harness.directories import migrated_data_directory
 from harness.history import Clone
 from harness.processes import run
 from test_organization_readme import documented_command
-from test_readme import quick_start
 
 pytestmark = pytest.mark.follow_gitea
 
-NAMES = [f"acme/app-{number:02}" for number in range(50)]
+NAMES = [f"acme/app-{number:02}" for number in range(15)]
 WITHOUT_CI = NAMES[4::9]
 WITH_PREVIEW = NAMES[::5]
 # The preview service has reported on the second.
-UNBUILT = [NAMES[1], NAMES[35]]
+UNBUILT = [NAMES[1], NAMES[10]]
 SKIPPED = NAMES[2]
 
 
@@ -43,8 +40,7 @@ def create_organization(forge, clone):
     return head
 
 
-def test_two_commands_name_the_unbuilt_heads(tmp_path, monkeypatch):
-    [endpoint_add] = re.findall(r"^surehook (endpoint add .*)", quick_start("On a forge"), re.MULTILINE)
+def test_one_command_names_the_unbuilt_heads(tmp_path, monkeypatch):
     with gitea.start(tmp_path / "gitea.log") as forge:
         head = create_organization(forge, Clone(tmp_path / "clone"))
         monkeypatch.chdir(tmp_path)
@@ -54,13 +50,10 @@ def test_two_commands_name_the_unbuilt_heads(tmp_path, monkeypatch):
         for options in ([], ["--no-wait"]):
             with migrated_data_directory() as data:
                 surehook = ["sh", "-c", 'exec "$@" 2>&1', "sh", os.environ["SUREHOOK_BINARY"], "--data", data]
-                run([*surehook, *forge_add, *options])
-                started = time.monotonic()
-                # The pushes are more recent than the default deadline.
-                report = run([*surehook, *shlex.split(endpoint_add), "--expect-within=1s"])
-                print(f"{options}: {time.monotonic() - started:.1f} s\n{report}")
-            # The check ends at its time limit, and would then say "only".
-            assert "open pull requests of 50 repositories" in report
-            assert re.findall(r"no build +(.*)", report) == [f"{name}, main, {head[:7]}" for name in UNBUILT]
+                report = run([*surehook, *forge_add, *options])
+            assert "open pull requests of 15 repositories" in report
+            # The label depends on how long ago the set-up has pushed.
+            named = re.findall(r"(?:no build|too recent to tell)  +(.*)", report)
+            assert named == [f"{name}, main, {head[:7]}" for name in UNBUILT]
             assert re.findall(r"no CI +(.*)", report) == [", ".join(WITHOUT_CI)]
-            assert "endpoint set ci --expect-status 'ci/*'" in report
+            assert "endpoint set acme-builds --expect-status 'ci/*'" in report

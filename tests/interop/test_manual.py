@@ -95,7 +95,8 @@ class Host:
         text = text.replace("https://git.example.com", self.forge_url)
         text = text.replace("--format pagerduty", "--format pagerduty --url https://pager.example.com/hook")
         text = re.sub(r"https://(\w+)\.example\.com/", rf"{self.receiver_url}\1/", text)
-        text = re.sub(r"endpoint add \S+", r"\g<0> --allow-private", text)
+        text = re.sub(r"(endpoint set|--endpoint) ci ", r"\1 acme-builds ", text)
+        text = re.sub(r"endpoint (add|set) \S+", r"\g<0> --allow-private", text)
         assert set(re.findall(r"https?://([^/:\s]+)", text)) <= {"127.0.0.1"}, text
         # Without --url, a connection would go to a real service.
         assert all(f" --url {self.forge_url} " in line for line in re.findall("forge add .*", text)), text
@@ -105,8 +106,8 @@ class Host:
         """Runs the blocks in one shell, and returns their output. They must not warn."""
         command = ["bash", "-eu", "-o", "pipefail", "-c", "exec 2>&1\n" + self.localize("".join(blocks))]
         output = run(command, status, cwd=self.root, env=self.variables | variables, input="")
-        # This Gitea has no TLS.
-        assert not re.search("warning:(?! the token is sent unencrypted)", output.lower()), output
+        # This Gitea has no TLS, and the guide itself warns of outsiders.
+        assert not re.search("warning:(?! the token is sent unencrypted|.*outsiders can open)", output.lower()), output
         return output
 
     def surehook(self, *arguments: str) -> Any:
@@ -126,8 +127,12 @@ def try_the_quick_start(trial: Trial, acme: Organization) -> None:
     commit = acme.push("Retry failed payments")
     trial.replacements["https://git.example.com"] = acme.url
     # The push must be older than the deadline.
-    trial.replacements["surehook endpoint add ci"] = "sleep 1; surehook endpoint add ci --expect-within 1s"
-    output = trial.follow("On a forge", before=f"echo {acme.token} > token.txt\n")
+    shorten = "sleep 1; surehook endpoint set acme-builds --expect-within 1s"
+    trial.replacements["--check-builds"] = f"--check-builds; {shorten}"
+    trial.replacements["--alerts"] = "--alerts --allow-private"
+    with recorder() as (url, messages):
+        output = trial.follow("On a forge", before=f"echo {acme.token} > token.txt\nSLACK_WEBHOOK_URL={url}\n")
+    assert "surehook" in messages[0].payload["text"]
     assert acme.clone.git("ls-remote", "--refs", acme.remote).split() == [commit, "refs/heads/main"]
     assert f"acme/app, main, {commit[:7]}" in output
     assert [line for line in complaints(output) if "unencrypted" not in line] == []
@@ -196,7 +201,7 @@ def back_up(host: Host) -> Path:
 
 def follow_the_runbook(host: Host) -> None:
     page = host.wait_for_request("ops").payload
-    assert (page["kind"], page["name"]) == ("build_missing", "ci")
+    assert (page["kind"], page["name"]) == ("build_missing", "acme-builds")
     assert host.wait_for_request("pager").payload["event_action"] == "trigger"
     assert "acme/app" in host.wait_for_request("chat").payload["text"]
 

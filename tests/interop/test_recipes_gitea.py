@@ -1,9 +1,10 @@
-"""The recipes of docs/guides/ci-recipes.md that need a forge connection run as written against a real Gitea."""
+"""The README's command, and the CI recipes that need a forge connection, run as written against a real Gitea."""
 
 import os
 import re
 import shlex
 import shutil
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from harness.team import Account
 from harness.web import Request, recorder
 from harness.woodpecker import FILTERED_BRANCH, Pipeline, Woodpecker
 from harness.work import commit_and_push, head, open_pull_request, push
+from test_readme import blocks, readme_section
 
 pytestmark = pytest.mark.recipes_gitea
 
@@ -87,13 +89,16 @@ class Site:
         variables = environment(PATH=f"{self.directory}:{os.environ['PATH']}")
         return run(["sh", "-ec", f"exec 2>&1\n{block}"], status, cwd=self.directory, env=variables)
 
-    def run_script(self, woodpecker: Woodpecker, send: str = "if-missing", status: int = 0) -> str:
+    def run_script(self, woodpecker: Woodpecker, send: str | None = None, status: int = 0) -> str:
         """Follows the Woodpecker recipe, and checks that it exposes no webhook's token."""
-        settings = replace_once(recipe("Woodpecker", "toml"), "if-missing", send)
-        # The model reports its statuses before it responds, and a retry after a timeout would build again.
-        settings += f"timeout_ms = 120000\nexpect_within_s = {DEADLINE_S}\n"
-        (self.directory / "woodpecker.toml").write_text(settings)
-        printed = self.run(recipe("Woodpecker").replace("https://woodpecker.example.com", woodpecker.url), status)
+        command = recipe("Woodpecker").replace("https://woodpecker.example.com", woodpecker.url).rstrip()
+        if send:
+            settings = replace_once(recipe("Woodpecker", "toml"), "if-missing", send)
+            # The model reports its statuses before it responds, and a retry after a timeout would build again.
+            settings += f"timeout_ms = 120000\nexpect_within_s = {DEADLINE_S}\n"
+            (self.directory / "woodpecker.toml").write_text(settings)
+            command += " --settings woodpecker.toml"
+        printed = self.run(command, status)
         visible = printed + self.run("surehook export; surehook endpoint list; cat arguments surehook.log")
         assert [token for token in woodpecker.repository_ids if token in visible] == []
         return printed
@@ -165,6 +170,8 @@ def test_the_woodpecker_script_can_be_repeated_as_the_organization_changes(site:
     assert '"sometimes"' in site.run_script(woodpecker, send="sometimes", status=1).replace("`", '"')
     assert unexpected_warnings(site.run_script(woodpecker)) == []
     assert site.scopes() == scopes_for(api, retired, web)
+    saved = site.surehook("endpoint", "show", f"woodpecker-acme--{api['id']}")
+    assert tomllib.loads(recipe("Woodpecker", "toml")).items() <= saved.items()
     assert site.run_script(woodpecker) == "Repositories with a Woodpecker webhook: 3"
 
     renamed = site.forge.request("PATCH", "repos/acme/api", {"name": "legacy"})
@@ -224,14 +231,50 @@ def test_woodpecker_builds_everything_once(site: Site, woodpecker: Woodpecker, s
     site.assert_paged_only_for("acme/disabled")
 
 
-def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
-    site.create_repository("app")
-    clone = site.clone("app")
+def create_with_workflow(site: Site, name: str) -> Clone:
+    site.create_repository(name)
+    clone = site.clone(name)
     workflow = clone.directory / ".gitea/workflows/test.yml"
     workflow.parent.mkdir(parents=True)
     workflow.write_text(WORKFLOW)
     clone.commit("Add a workflow")
     push(clone)
+    return clone
+
+
+def test_the_readme_command_reports_a_lost_pull_request_and_an_endless_job(site: Site) -> None:
+    app = create_with_workflow(site, "app")
+    site.create_repository("web")
+    add_earlier_builds(site, "web")
+    web = site.clone("web")
+    commit_and_push(web, "lost")
+    passing = commit_and_push(web, "passing")
+
+    report = site.run(blocks(readme_section("See what became of each push"), "sh"))
+    assert "open pull requests of 2 repositories" in report
+    # Only the waits are shortened. Gitea has no webhook to surehook.
+    assert site.surehook("endpoint", "show", "acme-builds")["expect_result_within_s"] == 3600
+    site.surehook("endpoint", "set", "acme-builds", "--expect-within=3s", "--expect-result-within=3s")
+    site.surehook("forge", "set", "acme", "--interval=2s")
+
+    lost = open_pull_request(site.owner, "web", "lost")
+    passed = open_pull_request(site.owner, "web", "passing")
+    site.forge.post(f"repos/acme/web/statuses/{passing}", {"context": "ci/woodpecker/pr/test", "state": "success"})
+    endless = commit_and_push(app)
+    assert site.settled_builds(3) == [
+        ("acme/app", "refs/heads/main", "missing"),
+        ("acme/web", f"refs/pull/{lost}/head", "missing"),
+        ("acme/web", f"refs/pull/{passed}/head", "finished"),
+    ]
+    assert [each["status"] for each in site.forge.request("GET", f"repos/acme/app/statuses/{endless}")] == ["pending"]
+    [started] = [build for build in site.surehook("build", "list", "--state=missing") if build["started_at"]]
+    assert started["commit"] == endless
+    wait_for("the page", lambda: site.messages)
+    assert (site.messages[0].payload["kind"], site.messages[0].payload["name"]) == ("build_missing", "acme-builds")
+
+
+def test_a_workflow_without_a_runner_is_reported(site: Site) -> None:
+    clone = create_with_workflow(site, "app")
     site.connect()
     assert unexpected_warnings(site.run(recipe("Actions and GitLab CI"))) == []
     site.surehook(
