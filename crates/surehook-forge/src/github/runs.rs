@@ -50,9 +50,8 @@ pub(super) async fn add(
         }
         runs => runs?,
     };
-    let has_push_run = runs.iter().any(|run| run.event == "push");
     for run in runs {
-        let trigger = trigger(&run.event, has_push_run);
+        let trigger = trigger(&run.event);
         let subject = match trigger {
             Some(Trigger::PullRequest) => "pull request",
             Some(Trigger::Unrelated) => "different event",
@@ -77,18 +76,13 @@ pub(super) async fn add(
 }
 
 /// The runs for most other events, such as a schedule or a comment, are attached to the head of the default branch.
-fn trigger(event: &str, has_push_run: bool) -> Option<Trigger> {
+/// That includes `workflow_run`, whichever run it follows.
+fn trigger(event: &str) -> Option<Trigger> {
     match event {
         "push" | "create" | "merge_group" => Some(Trigger::Push),
         "workflow_dispatch" | "release" => Some(Trigger::Manual),
         // A webhook of surehook can be the cause.
         "repository_dispatch" => None,
-        // These continue the push's build, as a deployment does.
-        "workflow_run" | "deployment" | "deployment_status" | "check_run" | "check_suite" | "status"
-            if has_push_run =>
-        {
-            Some(Trigger::Push)
-        }
         _ if event.starts_with("pull_request") => Some(Trigger::PullRequest),
         _ => Some(Trigger::Unrelated),
     }

@@ -51,6 +51,7 @@ async fn a_workflow_run_says_what_started_it_and_why_it_waits() {
         run(4, "broken", "push", "completed", Some("success"));
         let protected = push(&site, "protected").await;
         run(5, "protected", "push", "waiting", None);
+        run(7, "protected", "workflow_run", "completed", Some("failure"));
         push(&site, "no-runner").await;
         run(6, "no-runner", "push", "queued", None);
         assert_eq!(check.states_after(2).await, "missing finished dismissed missing");
