@@ -3147,6 +3147,7 @@ END $function$;
 --  60. crates/surehook-store/migrations/m0137_waiting_pushes.sql
 --  61. crates/surehook-store/migrations/m0138_process_starts.sql
 --  62. crates/surehook-store/migrations/m0143_seen_heads.sql
+--  63. crates/surehook-store/migrations/m0151_build_rules.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3339,7 +3340,7 @@ CREATE TABLE build_endings (
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
     -- skip_requested, filtered or declined (by the CI server). For an unconfirmed build: no_precedent,
-    -- unknown_precedent, may_hide_push or awaits_approval.
+    -- unknown_precedent, may_hide_push, awaits_approval or doubtful_build.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
@@ -3347,7 +3348,7 @@ CREATE TABLE build_endings (
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
         'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
-        'may_hide_push'::text, 'awaits_approval'::text]))
+        'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text]))
 );
 
 -- Internal. The classes of updates that a repository's CI servers have built. They outlast the statuses, so that a
@@ -3355,16 +3356,17 @@ CREATE TABLE build_endings (
 CREATE TABLE build_precedents (
     -- The repository.
     repository_id uuid NOT NULL,
-    -- ordinary_branch, special_branch, tag or pull_request.
+    -- ordinary_branch, special_branch, tag, pull_request or documentation.
     kind text NOT NULL,
-    -- The start of the name of a special branch or a tag. Empty for the other kinds.
+    -- The start of the name of a special branch or a tag. For documentation, the kind of its ref, a space, and that
+    -- family. Otherwise empty.
     family text NOT NULL,
     -- A context of such a build, in lowercase.
     context text NOT NULL,
     CONSTRAINT build_precedents_pkey PRIMARY KEY (repository_id, kind, family, context),
     CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'special_branch'::text,
-        'tag'::text, 'pull_request'::text]))
+        'tag'::text, 'pull_request'::text, 'documentation'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -3493,7 +3495,7 @@ CREATE TABLE expected_builds (
     -- Whether a rescue waits for another such read.
     is_evidence_requested boolean NOT NULL DEFAULT false,
     -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip,
-    -- unreadable or unfetched.
+    -- may_be_from_build, unreadable or unfetched.
     rescue_obstacle text,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
@@ -4236,6 +4238,8 @@ CREATE TABLE pull_request_changes (
     is_head_read boolean NOT NULL DEFAULT false,
     -- The files that differ between the merge base and the head. NULL: unknown.
     paths text[],
+    -- Whether base_branch has changed since the event, whose webhook is therefore outdated.
+    is_retargeted boolean NOT NULL DEFAULT false,
     CONSTRAINT pull_request_changes_pkey PRIMARY KEY (event_id),
     CONSTRAINT pull_request_changes_change_check CHECK (change = ANY (ARRAY['updated'::text, 'resumed'::text,
         'draft'::text, 'closed'::text])),

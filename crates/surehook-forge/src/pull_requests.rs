@@ -103,7 +103,7 @@ impl Client {
         let invalid = || ForgeError::invalid("the forge's response lacks its head, its state or a time");
         let state = state_of(self.dialect(), &fields).ok_or_else(invalid)?;
         let created_at = whole_seconds(&fields["created_at"]).ok_or_else(invalid)?;
-        Ok(Some(PullDetails { number, state, created_at, fields }))
+        Ok(Some(PullDetails { number, state, created_at, base_branch: base_branch(&fields), fields }))
     }
 
     /// The body that the forge would have sent. The inner error says why it cannot be built.
@@ -171,6 +171,10 @@ impl Client {
     }
 }
 
+fn base_branch(fields: &Value) -> Option<String> {
+    line(&fields["base"]["ref"]).or_else(|| line(&fields["target_branch"]))
+}
+
 fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
     let name_in_url = || Some(line(&fields["repository_url"])?.split_once("/repos/")?.1.to_owned());
     Some(ListedPull {
@@ -184,7 +188,7 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         facts: PullRequestFacts {
             is_from_fork: fields["head"]["repo"]["id"] != fields["base"]["repo"]["id"]
                 || fields["source_project_id"] != fields["target_project_id"],
-            base_branch: line(&fields["base"]["ref"]).or_else(|| line(&fields["target_branch"])),
+            base_branch: base_branch(fields),
             has_skip_marker: is_marked(&fields["title"]),
             paths: None,
         },

@@ -209,8 +209,8 @@ impl Checker {
         for build in builds {
             let limits = (deadline.within_s, deadline.result_within_s);
             let coverage = reports.coverage(&build.push);
-            if let Some(status) = coverage.status {
-                queues::record_progress(&self.database, build, status.created_at).await?;
+            if let Some(progressed_at) = coverage.progressed_at {
+                queues::record_progress(&self.database, build, progressed_at).await?;
             }
             let known_until = build.known_until(check.alive_at);
             let mut next = build.expectation.advance(coverage, limits, known_until);
@@ -222,7 +222,14 @@ impl Checker {
             if build.expectation.becomes_missing(next) && queues.is_none() {
                 overdue.push(build.clone());
             } else if build.expectation.becomes_missing(next) {
-                let overdue = Overdue { build, update: reports.update(&build.push), deadline, coverage, missing: next };
+                let overdue = Overdue {
+                    build,
+                    update: reports.update(&build.push),
+                    deadline,
+                    coverage,
+                    has_doubtful_build: reports.has_doubtful_build(&build.push),
+                    missing: next,
+                };
                 Box::pin(overdue.settle(&self.database, check)).await?;
             } else if next != build.expectation {
                 expected::save(&self.database, build, next, coverage, None).await?;

@@ -4,29 +4,43 @@ use std::collections::HashMap;
 use std::path::Path;
 
 use surehook_capture::repository::heads;
-use surehook_core::model::builds::rescue::RescueEvidence;
-use surehook_core::model::builds::{BuildTarget, Update};
+use surehook_core::model::builds::Update;
+use surehook_core::model::builds::rescue::{AuthorHistory, RescueEvidence};
 use surehook_outbox::{Database, DatabaseError};
+use surehook_store::builds::expected::ExpectedBuild;
 use surehook_store::builds::rescues;
 
 use super::heads::read_repository;
 
 /// A rollback is noticed if it goes back by up to this many commits, pushes or tags.
 const ROLLBACK_DEPTH_MAX: usize = 10;
+/// The commits that are searched for an author's earlier ones.
+const AUTHOR_DEPTH_MAX: usize = 1_000;
+/// An author's precedent must be among this many of their latest commits, so a wrong one cannot cause rescues for ever.
+const AUTHOR_COMMITS_MAX: usize = 20;
+/// The most of those whose statuses are read.
+const AUTHOR_SAMPLES_MAX: usize = 5;
 
 /// The update with the commits around it, but without statuses. `None` if its event has expired, or if the repository
 /// is needed and cannot be read.
 pub(super) async fn surroundings(
     database: &Database,
-    push: &BuildTarget,
+    build: &ExpectedBuild,
 ) -> Result<Option<RescueEvidence>, DatabaseError> {
+    let push = &build.push;
     let mut neighbors = rescues::with_neighbors(database, push, ROLLBACK_DEPTH_MAX).await?;
     let Some(own) = neighbors.iter().position(|update| update.target.event_id == push.event_id) else {
         return Ok(None);
     };
     let update = neighbors.swap_remove(own);
     let Some(earlier_commits) = earlier_commits(database, &update).await? else { return Ok(None) };
+    let mut author = None;
+    if update.is_pusher_unknown && !earlier_commits.is_empty() {
+        let Some(history) = author_history(database, build, &update).await? else { return Ok(None) };
+        author = Some(history);
+    }
     Ok(Some(RescueEvidence {
+        author,
         earlier_commits,
         update,
         neighbors,
@@ -35,6 +49,35 @@ pub(super) async fn surroundings(
         has_unread_source: false,
         sibling_rescued_at: None,
     }))
+}
+
+/// `None` if the repository cannot be read.
+async fn author_history(
+    database: &Database,
+    build: &ExpectedBuild,
+    update: &Update,
+) -> Result<Option<AuthorHistory>, DatabaseError> {
+    let head = build.push.commit_sha.clone();
+    let read = move |git_dir: &Path, id| {
+        heads::by_same_author(git_dir, id, &head, AUTHOR_DEPTH_MAX).zip(heads::list(git_dir, id))
+    };
+    let Some((commits, refs)) = read_repository(database, build.push.repository_id, read).await? else {
+        return Ok(None);
+    };
+    let mut tagged =
+        Vec::from_iter(refs.into_iter().filter(|heads| heads.class.is_tag()).flat_map(|heads| heads.commits));
+    let earlier = commits.iter().filter(|commit| !update.inner_commits.contains(commit));
+    let mut sampled = Vec::from_iter(earlier.cloned());
+    if update.class.is_tag() {
+        sampled.retain(|commit| tagged.contains(commit));
+        tagged.clear();
+    }
+    sampled.truncate(AUTHOR_COMMITS_MAX);
+    let doubtful = rescues::without_own_build(database, build, &sampled).await?;
+    sampled.retain(|commit| !doubtful.contains(commit));
+    sampled.truncate(AUTHOR_SAMPLES_MAX);
+    tagged.retain(|commit| sampled.contains(commit));
+    Ok(Some(AuthorHistory { commits, sampled, tagged }))
 }
 
 /// The repository also has the versions whose events have expired, or that predate surehook.

@@ -163,6 +163,10 @@ async fn read_build(
         reader.read_commit(&read.source, earlier).await?;
         reports = read_reports(database, &[push], deadline).await?;
     }
+    if let Some(previous) = reports.head_to_compare(push) {
+        reader.read_commit(&read.source, previous).await?;
+        reports = read_reports(database, &[push], deadline).await?;
+    }
     let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_missing = |reports: &Reports| {
         let limits = (deadline.within_s, deadline.result_within_s);
@@ -179,7 +183,7 @@ async fn read_build(
     }
     let is_rescue_near = read.is_deciding && is_overdue && !is_running && may_be_rescued(&read.build, deadline);
     if is_rescue_near || read.is_evidence_requested {
-        let evidence = Box::pin(evidence::surroundings(database, push)).await?;
+        let evidence = Box::pin(evidence::surroundings(database, &read.build)).await?;
         if let Some(evidence) = &evidence {
             for sha in evidence.commits() {
                 reader.read_commit(&read.source, sha).await?;

@@ -1,8 +1,11 @@
 //! Gathers the facts about an overdue build, and carries out the verdict.
 
-use surehook_core::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
+use surehook_core::model::builds::rescue::RescueObstacle;
+use surehook_core::model::builds::verdict::{
+    BuildStart, OverdueBuild, Precedent, Proof, RescueFacts, Verdict, WebhookState,
+};
 use surehook_core::model::builds::{Coverage, Expectation, ExpectationState, Update};
-use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
 use surehook_store::builds::expected::{self, ExpectedBuild};
@@ -16,6 +19,7 @@ pub(super) struct Overdue<'a> {
     pub(super) update: Update,
     pub(super) deadline: &'a BuildDeadline,
     pub(super) coverage: Coverage<'a>,
+    pub(super) has_doubtful_build: bool,
     /// Its next state if it becomes missing.
     pub(super) missing: Expectation,
 }
@@ -28,17 +32,21 @@ impl Overdue<'_> {
             start: self.start(),
             skip: self.update.skip,
             precedent: self.precedent(database).await?,
+            is_only_sender: deadline.send == SendMode::Always && build.is_sent,
+            has_doubtful_build: self.has_doubtful_build,
             rescue: None,
             age: check.alive_at.duration_since(build.delivered_at),
             within_s: deadline.within_s,
         };
         // These facts cost a poll and reads, so they are gathered only for a build that would otherwise page.
-        if may_be_rescued(build, deadline)
-            && facts.start == BuildStart::Unreported
-            && facts.decide() == Verdict::Miss(None)
-        {
+        if may_be_rescued(build, deadline) && facts.seems_lost() {
             let due_at = missing.due_at((deadline.within_s, deadline.result_within_s));
-            facts.rescue = Some(rescues.facts(build, deadline, due_at).await?);
+            facts.rescue = Some(if self.update.is_retargeted {
+                // Its webhook names the former target branch.
+                RescueFacts { webhooks: WebhookState::Withheld, proof: Proof::Refuted(RescueObstacle::Outdated) }
+            } else {
+                rescues.facts(build, deadline, due_at).await?
+            });
         }
         let verdict = match facts.decide() {
             Verdict::Rescue => rescues.send(build, deadline).await?,
@@ -79,7 +87,7 @@ impl Overdue<'_> {
         let is_survey_pending = precedents::is_survey_pending(database, self.build).await?;
         let precedents = precedents::of_repository(database, self.build.push.repository_id).await?;
         let precedents = precedents.matching(&self.deadline.context);
-        Ok(if precedents.has(&self.update.class) {
+        Ok(if precedents.has(&self.update.precedent_class()) {
             Precedent::Found
         } else if is_survey_pending {
             Precedent::Unknown

@@ -142,7 +142,7 @@ impl Rescues<'_> {
         state: &RescueState,
     ) -> Result<Option<RescueObstacle>, DatabaseError> {
         let repository_id = build.push.repository_id;
-        let Some(mut evidence) = Box::pin(evidence::surroundings(self.database, &build.push)).await? else {
+        let Some(mut evidence) = Box::pin(evidence::surroundings(self.database, build)).await? else {
             return Ok(Some(RescueObstacle::Unreadable));
         };
         evidence.statuses =

@@ -4,12 +4,14 @@
 //! existing heads of the same class, each only once, and stores what they and the update's own statuses prove.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads::{self, RefHeads};
+use surehook_capture::repository::pull_request;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
-use surehook_core::model::builds::{Update, UpdateClass, short_ref_name};
+use surehook_core::model::builds::{Update, UpdateClass, UpdateKind, is_only_documentation, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
@@ -69,7 +71,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let known = precedents::of_repository(database, due.repository_id).await?;
     let matching = known.clone().matching(&deadline.context);
     let mut updates = facts::updates(database, &due.event_ids).await?;
-    updates.retain(|update| !matching.has(&update.class));
+    updates.retain(|update| !matching.has(&update.precedent_class()));
     if updates.is_empty() {
         return Ok(true);
     }
@@ -127,10 +129,11 @@ impl Survey<'_> {
         let statuses = facts::statuses_of(self.database, repository_id, commits).await?;
         let reported = Vec::from_iter(statuses.keys().map(String::as_str));
         let updates = precedents::updates_naming(self.database, repository_id, &reported).await?;
+        let documentation = self.former_documentation_pushes(&reported).await?;
         let mut cases = Vec::new();
         for (commit, mut reports) in statuses {
             reports.retain(|report| report.status.created_at <= self.due.captured_until);
-            cases.push((reports, self.causes(&commit, &updates)));
+            cases.push((reports, self.causes(&commit, &updates, documentation.contains(&commit))));
         }
         // The clear cases help to explain the others.
         cases.sort_by_key(|(_, causes)| causes.len());
@@ -148,8 +151,28 @@ impl Survey<'_> {
         Ok(())
     }
 
-    /// Everything that can have started a build of the commit.
-    fn causes(&self, commit: &str, updates: &[Update]) -> Vec<BuildCause> {
+    /// Those of the `reported` commits that change only documentation, and were pushed alone to a special branch. The
+    /// statuses of the parent show that it was the head before.
+    async fn former_documentation_pushes(&self, reported: &[&str]) -> Result<Vec<String>, DatabaseError> {
+        let special = self.refs.iter().filter(|heads| heads.class.is_special_branch());
+        let mut pairs = Vec::new();
+        for pair in special.flat_map(|heads| heads.commits.windows(2)) {
+            if pair.iter().all(|commit| reported.contains(&commit.as_str())) {
+                pairs.push((pair[0].clone(), pair[1].clone()));
+            }
+        }
+        let read = move |git_dir: &Path, id| {
+            pairs.retain(|(commit, parent)| {
+                let paths = pull_request::read(git_dir, id, commit, Some(parent)).and_then(|head| head.paths);
+                is_only_documentation(paths.iter().flatten())
+            });
+            Some(Vec::from_iter(pairs.into_iter().map(|(commit, _)| commit)))
+        };
+        Ok(read_repository(self.database, self.due.repository_id, read).await?.unwrap_or_default())
+    }
+
+    /// Everything that can have started a build of the commit. `is_documentation` applies to pushes without an event.
+    fn causes(&self, commit: &str, updates: &[Update], is_documentation: bool) -> Vec<BuildCause> {
         let within = SignedDuration::from_secs(self.deadline.within_s.into());
         let seen = Vec::from_iter(updates.iter().filter(|update| update.possible_heads().any(|head| head == commit)));
         let mut causes = Vec::from_iter(seen.iter().map(|update| BuildCause {
@@ -157,13 +180,21 @@ impl Survey<'_> {
             name: update.branch.clone(),
             from: Some(update.earliest_at),
             until: update.target.pushed_at.checked_add(within).unwrap_or(Timestamp::MAX),
+            // Some CI servers apply no path filter to a new branch.
+            is_documentation: update.is_documentation && update.kind == UpdateKind::Advance,
         }));
         let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
         for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {
             // A ref that was forced back has had the commit before.
             if !seen.iter().any(|update| update.target.ref_name == heads.ref_name && !update.is_forced) {
                 let name = short_ref_name(&heads.ref_name).to_owned();
-                causes.push(BuildCause { class: heads.class.clone(), name, from: None, until: first_seen_at });
+                causes.push(BuildCause {
+                    class: heads.class.clone(),
+                    name,
+                    from: None,
+                    until: first_seen_at,
+                    is_documentation: is_documentation && heads.class.is_special_branch(),
+                });
             }
         }
         if causes.iter().all(|cause| cause.class != UpdateClass::PullRequest) {
@@ -182,12 +213,12 @@ impl Survey<'_> {
         match self.listed.pulls.iter().filter(is_for_commit).min_by_key(|pull| pull.created_at) {
             Some(pull) => {
                 let name = pull.branch.clone().unwrap_or_default();
-                Some(BuildCause { class, name, from: pull.created_at, until: Timestamp::MAX })
+                Some(BuildCause { class, name, from: pull.created_at, until: Timestamp::MAX, is_documentation: false })
             }
             None => {
                 let branch = branches.first()?;
                 let until = self.listed.incomplete_until?.min(branch.until);
-                Some(BuildCause { class, name: branch.name.clone(), from: None, until })
+                Some(BuildCause { class, name: branch.name.clone(), from: None, until, is_documentation: false })
             }
         }
     }

@@ -70,6 +70,22 @@ pub fn ancestors(git_dir: &Path, repository_id: Uuid, commit: &str, count: usize
     Some(first_parents(&mut objects, commit).take(count).map(|id| id.to_string()).collect())
 }
 
+/// Those of the `depth` first parents of a commit that have its author and committer, newest first. `None` if the
+/// repository cannot be read.
+pub fn by_same_author(git_dir: &Path, repository_id: Uuid, commit: &str, depth: usize) -> Option<Vec<String>> {
+    let repository = directory::open(git_dir, repository_id).ok()?;
+    let mut objects = Objects::new(&repository);
+    let head = ObjectId::from_hex(commit.as_bytes()).ok().filter(|id| id.kind() == repository.object_hash())?;
+    let parents = Vec::from_iter(first_parents(&mut objects, head).skip(1).take(depth));
+    let people = |id: ObjectId| {
+        let bytes = objects.commit(id).ok()?;
+        let object::Commit { author, committer, .. } = object::commit(&bytes)?;
+        Some([author.name, author.email, committer.name, committer.email].map(<[u8]>::to_ascii_lowercase))
+    };
+    let own = people(head)?;
+    Some(parents.into_iter().filter(|id| people(*id).as_ref() == Some(&own)).map(|id| id.to_string()).collect())
+}
+
 /// The name of the default branch, and up to `count` commits: its head, and the first parents. `None` if the repository
 /// cannot be read.
 pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Option<(String, Vec<BranchCommit>)> {

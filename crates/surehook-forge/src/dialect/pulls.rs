@@ -16,6 +16,8 @@ pub struct PullDetails {
     pub state: PullState,
     /// By the forge's clock.
     pub created_at: Timestamp,
+    /// The branch that it is to be merged into.
+    pub base_branch: Option<String>,
     pub(crate) fields: Value,
 }
 

@@ -20,7 +20,7 @@ pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')"
 /// See [`Ending::is_unconfirmed`].
 pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
     AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
-        IN ('no_precedent', 'unknown_precedent', 'may_hide_push', 'awaits_approval')";
+        IN ('no_precedent', 'unknown_precedent', 'may_hide_push', 'awaits_approval', 'doubtful_build')";
 /// Whether the server of the storage `$1` checks the repository `r`.
 pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
@@ -158,6 +158,12 @@ pub async fn to_examine(
                        AND status_id > s.status_id AND context = s.context OFFSET 0)
               UNION SELECT commit_sha FROM expected_builds WHERE forge_is_running AND forge_tried_at >= $2
               UNION SELECT sha FROM status_reads WHERE changed_at >= $2
+              -- A poll can find the push for which a status was really reported.
+              UNION SELECT f.commit_sha FROM poll_periods AS p,
+                           LATERAL (SELECT commit_sha FROM expected_builds
+                                     WHERE repository_id = p.repository_id AND endpoint_id = ANY ($4::uuid[])
+                                       AND state = 'finished' AND progressed_at >= p.unchanged_at OFFSET 0) AS f
+                     WHERE p.polled_at >= $2
          )
          SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
                 b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,

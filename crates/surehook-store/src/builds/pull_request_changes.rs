@@ -2,7 +2,9 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::pull_request::{PullRequestChange, PullRequestEvent};
-use surehook_core::model::builds::{BuildTarget, Ending, Reports, SkipRequest, Update, UpdateKind};
+use surehook_core::model::builds::{
+    BuildTarget, Ending, Reports, SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation,
+};
 use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::store::session::Params;
@@ -66,6 +68,34 @@ pub async fn insert_ending(
     client.execute(sql, &[&build_event_id, &<&str>::from(change), &updated_at]).await.map(drop)
 }
 
+/// Records the target branch of an open pull request. If no event has reported that branch, the builds that filters
+/// have dismissed are expected again. Idempotent.
+pub async fn retarget(
+    client: &impl Sql,
+    repository_id: Uuid,
+    number: i64,
+    base_branch: &str,
+) -> Result<(), DatabaseError> {
+    let sql = "
+        WITH moved AS (
+            UPDATE pull_request_changes SET base_branch = $3, is_retargeted = true, is_head_read = false, paths = NULL
+             WHERE event_id = (SELECT event_id FROM pull_request_changes WHERE repository_id = $1 AND ref = ANY ($2)
+                                ORDER BY updated_at DESC, created_at DESC LIMIT 1)
+               AND base_branch <> $3
+            RETURNING event_id
+        ), reopened AS (
+            DELETE FROM build_endings
+             WHERE event_id = (SELECT event_id FROM moved) AND (reason = 'filtered' OR reason = 'declined' AND $4::boolean)
+            RETURNING event_id, endpoint_id
+        )
+        UPDATE expected_builds AS b SET state = 'expected', counted_from = clock_timestamp()
+          FROM reopened AS r WHERE b.event_id = r.event_id AND b.endpoint_id = r.endpoint_id AND b.state = 'dismissed'";
+    let refs = vec![format!("refs/pull/{number}/head"), format!("refs/merge-requests/{number}/head")];
+    // The endpoint's filters are applied again. Those of the CI server are unknown, and seldom accept other branches.
+    let is_special = UpdateClass::of(&format!("refs/heads/{base_branch}"), None).is_special_branch();
+    client.execute(sql, &[&repository_id, &refs, &base_branch, &is_special]).await.map(drop)
+}
+
 /// For each pull request whose head has this id or prefix, the last event that asked for its build. Newest first.
 pub async fn of_commit(
     database: &Database,
@@ -126,7 +156,7 @@ pub(crate) async fn facts(
 pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
     let sql = "
         SELECT event_id, repository_id, ref, head_sha, created_at, branch, is_from_fork, change = 'resumed' AS is_resumed,
-               least(updated_at, created_at) AS earliest_at, has_skip_marker
+               least(updated_at, created_at) AS earliest_at, has_skip_marker, paths, is_retargeted
           FROM pull_request_changes
          WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')";
     let read = |row: &Row| -> Result<Update, DatabaseError> {
@@ -137,6 +167,8 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
             branch: row.try_get("branch")?,
             is_from_fork: row.try_get("is_from_fork")?,
             earliest_at: row.try_get("earliest_at")?,
+            is_documentation: is_only_documentation(row.try_get::<_, Option<Vec<String>>>("paths")?.iter().flatten()),
+            is_retargeted: row.try_get("is_retargeted")?,
             ..Update::of_target(target(row)?)
         })
     };

@@ -174,6 +174,27 @@ pub async fn with_neighbors(
     Ok(updates)
 }
 
+/// Those of these commits whose statuses may not be due to the forge's webhook for the build's branch, or for a tag if it
+/// is one: that push was rescued, missed or dismissed, or another branch has since got the commit.
+pub async fn without_own_build(
+    database: &Database,
+    build: &ExpectedBuild,
+    commits: &[String],
+) -> Result<Vec<String>, DatabaseError> {
+    // The condition on `after_sha` matches a partial index.
+    let sql = "
+        SELECT commit_sha
+          FROM expected_builds,
+               LATERAL (SELECT ref = $3 OR ref > 'refs/tags/' AND $3 > 'refs/tags/'::bytea AS is_own) AS r
+         WHERE repository_id = $1 AND after_sha <> '' AND endpoint_id = $2 AND commit_sha = ANY ($4)
+         GROUP BY commit_sha
+        HAVING bool_or(is_own AND (rescued_at IS NOT NULL OR was_missed OR state = 'dismissed'))
+            OR max(pushed_at) FILTER (WHERE NOT is_own AND ref < 'refs/heads0') > min(pushed_at) FILTER (WHERE is_own)";
+    let name = build.push.ref_name.as_bytes();
+    let params: Params<'_> = &[&build.push.repository_id, &build.endpoint_id, &name, &commits];
+    Plan::Indexed.query(database, sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
 /// Makes a read of the statuses around a build due. Idempotent.
 pub async fn request_evidence(database: &Database, build: &ExpectedBuild) -> Result<(), DatabaseError> {
     let sql = "UPDATE expected_builds SET is_evidence_requested = true

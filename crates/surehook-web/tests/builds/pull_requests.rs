@@ -175,3 +175,25 @@ async fn the_newest_head_is_rescued_once_its_statuses_can_be_read() {
     assert_eq!(requests.len(), 1);
     assert!(requests[0].text().contains(&sha(11)));
 }
+
+#[tokio::test]
+async fn a_pull_request_that_is_moved_without_a_webhook_needs_a_build_and_is_not_rescued() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare_pulls(Dialect::Gitea, &receiver).await;
+    let test = &site.test;
+    let options = json!({ "send": "if-missing", "branches": ["main"] });
+    endpoints::update(&test.app, "ci", request(options)).await.unwrap();
+    test.execute("UPDATE endpoints SET updated_at = now() - interval '1 hour'").await;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    site.mock.open_pull(APP, &sha(1), SignedDuration::from_mins(10));
+    for (minutes_ago, base, expected) in [(9, "second", "dismissed"), (8, "first", "dismissed"), (7, "main", "missing")]
+    {
+        // The mock's pull requests target the default branch.
+        site.mock.update(APP, |repository| repository.default_branch = base.into());
+        change(&site, 1, minutes_ago, |pull| pull.branch = Some("third".into()));
+        test.compare_pull_requests().await;
+        assert_eq!(check.states_after(2).await, expected, "{base}");
+    }
+    assert!(receiver.requests().is_empty());
+}

@@ -10,6 +10,7 @@ use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
 use surehook_outbox::store::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Transaction};
+use surehook_store::builds::pull_request_changes;
 use surehook_store::forges::comparisons::ComparedRepository;
 use surehook_store::forges::pull_requests::{self, PullKey};
 use surehook_store::forges::silence;
@@ -92,6 +93,12 @@ impl Comparer<'_> {
         }
         if let Some(pull) = pull.as_ref().filter(|_| verdict != PullVerdict::Unchanged) {
             self.record(&transaction, candidate, pull, &event, skew).await?;
+        }
+        // Gitea moves a pull request whose target branch is merged and deleted, and sends no webhook for that.
+        if let Some(pull) = pull.as_ref().filter(|pull| pull.state.is_open && !is_recent)
+            && let Some(branch) = &pull.base_branch
+        {
+            pull_request_changes::retarget(&transaction, repository.repository_id, key.number, branch).await?;
         }
         pull_requests::set_absent(&transaction, *key, pull.is_none()).await?;
         // Times are in whole seconds, so a recent one may yet cover another change.

@@ -11,7 +11,7 @@ use uuid::Uuid;
 use super::precedent::Precedents;
 use super::rivals::{Rivals, SharedPush};
 use super::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
-use super::{Progress, Update, UpdateKind, short_ref_name};
+use super::{Progress, Update, UpdateClass, UpdateKind, foreign_build, short_ref_name};
 
 /// The start of the names of the branches on which GitHub's merge queue builds.
 const MERGE_QUEUE: &str = "gh-readonly-queue/";
@@ -82,6 +82,11 @@ impl Report {
         self.origin.trigger.or_else(|| Trigger::named_in(&self.status.context))
     }
 
+    /// Whether its trigger, if that is known, allows it to be the build of such an update.
+    pub(super) fn fits(&self, class: &UpdateClass) -> bool {
+        self.trigger().is_none_or(|trigger| class.fits(trigger))
+    }
+
     /// Whether the forge says that it is a build of another ref.
     pub(super) fn excludes(&self, update: &Update) -> bool {
         self.origin.branch.as_ref().is_some_and(|branch| *branch != update.branch)
@@ -125,6 +130,9 @@ impl<'a> Attribution<'_, 'a> {
         };
         let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
         let candidates = Vec::from_iter(own.map(|(_, dated)| *dated));
+        if let Some(owner) = foreign_build::owner(self, all, &candidates) {
+            return (Vec::new(), Some(owner));
+        }
         let division = Rivals::new(self).divide(all, candidates);
         let mut own = self.until_next_push(division.first, update.target.pushed_at);
         if let Some(first) = division.further.first() {
@@ -133,9 +141,13 @@ impl<'a> Attribution<'_, 'a> {
             own.extend(self.until_next_push(division.further, from));
             own.sort_by_key(|dated| dated.report.status.status_id);
         }
-        // An update that usually has its own build is not satisfied by that of another kind.
-        let is_for_other_kind =
-            |dated: &Dated<'_>| dated.report.trigger().is_some_and(|trigger| !update.class.fits(trigger));
+        // Many CI servers build a branch until it has a pull request, which surehook may not know of, and then only that.
+        let accepts_pull_request = update.class == UpdateClass::OrdinaryBranch || self.has_pull_request();
+        // Otherwise, an update that usually has its own build is not satisfied by that of another kind.
+        let is_for_other_kind = |dated: &Dated<'_>| match dated.report.trigger() {
+            Some(Trigger::PullRequest) if accepts_pull_request => false,
+            _ => !dated.report.fits(&update.class),
+        };
         if self.precedents.is_some() && own.iter().all(is_for_other_kind) {
             own.clear();
         }
@@ -150,6 +162,12 @@ impl<'a> Attribution<'_, 'a> {
             UpdateKind::Reset => !self.is_commit_new(),
             UpdateKind::NoCommits => true,
         }
+    }
+
+    /// Whether the commit was also the head of a pull request from the update's branch.
+    pub(super) fn has_pull_request(&self) -> bool {
+        let own = SightingKind::PullRequest { branch: Some(self.update.branch.clone()) };
+        self.sightings.iter().any(|other| other.kind == own)
     }
 
     fn was_in_merge_queue(&self, all: &[Dated<'_>]) -> bool {

@@ -8,6 +8,9 @@ const SPECIAL_WORDS: &str = "main master trunk develop development devel dev nex
     maint maintenance support hotfix staging stage production prod live deploy qa uat preview alpha beta canary nightly \
     gh pages readonly queue renovate dependabot v x";
 const FAMILY_CHARS_MAX: usize = 200;
+const DOCUMENTATION_DIRECTORIES: [&str; 3] = ["doc", "docs", "documentation"];
+const DOCUMENTATION_EXTENSIONS: [&str; 5] = ["md", "mdx", "markdown", "rst", "adoc"];
+const DOCUMENTATION_FILES: [&str; 7] = ["readme", "changelog", "license", "licence", "copying", "notice", "authors"];
 
 /// A build of one update in a class is a precedent for the others. A *family* is a name up to its first digit or slash,
 /// such as `v` or `release/`.
@@ -19,6 +22,14 @@ pub enum UpdateClass {
     /// A family of tags.
     Tag(String),
     PullRequest,
+    /// The updates of another class that change only documentation. Only precedents have this class.
+    Documentation(Box<UpdateClass>),
+}
+
+/// Whether some files have changed, and all are of the kinds that path filters commonly ignore.
+pub fn is_only_documentation<'p>(paths: impl IntoIterator<Item = &'p String>) -> bool {
+    let mut paths = paths.into_iter().peekable();
+    paths.peek().is_some() && paths.all(|path| is_documentation(&path.to_lowercase()))
 }
 
 impl UpdateClass {
@@ -40,19 +51,31 @@ impl UpdateClass {
     }
 
     /// The kind and the family. They are stored, so they must not change.
-    pub fn to_stored(&self) -> (&'static str, &str) {
+    pub fn to_stored(&self) -> (&'static str, String) {
         match self {
-            Self::OrdinaryBranch => ("ordinary_branch", ""),
-            Self::SpecialBranch(family) => ("special_branch", family),
-            Self::Tag(family) => ("tag", family),
-            Self::PullRequest => ("pull_request", ""),
+            Self::OrdinaryBranch => ("ordinary_branch", String::new()),
+            Self::SpecialBranch(family) => ("special_branch", family.clone()),
+            Self::Tag(family) => ("tag", family.clone()),
+            Self::PullRequest => ("pull_request", String::new()),
+            Self::Documentation(class) => {
+                let (kind, family) = class.to_stored();
+                ("documentation", format!("{kind} {family}"))
+            }
         }
     }
 
     /// `None` for a kind of a later release.
     pub fn from_stored(kind: &str, family: String) -> Option<Self> {
+        if kind == "documentation" {
+            let (kind, family) = family.split_once(' ')?;
+            return Some(Self::from_stored(kind, family.to_owned())?.documentation());
+        }
         let all = [Self::OrdinaryBranch, Self::SpecialBranch(family.clone()), Self::Tag(family), Self::PullRequest];
         all.into_iter().find(|class| class.to_stored().0 == kind)
+    }
+
+    pub(super) fn documentation(&self) -> Self {
+        Self::Documentation(Box::new(self.clone()))
     }
 
     pub fn is_tag(&self) -> bool {
@@ -74,6 +97,13 @@ impl UpdateClass {
             Trigger::Unrelated | Trigger::Skipped => false,
         }
     }
+}
+
+fn is_documentation(path: &str) -> bool {
+    let name = path.rsplit('/').next().unwrap_or(path);
+    path.split_once('/').is_some_and(|(directory, _)| DOCUMENTATION_DIRECTORIES.contains(&directory))
+        || name.rsplit_once('.').is_some_and(|(_, extension)| DOCUMENTATION_EXTENSIONS.contains(&extension))
+        || DOCUMENTATION_FILES.contains(&name.trim_end_matches(".txt"))
 }
 
 fn family(name: &str) -> String {

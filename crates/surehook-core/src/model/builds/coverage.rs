@@ -10,7 +10,7 @@ use super::attribution::{Attribution, Dated, Report, Sighting, dated};
 use super::precedent::Precedents;
 use super::rivals::SharedPush;
 use super::status::{CommitStatus, StatusState, Trigger, decisive};
-use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind, checks};
+use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind, blocked_runs, checks};
 use crate::model::endpoints::filter::Demand;
 
 /// The facts about some updates of one ref.
@@ -51,6 +51,8 @@ pub struct Progress<'a> {
     reported_at: Timestamp,
     awaits_approval: bool,
     approved_at: Option<Timestamp>,
+    /// If that status is of a pull request's build, when the build started.
+    pull_request_started_at: Option<Timestamp>,
 }
 
 /// The evidence that an update was built, or needs no build.
@@ -61,6 +63,8 @@ pub struct Coverage<'a> {
     /// The status that decides the state. It can be that of a later push, because CI servers combine and cancel builds.
     pub status: Option<&'a CommitStatus>,
     pub started_at: Option<Timestamp>,
+    /// The time of `status`, unless it says nothing about the update's place in the CI server's queue.
+    pub progressed_at: Option<Timestamp>,
     pub ending: Option<Ending>,
     /// The update gave the CI server nothing new to build, and no build has started for it.
     pub is_optional: bool,
@@ -89,12 +93,16 @@ impl Reports {
     pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
+            blocked_runs::mark_approvals(reports);
             reports.retain(|report| glob.as_ref().is_some_and(|glob| glob.matches(&report.status.context)));
             let is_skipped = |report: &mut Report| report.origin.trigger == Some(Trigger::Skipped);
             self.skipped_pipelines.extend(reports.extract_if(.., is_skipped));
             reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
             !reports.is_empty()
         });
+        for push in self.shared.values_mut().flatten() {
+            push.constant_contexts.retain(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
+        }
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
         Self { endpoint_id, ..self }
     }
@@ -109,7 +117,31 @@ impl Reports {
 
     /// The commit before the head whose statuses count if the head has none.
     pub fn earlier_commit(&self, push: &BuildTarget) -> Option<&str> {
-        self.demands.get(&(push.event_id, self.endpoint_id))?.earlier_commit()
+        let by_filters = self.demands.get(&(push.event_id, self.endpoint_id)).and_then(Demand::earlier_commit);
+        by_filters.or_else(|| {
+            let update = self.own.get(&push.event_id)?;
+            let builds_documentation = self.precedents.as_ref()?.has(&update.class.documentation());
+            update.head_before_documentation.as_deref().filter(|_| !builds_documentation)
+        })
+    }
+
+    /// The branch's previous head, if its statuses can show whether a build is this update's or another branch's.
+    pub fn head_to_compare(&self, push: &BuildTarget) -> Option<&str> {
+        let shared = self.shared.get(&push.event_id)?;
+        let own = shared.iter().find(|own| own.update.target.event_id == push.event_id)?;
+        let is_needed = own.update.class.is_special_branch() && own.constant_contexts.is_empty();
+        own.update.previous_head.as_deref().filter(|_| is_needed)
+    }
+
+    /// Whether only the precedents keep a build from counting for the update. An endpoint that expects all builds
+    /// would accept it.
+    pub fn has_doubtful_build(&self, push: &BuildTarget) -> bool {
+        if self.precedents.is_none() {
+            return false;
+        }
+        let without_precedents = Self { precedents: None, ..self.clone() };
+        let lenient = without_precedents.coverage(push);
+        lenient.has_result() || (lenient.status.is_some() && self.coverage(push).status.is_none())
     }
 
     /// Keeps, of the commits of later updates, only these.
@@ -151,10 +183,16 @@ impl Reports {
 
         let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
         let excluded = self.exemption(push.event_id, self.endpoint_id);
+        // A pull request that is opened after the push joins the queue only then.
+        let is_in_turn = |progress: &Progress<'_>| {
+            push.is_pull_request()
+                || progress.pull_request_started_at.is_none_or(|at| update.is_directly_followed_by(at))
+        };
         Coverage {
             own: builds.own,
             status: deciding.map(|progress| progress.status),
             started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
+            progressed_at: deciding.filter(is_in_turn).map(|progress| progress.status.created_at),
             ending: excluded.or(end.map(|(_, ending)| *ending)),
             is_optional: builds.own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
@@ -235,7 +273,22 @@ impl<'a> Progress<'a> {
         let after_wait = last_wait.and_then(|index| statuses.get(index + 1)).filter(|_| !awaits_approval);
         let approved_at = after_wait.map(|dated| dated.report.status.created_at);
         let status = decisive(current)?;
-        Some(Self { status, started_at, reported_at: status.created_at, awaits_approval, approved_at })
+        let deciding = statuses.iter().find(|dated| dated.report.status.status_id == status.status_id)?;
+        let of_check = statuses.iter().filter(|dated| dated.report.check() == deciding.report.check());
+        let is_for_pull_request = deciding.report.trigger() == Some(Trigger::PullRequest);
+        let pull_request_started_at = of_check.map(|dated| dated.started_at).min().filter(|_| is_for_pull_request);
+        Some(Self {
+            status,
+            started_at,
+            reported_at: status.created_at,
+            awaits_approval,
+            approved_at,
+            pull_request_started_at,
+        })
+    }
+
+    pub(super) fn has_passed(&self) -> bool {
+        self.status.state == StatusState::Success
     }
 
     pub fn has_result(&self) -> bool {

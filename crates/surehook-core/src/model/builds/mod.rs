@@ -3,16 +3,19 @@
 //! 1. `endpoints/filter/demand` decides whether an endpoint expects a build of a branch, tag or `pull_request` at all.
 //! 2. The store gathers each `update` and `status` as [`Reports`]. `attribution` and `rivals` decide which statuses
 //!    belong to an update, and `checks` which of those are current. `coverage` adds later updates and the ref's end.
+//!    `foreign_build` recognizes another branch's build, and `blocked_runs` an approval in Gitea Actions.
 //! 3. [`Expectation::advance`] applies the deadlines, and `queue` postpones them behind earlier builds.
 //! 4. `verdict` decides what becomes of an overdue build. With `usual`, it needs a `precedent` for the update's
 //!    `class`. `rescue` searches for a reason not to send a withheld webhook.
 //!
-//! `sample` compares an endpoint's settings with existing heads.
+//! `sample` compares an endpoint's settings with existing heads, and `unmatched` with its latest builds.
 
 mod attribution;
+mod blocked_runs;
 mod checks;
 mod class;
 mod coverage;
+mod foreign_build;
 pub mod precedent;
 pub mod pull_request;
 mod queue;
@@ -22,6 +25,7 @@ pub mod sample;
 pub mod status;
 #[cfg(test)]
 mod tests;
+pub mod unmatched;
 mod update;
 pub mod verdict;
 
@@ -35,7 +39,7 @@ use utoipa::ToSchema;
 use uuid::Uuid;
 
 pub use self::attribution::{Report, Sighting, SightingKind};
-pub use self::class::UpdateClass;
+pub use self::class::{UpdateClass, is_only_documentation};
 pub use self::coverage::{Coverage, Progress, Reports};
 pub use self::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueDecision, QueueEntry, QueuePlace};
 pub use self::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush};
@@ -77,12 +81,17 @@ pub enum Ending {
     /// See [`SkipRequest::LastPush`].
     MayHidePush,
     AwaitsApproval,
+    /// See [`Reports::has_doubtful_build`].
+    DoubtfulBuild,
 }
 
 impl Ending {
     /// Whether surehook cannot tell if a build is still to come. A late status then counts.
     pub fn is_unconfirmed(self) -> bool {
-        matches!(self, Self::NoPrecedent | Self::UnknownPrecedent | Self::MayHidePush | Self::AwaitsApproval)
+        matches!(
+            self,
+            Self::NoPrecedent | Self::UnknownPrecedent | Self::MayHidePush | Self::AwaitsApproval | Self::DoubtfulBuild
+        )
     }
 
     pub fn describe(self) -> &'static str {
@@ -101,6 +110,7 @@ impl Ending {
             Self::UnknownPrecedent => "not all of this repository's earlier builds can be read; check the token",
             Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
             Self::AwaitsApproval => "the build waits for a person's approval",
+            Self::DoubtfulBuild => "the commit's only build seems to be that of another ref",
         }
     }
 }
@@ -217,6 +227,14 @@ impl Expectation {
 
     /// Applies the deadlines. A dismissed build changes only when it reports.
     pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
+        // A later poll or result has shown that its statuses belong to another ref.
+        if coverage.assumed_for.is_some() && self.started_at.is_some() && !self.is_past_deadline() {
+            return Self {
+                state: ExpectationState::Expected,
+                started_at: None,
+                counted_from: now.max(self.counted_from),
+            };
+        }
         if self.state == ExpectationState::Finished {
             // A further stage or a rerun gets the whole time for its result.
             let is_awaited = !coverage.has_result() && coverage.ending.is_none() && !coverage.is_optional;

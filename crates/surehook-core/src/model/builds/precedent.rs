@@ -28,6 +28,8 @@ pub struct BuildCause {
     pub from: Option<Timestamp>,
     /// A build that starts later has probably been started by hand.
     pub until: Timestamp,
+    /// A path filter would have seen only documentation.
+    pub is_documentation: bool,
 }
 
 impl Precedents {
@@ -55,6 +57,9 @@ impl Precedents {
         }
         for (((_, context), _), statuses) in checks {
             for class in self.proven_by(&context, &statuses, causes) {
+                if is_for_documentation(&statuses, causes) {
+                    self.0.insert((class.documentation(), context.clone()));
+                }
                 self.0.insert((class, context.clone()));
             }
         }
@@ -67,10 +72,7 @@ impl Precedents {
         if trigger == Some(Trigger::PullRequest) {
             return vec![UpdateClass::PullRequest];
         }
-        let mut unbuilt = Vec::from_iter(causes.iter().filter(|cause| {
-            trigger.is_none_or(|trigger| cause.class.fits(trigger))
-                && report.origin.branch.as_ref().is_none_or(|branch| *branch == cause.name)
-        }));
+        let mut unbuilt = possible_causes(report, causes);
         if trigger.is_some()
             && let Some(class) = only_class(&unbuilt)
         {
@@ -98,6 +100,18 @@ impl Precedents {
         }
         proven
     }
+}
+
+fn possible_causes<'c>(report: &Report, causes: &'c [BuildCause]) -> Vec<&'c BuildCause> {
+    let has_name = |cause: &BuildCause| report.origin.branch.as_ref().is_none_or(|branch| *branch == cause.name);
+    causes.iter().filter(|cause| report.fits(&cause.class) && has_name(cause)).collect()
+}
+
+/// Whether only a change of documentation can have started the first build of one check.
+fn is_for_documentation(statuses: &[Dated<'_>], causes: &[BuildCause]) -> bool {
+    let Some(first) = statuses.first() else { return false };
+    let possible = possible_causes(first.report, causes);
+    possible.iter().all(|cause| cause.is_documentation) && possible.iter().any(|cause| first.started_at <= cause.until)
 }
 
 /// The first build, and each that follows a success. One that follows a failure is probably a rerun.

@@ -5,9 +5,12 @@
 //! nothing, so a build that the CI server has passed becomes missing one deadline after the last build ahead,
 //! however busy the server is.
 
+use std::collections::HashMap;
+
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
+use super::update::REPORT_DELAY_MAX;
 use super::{BuildTarget, Coverage, Expectation, ExpectationState, Limits};
 
 /// The longest time by which a queue postpones a deadline.
@@ -184,7 +187,27 @@ impl Queue {
     }
 
     fn ahead<'q>(&'q self, build: AwaitedBuild<'_>) -> impl Iterator<Item = &'q QueueEntry> {
-        self.others(build).filter(move |entry| build.is_behind(entry))
+        let overtaking = self.overtaking(build);
+        // An earlier push can get the statuses of such a delivery, as when its pull request is opened.
+        let has_borrowed_progress = move |entry: &QueueEntry| {
+            let commit = entry.decided_by.as_deref().unwrap_or_default();
+            overtaking.get(&(entry.push.repository_id, commit)).is_some_and(|at| entry.progressed_at >= Some(*at))
+        };
+        self.others(build).filter(move |entry| build.is_behind(entry) && !has_borrowed_progress(entry))
+    }
+
+    /// The later deliveries that started at once while this build had no status, with their starts by repository and commit.
+    fn overtaking(&self, build: AwaitedBuild<'_>) -> HashMap<(Uuid, &str), Timestamp> {
+        let mut starts = HashMap::new();
+        for entry in self.others(build).filter(|entry| !build.is_behind(entry)) {
+            if build.expectation.started_at.is_none()
+                && let Some(started_at) = entry.started_at.filter(|at| *at > build.delivered_at)
+                && started_at.duration_since(entry.delivered_at) <= REPORT_DELAY_MAX
+            {
+                starts.insert((entry.push.repository_id, entry.push.commit_sha.as_str()), started_at);
+            }
+        }
+        starts
     }
 
     /// A build from long before has used up its own wait, and may run for ever if it needs no result. An earlier push that

@@ -17,6 +17,8 @@ use super::{ContextGlob, Progress, Update, UpdateClass};
 const OWN_BUILD_DELAY_MAX: SignedDuration = SignedDuration::from_mins(5);
 /// A CI server can send a result twice. A rerun can look the same, but takes longer than this.
 const DUPLICATE_GAP_MAX: SignedDuration = SignedDuration::from_secs(2);
+/// A push that follows a build within this time can have been made by it.
+const PUSH_BY_BUILD_DELAY_MAX: SignedDuration = SignedDuration::from_mins(10);
 
 /// Why a rescue was left to a person. It is stored, so names must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
@@ -27,6 +29,7 @@ pub enum RescueObstacle {
     Outdated,
     NewerTag,
     MayOverrideSkip,
+    MayBeFromBuild,
     Unreadable,
     Unfetched,
 }
@@ -39,6 +42,8 @@ pub struct RescueEvidence {
     pub neighbors: Vec<Update>,
     /// The commits that its branch or the latest tags had before, to which a person may have rolled back.
     pub earlier_commits: Vec<String>,
+    /// `None` if its webhook names the real sender.
+    pub author: Option<AuthorHistory>,
     /// Those of [`Self::commits`] with every context, by commit and in the order of their ids.
     pub statuses: HashMap<String, Vec<Report>>,
     /// The repository's latest statuses, which show how the CI server reports.
@@ -47,6 +52,16 @@ pub struct RescueEvidence {
     pub has_unread_source: bool,
     /// When another ref at the same commit was rescued, if this update was already overdue then.
     pub sibling_rescued_at: Option<Timestamp>,
+}
+
+/// The earlier commits that have the same author and committer as an update's head.
+#[derive(Clone, Debug, Default)]
+pub struct AuthorHistory {
+    pub commits: Vec<String>,
+    /// A few of them, whose builds would show that the CI server accepts this author's pushes.
+    pub sampled: Vec<String>,
+    /// Those at which the build of a tag can be mistaken for that of the update's branch.
+    pub tagged: Vec<String>,
 }
 
 /// Recognizes the statuses of an endpoint's CI server, also outside the endpoint's glob.
@@ -66,6 +81,9 @@ impl RescueObstacle {
             Self::Outdated => "a newer update has replaced it",
             Self::NewerTag => "a newer tag exists",
             Self::MayOverrideSkip => "it may include an earlier push that asks to skip CI",
+            Self::MayBeFromBuild => {
+                "a build may have pushed it, and the CI server is not known to build its author's pushes"
+            }
             Self::Unreadable => "the repository or some of the CI server's results cannot be read",
             Self::Unfetched => "the repository cannot be fetched, so a newer push may exist",
         }
@@ -76,7 +94,8 @@ impl RescueEvidence {
     /// The commits whose statuses can speak against the rescue.
     pub fn commits(&self) -> BTreeSet<&str> {
         let newer = self.newer_neighbors().chain([&self.update]).flat_map(Update::possible_heads);
-        newer.chain(self.older_commits()).collect()
+        let sampled = self.author.iter().flat_map(|author| &author.sampled).map(String::as_str);
+        newer.chain(self.older_commits()).chain(sampled).collect()
     }
 
     /// `glob` and `host` are those of the endpoint.
@@ -101,8 +120,35 @@ impl RescueEvidence {
                 return Some(RescueObstacle::OtherCommitBuilt);
             }
         }
-        let is_rolled_back = self.older_commits().any(|commit| self.is_built_again(commit, &server));
-        is_rolled_back.then_some(RescueObstacle::OtherCommitBuilt)
+        if self.older_commits().any(|commit| self.is_built_again(commit, &server)) {
+            return Some(RescueObstacle::OtherCommitBuilt);
+        }
+        self.may_be_from_build(&server).then_some(RescueObstacle::MayBeFromBuild)
+    }
+
+    /// A pipeline that ends with a push must skip that pusher. A webhook without the pusher would pass that filter, and
+    /// start an endless series of builds. So a push that follows a build needs a precedent for its author, if other
+    /// authors have one.
+    fn may_be_from_build(&self, server: &CiServer<'_>) -> bool {
+        let Some(author) = &self.author else { return false };
+        let was_being_built = |commit: &str| {
+            let reports = self.statuses.get(commit).into_iter().flatten();
+            let statuses = dated(reports.filter(|report| server.has_reported(&report.status)));
+            let last_at = statuses.iter().map(|dated| dated.report.status.created_at).max();
+            last_at.is_some_and(|at| self.update.earliest_at.duration_since(at) <= PUSH_BY_BUILD_DELAY_MAX)
+                || Progress::of(&statuses).is_some_and(|progress| !progress.has_result())
+        };
+        let is_precedent = |commit: &String| {
+            let statuses = self.relevant_statuses(commit, server);
+            let mut reports = statuses.iter().map(|dated| dated.report).filter(|report| !report.origin.is_skipped);
+            reports.any(|report| match report.trigger() {
+                None | Some(Trigger::Push) => !author.tagged.contains(commit),
+                Some(trigger) => trigger != Trigger::Manual && self.update.class.fits(trigger),
+            })
+        };
+        let mut by_others = self.older_commits().filter(|commit| author.commits.iter().all(|own| own != commit));
+        let builds_others = by_others.any(|commit| !self.relevant_statuses(commit, server).is_empty());
+        builds_others && self.older_commits().any(was_being_built) && !author.sampled.iter().any(is_precedent)
     }
 
     /// Whether the CI server has started a build of the commit that is not known to have another cause.

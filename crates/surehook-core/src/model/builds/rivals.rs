@@ -27,6 +27,8 @@ pub struct SharedPush {
     pub replaced_at: Option<Timestamp>,
     /// The contexts of the ref's recent builds whose commits had no built tag, in lowercase.
     pub usual_contexts: Vec<String>,
+    /// The contexts that each of the ref's recent builds had, unless it failed.
+    pub constant_contexts: Vec<String>,
     /// The endpoints that have recently built the ref at a commit which no other ref had.
     pub built_alone_by: Vec<Uuid>,
 }
@@ -62,7 +64,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
         let Attribution { update, shared: pushes, sightings, endpoint_id, precedents, .. } = *attribution;
         // An update with a precedent loses no build to one that the CI server is not known to build.
         let is_as_likely = |other: &Update| {
-            precedents.is_none_or(|precedents| precedents.has(&other.class) && !other.skip.is_in_head())
+            precedents.is_none_or(|precedents| precedents.has(&other.precedent_class()) && !other.skip.is_in_head())
         };
         let needs_own_build = |update: &Update| match update.kind {
             UpdateKind::Advance | UpdateKind::Tag => true,
@@ -140,7 +142,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
             let of_check = Vec::from_iter(begun.iter().filter(|dated| dated.report.check() == *check));
             // A build that had begun before this push shows which checks the rival still awaits.
             let is_awaited = begun.is_empty() || of_check.last().is_some_and(|dated| dated.report.is_pending());
-            is_current && is_awaited && self.is_outranked(rival, &check.1)
+            is_current && is_awaited && self.is_outranked(rival, &check.1, started_at)
         };
         let ahead = self.others.iter().copied().filter(is_ahead).map(|rival| &rival.update);
         let (tags, branches): (Vec<&Update>, Vec<&Update>) = ahead.partition(|rival| rival.kind == UpdateKind::Tag);
@@ -148,14 +150,17 @@ impl<'u, 'a> Rivals<'u, 'a> {
     }
 
     /// Whether the first build in this context is assumed to be the rival's.
-    fn is_outranked(&self, rival: &SharedPush, context: &str) -> bool {
+    fn is_outranked(&self, rival: &SharedPush, context: &str, started_at: Timestamp) -> bool {
         let is_older = rival.update.target.order() < self.update.target.order();
         let is_built_alone = |push: &SharedPush| push.built_alone_by.contains(&self.endpoint_id);
+        // A CI server whose contexts name the event builds each branch separately, and reports at once.
+        let follows_rival = Trigger::named_in(context).is_some() && rival.update.is_directly_followed_by(started_at);
         match (self.update.kind, rival.update.kind) {
             (UpdateKind::Tag, UpdateKind::Tag) => is_older,
             (UpdateKind::Tag, _) => rival.is_usual(context),
             (_, UpdateKind::Tag) => self.own.is_some_and(|own| !own.is_usual(context)),
             _ if self.are_all_usual => is_older,
+            (UpdateKind::Advance, _) if is_older && follows_rival => true,
             // A branch that the CI server is known to build can share a build with another branch.
             (UpdateKind::Advance, _) => {
                 self.own.is_some_and(|own| !is_built_alone(own)) && (is_built_alone(rival) || is_older)
@@ -202,7 +207,7 @@ fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'
 
 /// The number of builds that the statuses of one check prove. Pending statuses alone prove none, because a CI server can
 /// report one when it queues a build, another when it starts it, and more while it runs.
-fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
+pub(super) fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
     let is_running_again = statuses.last().is_some_and(|last| last.report.is_pending());
     // A build asks for its approval only once.
     let waiting = statuses.iter().map(|dated| &dated.report.status).filter(|status| status.awaits_approval());

@@ -1,14 +1,16 @@
 //! The facts about one push or pull request that decide which statuses count for it.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::{BuildTarget, UpdateClass};
+use super::{BuildTarget, UpdateClass, is_only_documentation};
 use crate::model::endpoints::filter::{SKIP_OPTION, has_skip_marker};
 use crate::model::pushes::payload::{Commit, OPTIONS_SHORTENED, PushEvent};
 
 /// The most commits before its head that are considered as the heads of pushes which an event combines.
 const INNER_HEADS_MAX: usize = 20;
+/// A CI server that reports a build as soon as it has the webhook does so within this time.
+pub(super) const REPORT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
 
 /// What an update asks of a CI server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +47,14 @@ pub struct Update {
     pub inner_heads: Vec<String>,
     /// The commit that its branch had before.
     pub previous_head: Option<String>,
+    /// It is known to change only documentation.
+    pub is_documentation: bool,
+    /// If its event may end with separate pushes of documentation, the head before those.
+    pub head_before_documentation: Option<String>,
+    /// It is a push that only a poll has found.
+    pub is_pusher_unknown: bool,
+    /// It is a pull request that the forge has since moved to another target branch, without an event.
+    pub is_retargeted: bool,
 }
 
 impl Update {
@@ -61,6 +71,11 @@ impl Update {
         let class = UpdateClass::of(&push.name, push.repository.default_branch.as_deref());
         let skip = if class.is_tag() { SkipRequest::None } else { SkipRequest::of(&push) };
         let inner_heads = inner_heads(&push);
+        // The commits of a force push do not show the changes that it discards.
+        let is_forced = push.forced && !push.created;
+        let are_files_known = push.lists_all_files() && !is_forced;
+        let is_documentation = are_files_known && is_only_documentation(push.commits.iter().flat_map(changed_paths));
+        let head_before_documentation = head_before_documentation(&push).filter(|_| are_files_known);
         let previous_head = (!push.created && !class.is_tag()).then_some(push.before);
         let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
         let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
@@ -74,7 +89,6 @@ impl Update {
             sequence: push.sequence,
             pushed_at,
         };
-        let is_forced = push.forced && !push.created;
         Some(Self {
             kind,
             class,
@@ -84,6 +98,9 @@ impl Update {
             inner_commits,
             inner_heads,
             previous_head,
+            is_documentation,
+            head_before_documentation,
+            is_pusher_unknown: push.pusher.is_none(),
             ..Self::of_target(target)
         })
     }
@@ -101,8 +118,22 @@ impl Update {
             inner_commits: Vec::new(),
             inner_heads: Vec::new(),
             previous_head: None,
+            is_documentation: false,
+            head_before_documentation: None,
+            is_pusher_unknown: false,
+            is_retargeted: false,
             target,
         }
+    }
+
+    /// The class whose builds are its precedents.
+    pub fn precedent_class(&self) -> UpdateClass {
+        if self.is_documentation { self.class.documentation() } else { self.class.clone() }
+    }
+
+    /// Whether a build that started at this time cannot have waited since the update.
+    pub(super) fn is_directly_followed_by(&self, started_at: Timestamp) -> bool {
+        started_at.duration_since(self.target.pushed_at) <= REPORT_DELAY_MAX
     }
 
     /// Its commit, and the others that a CI server can have built for it.
@@ -151,8 +182,21 @@ pub fn short_ref_name(name: &str) -> &str {
     name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(name)
 }
 
-fn inner_heads(push: &PushEvent) -> Vec<String> {
+fn changed_paths(commit: &Commit) -> impl Iterator<Item = &String> {
+    [&commit.added, &commit.removed, &commit.modified].into_iter().flatten()
+}
+
+fn head_before_documentation(push: &PushEvent) -> Option<String> {
+    let commit = first_parents(push).find(|commit| !is_only_documentation(changed_paths(commit)))?;
+    (push.reconstructed && push.branch().is_some() && commit.id != push.after).then(|| commit.id.clone())
+}
+
+/// The head, and those of its first parents that the push has brought.
+fn first_parents(push: &PushEvent) -> impl Iterator<Item = &Commit> {
     let first_parent = |commit: &&Commit| push.commits.iter().find(|other| Some(&other.id) == commit.parents.first());
-    let heads = std::iter::successors(push.head_commit.as_ref(), first_parent);
-    heads.skip(1).take(INNER_HEADS_MAX).map(|commit| commit.id.clone()).collect()
+    std::iter::successors(push.head_commit.as_ref(), first_parent).take(1 + INNER_HEADS_MAX)
+}
+
+fn inner_heads(push: &PushEvent) -> Vec<String> {
+    first_parents(push).skip(1).map(|commit| commit.id.clone()).collect()
 }

@@ -17,6 +17,10 @@ pub struct OverdueBuild {
     pub start: BuildStart,
     pub skip: SkipRequest,
     pub precedent: Precedent,
+    /// The CI server gets no webhooks from the forge, so it has seen a combined push only as one.
+    pub is_only_sender: bool,
+    /// See [`super::Reports::has_doubtful_build`].
+    pub has_doubtful_build: bool,
     /// `None` if its webhooks were sent, or the endpoint sends none.
     pub rescue: Option<RescueFacts>,
     /// The time since its webhooks were delivered or withheld.
@@ -86,6 +90,19 @@ pub enum Verdict {
 
 impl OverdueBuild {
     pub fn decide(self) -> Verdict {
+        match self.decide_as_unbuilt() {
+            // `usual` never pages where `all` would not.
+            Verdict::Miss(_) if self.has_doubtful_build => Verdict::Dismiss(Ending::DoubtfulBuild),
+            verdict => verdict,
+        }
+    }
+
+    /// Whether the facts about a rescue, which it does not have yet, can change the verdict.
+    pub fn seems_lost(self) -> bool {
+        self.start == BuildStart::Unreported && self.decide_as_unbuilt() == Verdict::Miss(None)
+    }
+
+    fn decide_as_unbuilt(self) -> Verdict {
         match self.start {
             BuildStart::Started => return Verdict::Miss(None),
             BuildStart::AwaitsApproval => return Verdict::Dismiss(Ending::AwaitsApproval),
@@ -95,8 +112,8 @@ impl OverdueBuild {
         if self.precedent != Precedent::Unneeded || self.rescue.is_some() {
             match self.skip {
                 SkipRequest::Whole => return Verdict::Dismiss(Ending::SkipRequested),
-                SkipRequest::LastPush => return Verdict::Dismiss(Ending::MayHidePush),
-                SkipRequest::None | SkipRequest::EarlierPush => {}
+                SkipRequest::LastPush if !self.is_only_sender => return Verdict::Dismiss(Ending::MayHidePush),
+                SkipRequest::None | SkipRequest::LastPush | SkipRequest::EarlierPush => {}
             }
         }
         match self.precedent {
@@ -141,6 +158,8 @@ mod tests {
             start: BuildStart::Unreported,
             skip: SkipRequest::None,
             precedent: Precedent::Unneeded,
+            is_only_sender: false,
+            has_doubtful_build: false,
             rescue: None,
             age: SignedDuration::from_mins(5),
             within_s: 300,
@@ -150,7 +169,15 @@ mod tests {
         let old = |build| OverdueBuild { age: SignedDuration::from_hours(3), ..build };
         let marked = |build| OverdueBuild { skip: SkipRequest::Whole, ..build };
         let lost = with(Withheld, Proof::Complete);
+        let sent = |precedent, skip| OverdueBuild { is_only_sender: true, skip, ..usual(precedent) };
+        let doubtful = |build| OverdueBuild { has_doubtful_build: true, ..build };
         for (build, expected) in [
+            (sent(Precedent::Found, SkipRequest::LastPush), Miss(None)),
+            (sent(Precedent::Found, SkipRequest::Whole), Dismiss(Ending::SkipRequested)),
+            (sent(Precedent::Absent, SkipRequest::LastPush), Dismiss(Ending::NoPrecedent)),
+            (doubtful(usual(Precedent::Found)), Dismiss(Ending::DoubtfulBuild)),
+            (doubtful(with(Withheld, Proof::Refuted(MayBeBuilt))), Dismiss(Ending::DoubtfulBuild)),
+            (doubtful(lost), Rescue),
             (all, Miss(None)),
             (marked(all), Miss(None)),
             (OverdueBuild { start: BuildStart::Skipped, ..all }, Dismiss(Ending::SkipRequested)),

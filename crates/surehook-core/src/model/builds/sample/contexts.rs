@@ -9,7 +9,7 @@ const AUXILIARY_WORDS: &str = "preview previews vercel netlify cloudflare amplif
 const GLOB_CHARS_MAX: usize = 255;
 
 /// Whether a context is that of a preview or a bot, which says nothing about the tests.
-pub(super) fn is_auxiliary(context: &str) -> bool {
+pub(crate) fn is_auxiliary(context: &str) -> bool {
     let mut words = context.split(|character: char| !character.is_alphanumeric());
     words.any(|word| AUXILIARY_WORDS.split(' ').any(|known| known.eq_ignore_ascii_case(word)))
 }

@@ -10,7 +10,8 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use self::contexts::{glob_for, is_auxiliary};
+use self::contexts::glob_for;
+pub(super) use self::contexts::is_auxiliary;
 use super::precedent::{BuildCause, Precedents};
 use super::status::Trigger;
 use super::{ContextGlob, Report, UpdateClass};
@@ -99,7 +100,7 @@ impl SampledHead {
             Some(_) => UpdateClass::PullRequest,
             None => UpdateClass::SpecialBranch(self.branch.clone()),
         };
-        BuildCause { class, name: self.branch.clone(), from: None, until: Timestamp::MAX }
+        BuildCause { class, name: self.branch.clone(), from: None, until: Timestamp::MAX, is_documentation: false }
     }
 }
 

@@ -1,9 +1,9 @@
 //! The updates that need a new build of a commit which has one, and builds that wait for a person.
 
-use super::timeline::{check, row};
-use crate::model::builds::ExpectationState::{Finished, Missing, Running};
+use super::timeline::{Timeline, at, check, row};
+use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Running};
 use crate::model::builds::UpdateKind::{NoCommits, Reset};
-use crate::model::builds::status::StatusState::{Pending, Success};
+use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 
 #[test]
 fn only_one_build_per_commit_excuses_a_rollback_or_a_merge_from_the_queue() {
@@ -31,4 +31,62 @@ fn an_approval_restarts_the_deadline_for_the_result() {
         .status(590, "a", "ci", Pending)
         .expect(1189, Running)
         .expect(1190, Missing)]);
+}
+
+#[test]
+fn a_run_of_gitea_actions_awaits_approval_if_all_its_jobs_are_blocked() {
+    let blocked = "Blocked by required conditions";
+    let job = |run: Timeline, seconds, name: &str, state, text| {
+        let context = format!("CI / {name} (pull_request)");
+        run.status(seconds, "a", &context, state).described(text).link(&format!("/actions/runs/4/jobs/{name}"))
+    };
+    let run = |lint| job(job(row("").pull_request(true), 1, "lint", Pending, lint), 1, "test", Pending, blocked);
+    for (name, run, expected) in [
+        ("an outsider's run", run(blocked), (true, None)),
+        ("a job that needs another", run("Waiting to run"), (false, None)),
+        ("also if the glob omits the other", run("Waiting to run").glob("*test*"), (false, None)),
+        ("an approved run", job(run(blocked), 900, "lint", Success, "Successful"), (false, Some(at(900)))),
+    ] {
+        let reports = run.reports();
+        let coverage = reports.coverage(&run.update.target);
+        assert_eq!((coverage.awaits_approval, coverage.approved_at), expected, "{name}");
+    }
+}
+
+#[test]
+fn the_build_of_a_branch_that_starts_at_the_commit_does_not_hide_a_lost_push() {
+    let branch = |timeline: Timeline, seconds| {
+        timeline.rival(seconds, "refs/heads/topic", NoCommits).usually("main", &["test", "deploy"])
+    };
+    let tested = |name, state| branch(row(name), 60).status(70, "a", "test", state);
+    let single = |name, seconds: i64, context| {
+        row(name).with_own_webhook().rival(seconds, "refs/heads/topic", NoCommits).status(
+            seconds + 3,
+            "a",
+            context,
+            Success,
+        )
+    };
+    check([
+        tested("it does not deploy", Success).expect(300, Missing).expect_assumed("topic"),
+        tested("it deploys", Success).status(80, "a", "deploy", Success).expect(300, Finished),
+        tested("the glob omits the deployment", Success).glob("test").expect(300, Finished),
+        tested("a failure explains the lack", Failure).expect(300, Finished),
+        tested("each branch has a build", Success).status(80, "a", "test", Success).expect(300, Finished),
+        tested("a further stage gets a deadline", Pending)
+            .expect(300, Running)
+            .status(400, "a", "test", Success)
+            .expect(400, Expected)
+            .expect(700, Missing),
+        branch(row("the build precedes the branch").status(10, "a", "test", Success), 60).expect(300, Finished),
+        branch(row("a poll finds the branch late").status(70, "a", "test", Success).expect(80, Finished), 60)
+            .expect(90, Expected)
+            .expect(390, Missing),
+        branch(row("an hour later").expect(300, Missing), 3600)
+            .status(3610, "a", "test", Success)
+            .expect(3610, Missing),
+        single("a CI server that reports at once", 60, "ci/push/all").expect(300, Missing),
+        single("unless both pushes can be the cause", 5, "ci/push/all").expect(300, Finished),
+        single("another CI server can have a queue", 60, "ci").expect(300, Finished),
+    ]);
 }

@@ -1,13 +1,15 @@
 //! Which builds are precedents for which updates, and what a precedent changes.
 
 use jiff::Timestamp;
+use uuid::Uuid;
 
-use super::timeline::{at, check, row};
+use super::timeline::{at, check, commit, row};
 use crate::model::builds::ExpectationState::{Finished, Missing};
-use crate::model::builds::UpdateClass;
 use crate::model::builds::UpdateKind::Reset;
 use crate::model::builds::precedent::{BuildCause, Precedents};
 use crate::model::builds::status::StatusState::{Failure, Success};
+use crate::model::builds::{Update, UpdateClass};
+use crate::model::pushes::payload::{Commit, PushEvent};
 
 const MAIN: &str = "heads/main";
 const TOPIC: &str = "heads/topic";
@@ -41,7 +43,13 @@ fn a_precedent_extends_only_to_similar_refs() {
 
 #[test]
 fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
-    let existing = |name: &str| BuildCause { class: class(name), name: name.into(), from: None, until: Timestamp::MAX };
+    let existing = |name: &str| BuildCause {
+        class: class(name),
+        name: name.into(),
+        from: None,
+        until: Timestamp::MAX,
+        is_documentation: false,
+    };
     let pushed = |seconds, name| BuildCause { from: Some(at(seconds)), until: at(seconds + 300), ..existing(name) };
     let built = |context| row("").status(10, "a", context, Success);
     let twice = |first| row("").status(10, "a", "ci", first).status(60, "a", "ci", Success);
@@ -82,5 +90,60 @@ fn a_shared_build_belongs_to_the_ref_with_a_precedent() {
             .expect(300, Missing),
         reviewed("a pull request's build is not the usual one").with_precedents(&[class(MAIN)]).expect(300, Missing),
         reviewed("unless the branch has no other").with_precedents(&[class(PULL)]).expect(300, Finished),
+        reviewed("or the pull request is its own")
+            .in_pull_request(0, Some("main"))
+            .with_precedents(&[class(MAIN)])
+            .expect(300, Finished),
     ]);
+    for (timeline, is_doubtful) in [(reviewed(""), true), (row(""), false)] {
+        let timeline = timeline.with_precedents(&[class(MAIN)]);
+        assert_eq!(timeline.reports().has_doubtful_build(&timeline.update.target), is_doubtful);
+    }
+}
+
+#[test]
+fn only_a_build_of_documentation_is_a_precedent_for_documentation() {
+    let cause = |name: &str, is_documentation| BuildCause {
+        class: class(name),
+        name: name.into(),
+        from: Some(at(0)),
+        until: at(300),
+        is_documentation,
+    };
+    for (name, seconds, causes, expected) in [
+        ("documentation", 10, vec![cause(MAIN, true)], true),
+        ("code", 10, vec![cause(MAIN, false)], false),
+        ("documentation on another branch", 10, vec![cause(TOPIC, true)], false),
+        ("a branch starts at the commit", 10, vec![cause(MAIN, true), cause(TOPIC, false)], false),
+        ("a scheduled run that is reported as a push", 9000, vec![cause(MAIN, true)], false),
+    ] {
+        let mut precedents = Precedents::default();
+        precedents.learn(&row("").status(seconds, "a", "CI / test (push)", Success).reports().statuses["a"], &causes);
+        assert_eq!(precedents.has(&class(MAIN).documentation()), expected, "{name}");
+    }
+}
+
+#[test]
+fn the_files_of_a_push_show_whether_it_changes_only_documentation() {
+    for (paths, forced, expected) in [
+        (["docs/logo.png", "api/README.md"], false, (true, None)),
+        (["LICENSE", "guide.rst"], false, (true, None)),
+        (["LICENSE", "guide.rst"], true, (false, None)),
+        (["README.md", "requirements.txt"], false, (false, None)),
+        (["src/docs/mod.rs", "README.md"], false, (false, Some("a"))),
+    ] {
+        let first = Commit { modified: vec![paths[0].into()], ..commit("a", &[]) };
+        let head = Commit { added: vec![paths[1].into()], ..commit("b", &["a"]) };
+        let push = PushEvent {
+            name: "refs/heads/main".into(),
+            after: "b".into(),
+            commits: vec![first, head.clone()],
+            head_commit: Some(head),
+            reconstructed: true,
+            forced,
+            ..PushEvent::default()
+        };
+        let update = Update::of_push(Uuid::nil(), at(0), push).unwrap();
+        assert_eq!((update.is_documentation, update.head_before_documentation.as_deref()), expected, "{paths:?}");
+    }
 }

@@ -175,3 +175,20 @@ fn the_builds_ahead_are_read_from_their_forge_first() {
         unread("it fails").expect(359, Expected).expect(360, Missing),
     ]);
 }
+
+#[test]
+fn a_pull_request_that_is_opened_later_does_not_move_the_queue() {
+    let opened = |name, started_s| {
+        let branch = row(name).other(-10).with(-10, |entry| entry.decided_by = Some("other".into()));
+        branch.other(200).starts(200, started_s).starts(-10, started_s)
+    };
+    check([
+        opened("its build also counts for its branch", 202).expect(300, Missing),
+        opened("a build that has waited can be the branch's", 290).expect(300, Expected),
+    ]);
+    for (seconds, expected) in [(5, Some(at(5))), (200, None)] {
+        let branch =
+            row("the endpoint gets no pull requests").status(seconds, "a", "CI / test (pull_request)", Pending);
+        assert_eq!(branch.reports().coverage(&branch.update.target).progressed_at, expected);
+    }
+}

@@ -1,7 +1,9 @@
 //! What speaks against the rescue of an update that has no build. The endpoint's glob is `ci/push/*`.
 
 use super::timeline::{Timeline, check, row};
-use crate::model::builds::rescue::RescueObstacle::{MayBeBuilt, NewerTag, OtherCommitBuilt, Outdated, Unreadable};
+use crate::model::builds::rescue::RescueObstacle::{
+    MayBeBuilt, MayBeFromBuild, NewerTag, OtherCommitBuilt, Outdated, Unreadable,
+};
 use crate::model::builds::status::StatusState::{Pending, Success};
 
 const PUSH: &str = "ci/push/deploy";
@@ -90,5 +92,23 @@ fn only_the_newest_tag_is_rescued() {
         beside("unless it is built", 20, "docs-1")
             .status(30, "b", "ci", Success)
             .expect_obstacle(Some(OtherCommitBuilt)),
+    ]);
+}
+
+#[test]
+fn a_polled_push_that_follows_a_build_needs_a_precedent_for_its_author() {
+    let after_build = |name| lost(name).neighbor(-200, MAIN, "y").status(-70, "y", PUSH, Success);
+    let earlier = |name, context, is_tagged| {
+        after_build(name).by_author_of(&["x"], is_tagged).status(-9000, "x", context, Success)
+    };
+    check([
+        after_build("a bot's first push").by_author_of(&[], false).expect_obstacle(Some(MayBeFromBuild)),
+        after_build("its second").by_author_of(&["x"], false).expect_obstacle(Some(MayBeFromBuild)),
+        after_build("the forge's webhook names the pusher").expect_obstacle(None),
+        lost("a newcomer's push long after the last build").by_author_of(&[], false).expect_obstacle(None),
+        earlier("a teammate", PUSH, false).expect_obstacle(None),
+        earlier("also at a tagged commit", PUSH, true).expect_obstacle(None),
+        earlier("a manual run is no precedent", MANUAL, false).expect_obstacle(Some(MayBeFromBuild)),
+        earlier("nor is a build that may be the tag's", "ci/build", true).expect_obstacle(Some(MayBeFromBuild)),
     ]);
 }

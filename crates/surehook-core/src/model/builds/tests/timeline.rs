@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use crate::model::builds::precedent::Precedents;
-use crate::model::builds::rescue::{RescueEvidence, RescueObstacle};
+use crate::model::builds::rescue::{AuthorHistory, RescueEvidence, RescueObstacle};
 use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 use crate::model::builds::{
     AwaitedBuild, BuildTarget, Ending, Expectation, ExpectationState, Limits, Queue, QueueEntry, Report, Reports,
@@ -29,6 +29,7 @@ pub(super) struct Timeline {
     queue: Vec<QueueEntry>,
     expectation: Expectation,
     neighbors: Vec<Update>,
+    author: Option<AuthorHistory>,
     has_unread_source: bool,
     sibling_rescued_at: Option<Timestamp>,
     failures: Vec<String>,
@@ -46,6 +47,7 @@ pub(super) fn row(name: &'static str) -> Timeline {
         queue: Vec::new(),
         expectation: Expectation { state: ExpectationState::Expected, started_at: None, counted_from: at(0) },
         neighbors: Vec::new(),
+        author: None,
         has_unread_source: false,
         sibling_rescued_at: None,
         failures: Vec::new(),
@@ -166,6 +168,12 @@ impl Timeline {
         self
     }
 
+    /// `--send never` or `if-missing`
+    pub(super) fn with_own_webhook(mut self) -> Self {
+        self.facts.has_own_webhook = true;
+        self
+    }
+
     pub(super) fn forced(mut self) -> Self {
         self.update.is_forced = true;
         self
@@ -190,6 +198,13 @@ impl Timeline {
         self
     }
 
+    /// Only a poll has found the update, whose author also has these commits.
+    pub(super) fn by_author_of(self, commits: &[&str], are_tagged: bool) -> Self {
+        let commits = Vec::from_iter(commits.iter().map(ToString::to_string));
+        let tagged = if are_tagged { commits.clone() } else { Vec::new() };
+        Self { author: Some(AuthorHistory { sampled: commits.clone(), commits, tagged }), ..self }
+    }
+
     pub(super) fn partly_unreadable(self) -> Self {
         Self { has_unread_source: true, ..self }
     }
@@ -206,6 +221,7 @@ impl Timeline {
             earlier_commits: Vec::new(),
             statuses: self.reports().statuses,
             samples: Vec::new(),
+            author: self.author.clone(),
             has_unread_source: self.has_unread_source,
             sibling_rescued_at: self.sibling_rescued_at,
         };
@@ -277,6 +293,7 @@ impl Timeline {
     pub(super) fn usually(mut self, branch: &str, contexts: &[&str]) -> Self {
         let push = self.shared_push(branch);
         push.usual_contexts = contexts.iter().map(ToString::to_string).collect();
+        push.constant_contexts.clone_from(&push.usual_contexts);
         push.built_alone_by = vec![ENDPOINT_ID];
         self
     }
@@ -412,7 +429,14 @@ pub(super) fn commit(id: &str, parents: &[&str]) -> Commit {
 
 fn shared_push(update: Update) -> SharedPush {
     let expected_by = vec![ENDPOINT_ID];
-    SharedPush { update, expected_by, replaced_at: None, usual_contexts: Vec::new(), built_alone_by: Vec::new() }
+    SharedPush {
+        update,
+        expected_by,
+        replaced_at: None,
+        usual_contexts: Vec::new(),
+        constant_contexts: Vec::new(),
+        built_alone_by: Vec::new(),
+    }
 }
 
 /// An update of `main`.

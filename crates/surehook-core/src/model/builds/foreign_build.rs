@@ -1,0 +1,71 @@
+//! Recognizes that the only build of a special branch's commit was made for another ref, such as a branch that somebody
+//! started there. That build usually runs the tests, and does not deploy.
+
+use std::collections::BTreeMap;
+
+use super::attribution::{Attribution, Check, Dated};
+use super::rivals::{SharedPush, count_builds, has_tag_word};
+use super::sample::is_auxiliary;
+use super::{Progress, Update};
+use crate::model::builds::status::Trigger;
+
+/// The other update for which all of `candidates` were reported. `all` are the statuses of the commit.
+pub(super) fn owner<'a>(
+    attribution: &Attribution<'_, 'a>,
+    all: &[Dated<'a>],
+    candidates: &[Dated<'a>],
+) -> Option<&'a Update> {
+    let Attribution { update, shared, precedents, has_own_webhook, .. } = *attribution;
+    let own = shared.iter().find(|push| push.update.target.event_id == update.target.event_id)?;
+    let candidates =
+        Vec::from_iter(candidates.iter().filter(|dated| !is_auxiliary(&dated.report.status.context)).copied());
+    if !update.class.is_special_branch() || attribution.has_pull_request() || candidates.iter().any(is_inconclusive) {
+        return None;
+    }
+    let started_at = candidates.iter().map(|dated| dated.started_at).min()?;
+    let is_named = |trigger| candidates.iter().any(|dated| dated.report.trigger() == Some(trigger));
+    let can_be_cause = |other: &&Update| {
+        let is_earlier = other.target.pushed_at < update.target.pushed_at;
+        other.target.ref_name != update.target.ref_name
+            && other.earliest_at <= started_at
+            && (!other.class.is_tag() || is_named(Trigger::Tag))
+            && (!is_earlier || precedents.is_none_or(|precedents| precedents.has(&other.precedent_class())))
+    };
+    let causes = Vec::from_iter(shared.iter().map(|push| &push.update).filter(can_be_cause));
+    if has_further_build(update, &causes, all) {
+        return None;
+    }
+    // A CI server whose contexts name the event reports all its workflows as soon as it has the webhook.
+    let reports_at_once = candidates.iter().all(|dated| dated.report.trigger().is_some());
+    let is_complete = reports_at_once || Progress::of(&candidates)?.has_passed();
+    if is_complete && lacks_constant_context(own, &candidates) {
+        return causes.last().copied();
+    }
+    let is_late = reports_at_once && has_own_webhook && !update.is_directly_followed_by(started_at);
+    causes.into_iter().find(|other| is_late && other.is_directly_followed_by(started_at))
+}
+
+/// Whether the status belongs to a build that need not look like the branch's usual one.
+fn is_inconclusive(dated: &Dated<'_>) -> bool {
+    let report = dated.report;
+    report.origin.branch.is_some() || report.trigger() == Some(Trigger::Manual) || report.status.awaits_approval()
+}
+
+/// Whether a check has run for more branches than those among `causes`.
+fn has_further_build(update: &Update, causes: &[&Update], all: &[Dated<'_>]) -> bool {
+    let mut checks: BTreeMap<Check<'_>, Vec<Dated<'_>>> = BTreeMap::new();
+    for dated in all.iter().filter(|dated| dated.report.fits(&update.class)) {
+        checks.entry(dated.report.check()).or_default().push(*dated);
+    }
+    let branches = causes.iter().filter(|other| !other.class.is_tag()).count();
+    checks.values().any(|statuses| count_builds(statuses, causes, update) > branches)
+}
+
+fn lacks_constant_context(own: &SharedPush, statuses: &[Dated<'_>]) -> bool {
+    let is_for_branch = |context: &&String| match Trigger::named_in(context) {
+        Some(trigger) => matches!(trigger, Trigger::Push | Trigger::Branch),
+        None => !has_tag_word(context) && !is_auxiliary(context),
+    };
+    let mut constant = own.constant_contexts.iter().filter(is_for_branch);
+    constant.any(|context| statuses.iter().all(|dated| dated.report.status.context != *context))
+}
