@@ -90,6 +90,9 @@ pub struct EndpointDetail {
     /// Null without `expect_status`.
     #[serde(default)]
     pub builds: Option<BuildCounts>,
+    /// Up to 20 contexts that were reported for its latest builds, whether or not `expect_status` matches them.
+    #[serde(default)]
+    pub reported_contexts: Vec<String>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Warning>,
@@ -272,6 +275,8 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
         Some(_) => Some(rescues::counts(session, id).await?),
         None => None,
     };
+    let reported_contexts =
+        if builds.is_some() { crate::health::contexts::latest(session, id).await? } else { Vec::new() };
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
     let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
@@ -279,6 +284,7 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
         endpoint,
         windows: windows.into_iter().map(Into::into).collect(),
         builds,
+        reported_contexts,
         now: BacklogView::new(backlog, alerts),
         warnings: invalid.map(Warning::from).into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
     })

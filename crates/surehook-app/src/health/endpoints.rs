@@ -5,15 +5,15 @@ use std::collections::HashMap;
 use jiff::Timestamp;
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
-use surehook_outbox::internal::endpoints::SendMode;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
+use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::monitor::Backlog;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use surehook_store::health as stored;
 use uuid::Uuid;
 
-use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, missing_builds, rescues};
+use super::{Assessment, HealthState, Undelivered, alert_problem, builds_problem, contexts, missing_builds, rescues};
 use crate::{App, AppError, time};
 
 /// What is read once for the health of any number of endpoints.
@@ -22,6 +22,7 @@ pub(crate) struct EndpointProblems {
     alerts: HashMap<Uuid, Vec<Alert>>,
     missing_builds: HashMap<Uuid, i64>,
     repeated_rescues: HashMap<Uuid, Problem>,
+    unmatched_statuses: HashMap<Uuid, Problem>,
     unmatched: HashMap<Uuid, Vec<UnmatchedEndpoint>>,
 }
 
@@ -34,12 +35,20 @@ impl EndpointProblems {
             alerts: HashMap::new(),
             missing_builds: HashMap::new(),
             repeated_rescues: HashMap::new(),
+            unmatched_statuses: HashMap::new(),
             unmatched: HashMap::new(),
         };
         for (missing, _) in missing_builds(&app.database, &ids).await? {
             *found.missing_builds.entry(missing.endpoint_id).or_default() += missing.builds;
         }
+        let has_deadline = endpoints.iter().any(|endpoint| endpoint.settings.expect_status.is_some());
+        let deadlines = if has_deadline { build_deadlines(&app.database).await? } else { Vec::new() };
         let session = app.database.session().await?;
+        for deadline in deadlines.iter().filter(|deadline| ids.contains(&deadline.endpoint_id)) {
+            if let Some(problem) = contexts::check(&session, deadline, &deadlines).await? {
+                found.unmatched_statuses.insert(deadline.endpoint_id, problem);
+            }
+        }
         let subjects = Vec::from_iter(ids.iter().map(Uuid::to_string));
         for alert in stored::open_alerts(&session, &subjects).await? {
             found.alerts.entry(subject_id(&alert.subject).unwrap_or_default()).or_default().push(alert);
@@ -74,6 +83,7 @@ impl EndpointProblems {
         let mut problems = undelivered.problems(self.now);
         problems.extend(self.missing_builds.get(&id).map(|builds| builds_problem(name, *builds)));
         problems.extend(self.repeated_rescues.get(&id).cloned());
+        problems.extend(self.unmatched_statuses.get(&id).cloned());
         if is_invalid {
             let details = format!("the stored filter or templates of endpoint {name} cannot be read");
             problems.push(Problem::new(Kind::EndpointInvalid, id, name, details));

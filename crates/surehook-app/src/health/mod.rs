@@ -4,6 +4,7 @@
 //! newer than its alerts, so health changes at once, and also while no server is running.
 
 pub mod alerts;
+pub(crate) mod contexts;
 mod endpoints;
 mod repositories;
 pub(crate) mod rescues;
@@ -122,8 +123,8 @@ impl Assessment {
 /// The best health that a subject with this problem can have. No kind that opens an alert leaves it healthy.
 fn effect(kind: Kind) -> HealthState {
     match kind {
-        // Every build starts late, but none is lost, so this notice is no alert.
-        Kind::RescuesRepeated => HealthState::Degraded,
+        // No build is known to be lost, so these notices are no alerts.
+        Kind::RescuesRepeated | Kind::StatusesUnmatched => HealthState::Degraded,
         _ if kind.severity().is_none() => HealthState::Healthy,
         _ if kind.covers_other_subjects() => HealthState::Failing,
         Kind::RepositoryHeld | Kind::CaptureSuspended => HealthState::Blocked,

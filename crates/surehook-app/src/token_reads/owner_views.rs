@@ -49,6 +49,7 @@ pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         windows: Vec::new(),
         now: backlog(&detail.now),
         builds: None,
+        reported_contexts: Vec::new(),
         warnings: Vec::new(),
     }
 }

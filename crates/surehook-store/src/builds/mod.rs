@@ -7,7 +7,9 @@
 //! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents` and `rescues` serve the rules
 //!   of the same names.
 //! - `missing` is read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
+//!   `contexts` is read for an endpoint's health.
 
+pub mod contexts;
 pub mod deadline_checks;
 pub mod demands;
 pub mod expected;

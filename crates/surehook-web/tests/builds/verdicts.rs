@@ -1,7 +1,9 @@
 //! The facts for the verdict on an overdue build reach it from the forge and the mirror. `simulated_ci` covers more.
 
 use serde_json::json;
+use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent};
+use surehook_test_app::request;
 use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
@@ -121,4 +123,31 @@ async fn an_endpoint_that_expects_usual_builds_gets_a_skip_marker_unchanged() {
     deliver(&site).await;
     assert!(receiver.requests()[0].text().contains("[skip ci]"));
     assert!(other.requests()[0].text().contains("(skip ci)"));
+}
+
+#[tokio::test]
+async fn an_endpoint_that_reads_or_matches_no_status_is_degraded_until_it_does() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Github, &receiver, json!({ "send": "never", "expect_builds": "usual" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let expect =
+        async |glob: &str| endpoints::update(&test.app, "ci", request(json!({ "expect_status": glob }))).await.unwrap();
+    expect("lint,test").await;
+    site.mock.set_token_kind(TokenKind::FineGrained);
+    site.mock.add_status(APP, &push(&site, "first").await, "lint", "success");
+    for branch in ["second", "third"] {
+        site.mock.set_check_run(APP, &push(&site, branch).await, "test", Some("success"));
+    }
+    assert_eq!(check.states_after(2).await, "dismissed dismissed dismissed");
+    let shown = endpoints::show(&test.app, "ci").await.unwrap();
+    assert_eq!(shown.endpoint.health.to_string(), "degraded");
+    assert_eq!(shown.reported_contexts, ["lint"]);
+    let details = &shown.endpoint.problems[0].details;
+    assert!(
+        details.contains("acme/app, because no status matches 'lint,test'; the reported contexts are lint; "),
+        "{details}"
+    );
+    assert_eq!(expect("{lint,test}").await.detail.endpoint.health.to_string(), "healthy");
 }

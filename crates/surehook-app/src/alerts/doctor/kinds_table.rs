@@ -115,6 +115,7 @@ impl Waits {
             | Kind::EndpointPaused
             | Kind::EndpointUnused
             | Kind::RescuesRepeated
+            | Kind::StatusesUnmatched
             | Kind::HookMissing
             | Kind::ReflogsOff
             | Kind::ProcessOutdated

@@ -9,7 +9,7 @@ use surehook_store::builds::missing::{self, Misses};
 use super::Finding;
 use crate::AppError;
 use crate::builds::missing_text::describe;
-use crate::health::rescues;
+use crate::health::{contexts, rescues};
 use crate::wording::count;
 
 /// A description takes several queries, so only about this many members get one, and at least the newest of each endpoint.
@@ -35,6 +35,11 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     }
     for deadline in deadlines.iter().filter(|deadline| deadline.send == SendMode::IfMissing) {
         if let Some(problem) = rescues::check(&database.session().await?, deadline.endpoint_id, &deadline.name).await? {
+            findings.push(Finding::problem(problem));
+        }
+    }
+    for deadline in &deadlines {
+        if let Some(problem) = contexts::check(&database.session().await?, deadline, &deadlines).await? {
             findings.push(Finding::problem(problem));
         }
     }

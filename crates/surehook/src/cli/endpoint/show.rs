@@ -140,7 +140,12 @@ pub(super) fn print_warnings(detail: &EndpointDetail) {
 fn describe(detail: &EndpointDetail, mask: Mask) -> String {
     let endpoint = &detail.endpoint.clone().masked(mask);
     let status = [health_rows(endpoint), backlog_rows(detail)].concat();
-    let sections = [status, setting_rows(endpoint)].map(|mut rows| {
+    let mut settings = setting_rows(endpoint);
+    let is_for_pulls = |name: &String| ["pull_request", "merge_request", "*"].iter().any(|part| name.contains(part));
+    if !endpoint.record.event_types.iter().flatten().any(is_for_pulls) {
+        settings.retain(|(label, _)| *label != "expect pull requests");
+    }
+    let sections = [status, settings].map(|mut rows| {
         rows.retain(|(_, value)| !value.is_empty());
         properties(&rows)
     });
@@ -171,12 +176,14 @@ fn health_rows(endpoint: &EndpointView) -> Rows {
     ]
 }
 
-fn backlog_rows(EndpointDetail { endpoint, now: backlog, windows, builds, .. }: &EndpointDetail) -> Rows {
+fn backlog_rows(detail: &EndpointDetail) -> Rows {
+    let EndpointDetail { endpoint, now: backlog, windows, builds, reported_contexts, .. } = detail;
     let name = &endpoint.record.name;
     let now = endpoint.as_of;
     let oldest = backlog.oldest_pending_at.map(|at| format!(" (oldest queued {})", when(at, now))).unwrap_or_default();
     let mut rows = vec![
         ("builds", builds.map(|counts| counts.to_string()).unwrap_or_default()),
+        ("reported contexts", reported_contexts.join(", ")),
         ("pending", format!("{}{oldest}", backlog.pending)),
         ("next retry", when_or(backlog.next_try_at, now, "")),
     ];

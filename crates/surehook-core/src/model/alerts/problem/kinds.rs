@@ -80,6 +80,7 @@ impl Kind {
             | Self::AlertEndpointFailing
             | Self::EndpointPaused
             | Self::RescuesRepeated
+            | Self::StatusesUnmatched
             | Self::EndpointUnused => Some(format!("endpoints/{name}")),
             Self::RepositoryUnavailable
             | Self::RepositoryHeld
@@ -427,6 +428,11 @@ kinds! {
     RescuesRepeated = "rescues_repeated", None, explained_by: [], remedy: [
         "Repair the CI server's webhook in the forge. The next build without a rescue ends this notice.",
         "If that webhook was removed on purpose: surehook endpoint set {name} --send always",
+    ];
+    /// An endpoint that expects usual builds keeps getting statuses that it does not match or cannot read, so it notices no missing build.
+    StatusesUnmatched = "statuses_unmatched", None, explained_by: [], remedy: [
+        "Compare its expected status with existing builds: surehook endpoint test {name}",
+        "Then correct --expect-status, or give the forge connection a token that can read the results.",
     ];
     /// A repository lacks surehook's hook, so webhooks are late or lack the pusher.
     HookMissing = "hook_missing", None, explained_by: [], remedy: [

@@ -1,0 +1,63 @@
+//! Shows the contexts that an endpoint's builds get, and notices that it matches none of them.
+
+use std::collections::BTreeSet;
+
+use surehook_core::model::alerts::problem::{Kind, Problem};
+use surehook_core::model::builds::unmatched;
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::store::{DatabaseError, Sql};
+use surehook_store::builds::contexts;
+use uuid::Uuid;
+
+/// The builds whose contexts an endpoint's details list, and the most contexts there.
+const LISTED_MAX: usize = 20;
+/// The most contexts, and the most repositories, in a notice.
+const NAMED_MAX: usize = 5;
+
+/// The contexts of an endpoint's latest builds, in alphabetical order.
+pub(crate) async fn latest(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<String>, DatabaseError> {
+    let builds = contexts::recent_builds(client, endpoint_id).await?;
+    let reported = builds.into_iter().filter(|build| !build.contexts.is_empty()).take(LISTED_MAX);
+    Ok(BTreeSet::from_iter(reported.flat_map(|build| build.contexts)).into_iter().take(LISTED_MAX).collect())
+}
+
+/// Checks one of `all` endpoints with a deadline. One that expects all builds pages instead.
+pub(crate) async fn check(
+    client: &impl Sql,
+    deadline: &BuildDeadline,
+    all: &[BuildDeadline],
+) -> Result<Option<Problem>, DatabaseError> {
+    let BuildDeadline { endpoint_id, name, context: glob, .. } = deadline;
+    if !deadline.expects_only_usual {
+        return Ok(None);
+    }
+    let builds = contexts::recent_builds(client, *endpoint_id).await?;
+    if !builds.iter().any(|build| build.is_unwatched) {
+        return Ok(None);
+    }
+    let repositories = Vec::from_iter(builds.iter().map(|build| build.repository.as_str()));
+    let precedents = contexts::of_precedents(client, &repositories).await?;
+    let others = all.iter().filter(|other| other.endpoint_id != *endpoint_id);
+    let other_globs = Vec::from_iter(others.map(|other| other.context.as_str()));
+    let found = unmatched::find(&builds, &precedents, glob, &other_globs);
+    if found.is_empty() {
+        return Ok(None);
+    }
+    let repositories = names(found.iter().map(|build| &build.repository));
+    let mut details =
+        format!("endpoint {name} cannot notice a missing build in {repositories}, because no status matches '{glob}'");
+    let reported = names(found.iter().flat_map(|build| &build.contexts));
+    if !reported.is_empty() {
+        details += &format!("; the reported contexts are {reported}");
+    }
+    if let Some(reason) = found.iter().find_map(|build| build.unreadable.as_ref()) {
+        details += &format!("; {reason}");
+    }
+    Ok(Some(Problem::new(Kind::StatusesUnmatched, *endpoint_id, name, details)))
+}
+
+fn names<'a>(all: impl Iterator<Item = &'a String>) -> String {
+    let all = BTreeSet::from_iter(all.map(String::as_str));
+    let named = Vec::from_iter(all.iter().copied().take(NAMED_MAX)).join(", ");
+    if all.len() > NAMED_MAX { format!("{named} and {} more", all.len() - NAMED_MAX) } else { named }
+}
