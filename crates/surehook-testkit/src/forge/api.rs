@@ -93,7 +93,10 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
             false => apps::respond(shared, &mut state, &call, route),
         };
         let expiry = state.expiry_header();
-        let date = state.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string();
+        let date = match state.stopped_at {
+            Some(_) => String::new(),
+            None => state.now().strftime("%a, %d %b %Y %H:%M:%S GMT").to_string(),
+        };
         let headers = reply
             .headers
             .into_iter()

@@ -124,6 +124,7 @@ struct State {
     git_operations_max: usize,
     clock_offset: SignedDuration,
     api_latency: Option<Duration>,
+    stopped_at: Option<Timestamp>,
     counts: Counts,
     /// The URL and secret.
     hook: Option<(String, String)>,
@@ -134,7 +135,7 @@ struct State {
 impl State {
     #[expect(clippy::disallowed_methods, reason = "a forge has its own clock")]
     fn now(&self) -> Timestamp {
-        let now = Timestamp::now() + self.clock_offset;
+        let now = self.stopped_at.unwrap_or_else(|| Timestamp::now() + self.clock_offset);
         Timestamp::from_second(now.as_second()).expect("a valid time")
     }
 
@@ -180,6 +181,7 @@ impl MockForge {
             git_operations_max: GIT_OPERATIONS_MAX,
             clock_offset: SignedDuration::ZERO,
             api_latency: None,
+            stopped_at: None,
             counts: Counts::default(),
             hook: None,
             hook_source: "organization",
@@ -285,6 +287,11 @@ impl MockForge {
     /// Sets the forge's clock relative to the machine's. It dates repositories, statuses, deliveries and responses.
     pub fn set_clock_offset(&self, offset: SignedDuration) {
         self.state.lock().clock_offset = offset;
+    }
+
+    /// Stops its clock at this time. `Date` is then empty, because a client would assume that the clock runs.
+    pub fn stop_clock(&self, at: Timestamp) {
+        self.state.lock().stopped_at = Some(at);
     }
 
     /// The primary rate limit: allows this many charged requests until it is renewed.

@@ -5,12 +5,11 @@ use surehook_testkit::receiver::{MockResponse, Request};
 use surehook_testkit::rng::SeededRng;
 
 use super::people::RefKind::{Main, Ordinary, PullRequest, Release, Tag};
-use super::people::{CommitNumber, MAIN, RefKind};
-use super::record::{Moment, Origin, Pipeline, Verdict};
+use super::people::{BOT, CommitNumber, MAIN, RefKind};
+use super::record::{Contexts, Moment, Origin, Pipeline, Verdict};
 
 /// The time from a pipeline's start to its first status.
 pub(super) const REPORT_DELAY_S: u64 = 3;
-pub(super) const SINGLE_CONTEXT: &str = "ci/build";
 
 const BUILT_KINDS: &[&[RefKind]] = &[
     &[],
@@ -22,6 +21,8 @@ const BUILT_KINDS: &[&[RefKind]] = &[
     &[Main, Release, Tag, PullRequest],
     &[Main, Release, Ordinary],
     &[Main, Release, Ordinary, Tag],
+    &[Main, Ordinary, PullRequest],
+    &[Main, Ordinary, PullRequest],
     &[Main, Release, Ordinary, Tag, PullRequest],
 ];
 const APPROVED_KINDS: &[&[RefKind]] = &[&[], &[], &[PullRequest], &[Main, Tag]];
@@ -31,6 +32,14 @@ pub(super) struct CiRules {
     builds: &'static [RefKind],
     needs_approval: &'static [RefKind],
     ignores_docs: bool,
+    /// It builds a branch only until that has a pull request.
+    prefers_pull_requests: bool,
+    /// `main` has a second workflow.
+    deploys: bool,
+    /// The pipeline of `main` ends with a push, whose pusher it skips.
+    pub(super) has_bot: bool,
+    /// It responds with 503 to the first attempt of each webhook that would start a pipeline.
+    refuses_once: bool,
     honors_skip_markers: bool,
     cancels_previous: bool,
     /// Its contexts name the event, and it responds with `Pipeline-Filtered`.
@@ -45,6 +54,10 @@ impl CiRules {
             builds,
             needs_approval,
             ignores_docs: rng.one_in(4),
+            prefers_pull_requests: rng.one_in(2) && builds.contains(&PullRequest),
+            deploys: rng.one_in(2),
+            has_bot: rng.one_in(4),
+            refuses_once: rng.one_in(4),
             honors_skip_markers: !rng.one_in(5),
             cancels_previous: rng.one_in(2),
             is_woodpecker: !rng.one_in(3),
@@ -52,13 +65,15 @@ impl CiRules {
         }
     }
 
-    /// The context of the pipeline that a webhook for this ref starts.
-    pub(super) fn context_for(&self, ref_name: &str) -> &'static str {
-        match RefKind::of(ref_name) {
-            _ if !self.is_woodpecker => SINGLE_CONTEXT,
-            Main | Release | Ordinary => "ci/push/build",
-            Tag => "ci/tag/build",
-            PullRequest => "ci/pr/build",
+    /// Those of the pipeline that a webhook for this ref starts.
+    pub(super) fn contexts_for(&self, ref_name: &str) -> Contexts {
+        match (RefKind::of(ref_name), self.is_woodpecker) {
+            (Main, false) if self.deploys => &["ci/build", "ci/deploy"],
+            (_, false) => &["ci/build"],
+            (Main, true) if self.deploys => &["ci/push/build", "ci/push/deploy"],
+            (Main | Release | Ordinary, true) => &["ci/push/build"],
+            (Tag, true) => &["ci/tag/build"],
+            (PullRequest, true) => &["ci/pr/build"],
         }
     }
 }
@@ -86,14 +101,17 @@ pub(super) struct SimulatedCi {
     /// It accepts the next webhook for each of these refs, and then loses it.
     pub(super) losing: Vec<String>,
     pub(super) log: Vec<String>,
+    pub(super) refused: Vec<(String, CommitNumber)>,
+    /// The branch that has an open pull request.
+    pub(super) reviewed_ref: Option<String>,
+    pub(super) commit_ids: Vec<String>,
     rules: CiRules,
-    commit_ids: Vec<String>,
     planned: Vec<PlannedStatus>,
     is_newest_blocked: bool,
 }
 
 impl SimulatedCi {
-    pub(super) fn new(rules: CiRules, commit_ids: Vec<String>) -> Self {
+    pub(super) fn new(rules: CiRules) -> Self {
         Self {
             now: Moment::default(),
             pipelines: Vec::new(),
@@ -101,7 +119,9 @@ impl SimulatedCi {
             losing: Vec::new(),
             log: Vec::new(),
             rules,
-            commit_ids,
+            commit_ids: Vec::new(),
+            refused: Vec::new(),
+            reviewed_ref: None,
             planned: Vec::new(),
             is_newest_blocked: false,
         }
@@ -125,6 +145,10 @@ impl SimulatedCi {
             Verdict::NoPipeline
         } else if self.rules.honors_skip_markers && text("/head_commit/message").contains("[skip ci]") {
             Verdict::SkipMarker
+        } else if text("/sender/login") == BOT {
+            Verdict::OtherPusher
+        } else if self.rules.prefers_pull_requests && self.reviewed_ref.as_ref() == Some(&ref_name) {
+            Verdict::HasPullRequest
         } else if self.rules.ignores_docs && is_only_docs {
             Verdict::OtherPath
         } else {
@@ -136,7 +160,7 @@ impl SimulatedCi {
 
     pub(super) fn receive(&mut self, request: &BuildRequest, origin: Origin) {
         if request.verdict == Verdict::Build {
-            self.start(&request.ref_name, request.commit, self.rules.context_for(&request.ref_name), origin);
+            self.start(&request.ref_name, request.commit, self.rules.contexts_for(&request.ref_name), origin);
         }
     }
 
@@ -146,6 +170,12 @@ impl SimulatedCi {
             return MockResponse::status(200);
         };
         self.note(&format!("  surehook sends {} c{}: {:?}", request.ref_name, request.commit, request.verdict));
+        let subject = (request.ref_name.clone(), request.commit);
+        if self.rules.refuses_once && request.verdict == Verdict::Build && !self.refused.contains(&subject) {
+            self.note("  the CI server refuses it");
+            self.refused.push(subject);
+            return MockResponse::with_header(503, "Retry-After", "300");
+        }
         if let Some(position) = self.losing.iter().position(|name| *name == request.ref_name) {
             self.losing.remove(position);
             return MockResponse::status(200);
@@ -161,16 +191,17 @@ impl SimulatedCi {
     pub(super) fn run_by_hand(&mut self, head: CommitNumber) {
         if self.rules.builds.contains(&Main) {
             self.note("a person runs main by hand");
-            let context = if self.rules.is_woodpecker { "ci/manual/build" } else { SINGLE_CONTEXT };
-            self.start(MAIN, head, context, Origin::Person);
+            let contexts: Contexts =
+                if self.rules.is_woodpecker { &["ci/manual/build"] } else { self.rules.contexts_for(MAIN) };
+            self.start(MAIN, head, contexts, Origin::Person);
         }
     }
 
     pub(super) fn roll_back(&mut self, head: CommitNumber) {
         let older = self.pipelines.iter().rfind(|pipeline| pipeline.ref_name == MAIN && pipeline.commit < head);
-        if let Some(&Pipeline { commit, context, .. }) = older {
+        if let Some(&Pipeline { commit, contexts, .. }) = older {
             self.note("a person rolls back");
-            self.start(MAIN, commit, context, Origin::Person);
+            self.start(MAIN, commit, contexts, Origin::Person);
         }
     }
 
@@ -181,6 +212,15 @@ impl SimulatedCi {
             self.pipelines[number].approved_at = Some(self.now);
             self.run(number);
         }
+    }
+
+    /// When a running pipeline of `main` will push. Git rejects that unless the pipeline's commit is the head.
+    pub(super) fn release_at_s(&self, head: CommitNumber) -> Option<u64> {
+        let is_release = |status: &&PlannedStatus| {
+            let pipeline = &self.pipelines[status.pipeline];
+            status.state == "success" && pipeline.ref_name == MAIN && pipeline.commit == head
+        };
+        self.planned.iter().find(is_release).filter(|_| self.rules.has_bot).map(|status| status.at_s - 1)
     }
 
     /// Removes the statuses that are due, oldest first.
@@ -195,14 +235,14 @@ impl SimulatedCi {
         self.log.push(format!("{:>6} s  {text}", self.now.time_s));
     }
 
-    fn start(&mut self, ref_name: &str, commit: CommitNumber, context: &'static str, origin: Origin) {
+    fn start(&mut self, ref_name: &str, commit: CommitNumber, contexts: Contexts, origin: Origin) {
         if self.rules.cancels_previous {
             self.cancel(ref_name);
         }
         let number = self.pipelines.len();
         let at = self.now;
-        self.pipelines.push(Pipeline { ref_name: ref_name.into(), commit, context, origin, at, approved_at: None });
-        self.note(&format!("  pipeline {number}: {ref_name} c{commit} as {context}, started by {origin:?}"));
+        self.pipelines.push(Pipeline { ref_name: ref_name.into(), commit, contexts, origin, at, approved_at: None });
+        self.note(&format!("  pipeline {number}: {ref_name} c{commit} as {contexts:?}, started by {origin:?}"));
         self.is_newest_blocked = origin != Origin::Person && self.rules.needs_approval.contains(&RefKind::of(ref_name));
         if self.is_newest_blocked {
             self.note(&format!("  pipeline {number} awaits approval"));

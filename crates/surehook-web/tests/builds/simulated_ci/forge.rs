@@ -15,23 +15,27 @@ const FIRST_COMMIT_AT_S: usize = 1_750_000_000;
 /// The event's name and the body.
 pub(super) type Webhook = (&'static str, Value);
 
+#[derive(Default)]
 pub(super) struct StoryRepository {
     pub(super) commit_ids: Vec<String>,
     commits: Vec<Commit>,
 }
 
 impl StoryRepository {
-    /// Writes all commits with one process. No ref leads to them yet.
-    pub(super) async fn create(site: &ForgeSite, commits: Vec<Commit>) -> Self {
-        site.mock.create(APP);
+    /// Writes those of the commits that are new. No ref leads to them yet.
+    pub(super) async fn import(&mut self, site: &ForgeSite, commits: &[Commit]) {
+        if commits.len() == self.commits.len() {
+            return;
+        }
         let mut lines = Vec::new();
-        for (number, commit) in commits.iter().enumerate() {
+        for (number, commit) in commits.iter().enumerate().skip(self.commits.len()) {
             let mark = number + 1;
             lines.push(format!("commit {IMPORT_REF}\nmark :{mark}"));
-            lines.push(format!("committer Ada Example <ada@example.org> {} +0000", FIRST_COMMIT_AT_S + number));
+            lines.push(format!("committer {0} <{0}@example.org> {1} +0000", commit.author, FIRST_COMMIT_AT_S + number));
             lines.push(format!("data {}\n{}", commit.message.len(), commit.message));
             for (command, parent) in ["from", "merge"].iter().zip(&commit.parents) {
-                lines.push(format!("{command} :{}", parent + 1));
+                let name = self.commit_ids.get(*parent).cloned().unwrap_or_else(|| format!(":{}", parent + 1));
+                lines.push(format!("{command} {name}"));
             }
             lines.push(format!("M 100644 inline {}\ndata <<END\n{number}\nEND\n\nget-mark :{mark}", commit.path));
         }
@@ -39,7 +43,8 @@ impl StoryRepository {
         let directory = site.mock.path(APP);
         let ids = site.test.git.at(&directory).feed(&["fast-import", "--quiet"], input.as_bytes()).await;
         std::fs::remove_file(directory.join(IMPORT_REF)).unwrap();
-        Self { commit_ids: ids.lines().map(str::to_owned).collect(), commits }
+        self.commit_ids.extend(ids.lines().map(str::to_owned));
+        self.commits = commits.to_vec();
     }
 
     /// Makes the change, and returns its webhooks without sending them.
@@ -56,6 +61,8 @@ impl StoryRepository {
         let mut webhooks = mock.push_hooks(APP, &change.ref_name, before, after);
         for (_, body) in webhooks.iter_mut().filter(|(event, _)| *event == "push") {
             body["commits"] = change.commits.iter().map(|number| self.commit_json(*number)).collect();
+            body["pusher"]["login"] = change.pusher.into();
+            body["sender"]["login"] = change.pusher.into();
             body["total_commits"] = change.commits.len().into();
             body["head_commit"] = self.commit_json(change.after);
         }

@@ -1,6 +1,6 @@
 //! Seeded stories in which people work, webhooks are lost, and a CI server follows rules that surehook does not know.
 //!
-//! `SUREHOOK_SEEDS` selects other seeds, such as `0..500` or `17`. With `--nocapture`, a single seed prints its story.
+//! `SUREHOOK_SEEDS` selects other seeds, such as `0..500`, `17` or `3,17`. With `--nocapture`, a single seed prints its story.
 
 mod ci;
 mod driver;
@@ -13,13 +13,15 @@ mod record;
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use surehook_testkit::rng::fresh_seed;
 
 use self::record::Record;
 
 /// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
-const DEFAULT_SEEDS: &[u64] = &[4, 16, 19, 21, 34, 50, 64, 86, 97, 98, 191, 362];
-/// A run of this many seeds must have losses, rescues and pages, and so must the default seeds.
-const REPRESENTATIVE_SEEDS_MIN: usize = 50;
+const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 40, 755, 867, 1031, 4363, 5185];
+/// A run of this many seeds must have a case of everything that the oracle counts, and so must the default seeds.
+const REPRESENTATIVE_SEEDS_MIN: usize = 300;
+const NEW_SEEDS: u64 = 50;
 const THREADS: usize = 2;
 const STACK_BYTES: usize = 16 << 20;
 
@@ -36,6 +38,8 @@ impl Summary {
         if prints_story || !judgement.violations.is_empty() {
             println!("\nseed {seed}\n{}", record.log.join("\n"));
         }
+        let cases = judgement.totals.iter().filter(|(_, count)| *count > 0);
+        println!("seed {seed} has {:?}", Vec::from_iter(cases));
         for (property, details) in judgement.violations {
             println!("seed {seed} violates {property}: {details}");
             self.add_failure(property, seed);
@@ -58,7 +62,7 @@ fn selected_seeds() -> Vec<u64> {
     let number = |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a number, or a range such as 0..500");
     match text.split_once("..") {
         Some((start, end)) => (number(start)..number(end)).collect(),
-        None => vec![number(&text)],
+        None => text.split(',').map(number).collect(),
     }
 }
 
@@ -90,9 +94,19 @@ fn play_all(seeds: &[u64]) -> Summary {
 
 #[test]
 fn a_rescue_needs_proof_and_a_page_needs_a_precedent() {
-    let seeds = selected_seeds();
+    check(&selected_seeds());
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn the_properties_hold_for_new_seeds() {
+    let first = fresh_seed();
+    check(&Vec::from_iter(first..first + NEW_SEEDS));
+}
+
+fn check(seeds: &[u64]) {
     assert!(!seeds.is_empty(), "SUREHOOK_SEEDS selects no seed");
-    let Summary { totals, failures } = play_all(&seeds);
+    let Summary { totals, failures } = play_all(seeds);
     println!("\n{} seeds: {totals:?}", seeds.len());
     for (property, seeds) in &failures {
         println!("{property}: {} seeds: {seeds:?}", seeds.len());

@@ -1,10 +1,15 @@
-//! Judges a record by three properties. Any pipeline may deploy, so they apply to all refs.
+//! Judges a record by these properties. Any pipeline may deploy, so they apply to all refs.
 //!
-//! 1. Without a loss, surehook starts no pipeline, and pages only for a CI server's own path filters.
+//! 1. Without a loss, surehook starts no pipeline, and pages only within the limits that the manual states.
 //! 2. With losses, it never repeats a pipeline, starts an older one after a newer, or overrides a skip marker.
 //! 3. A lost update of a usual kind is built, replaced or paged. An untouched one with a commit of its own is rescued.
+//! 4. `usual` pages for nothing that `all` would not.
+//! 5. A push is shown as passed only if the CI server has run the workflows of its ref.
+//! 6. An endpoint says so if its glob matches none of the statuses that it keeps getting.
 
-use super::people::{CommitNumber, RefKind};
+use std::collections::BTreeSet;
+
+use super::people::{CommitNumber, MAIN, RefKind};
 use super::record::{Moment, Origin, PagedBuild, Pipeline, Record, Update, Verdict};
 
 const NEEDLESS_PIPELINE: &str = "property 1 (started a pipeline)";
@@ -14,7 +19,12 @@ const OUT_OF_ORDER: &str = "property 2 (started an outdated pipeline)";
 const AGAINST_AUTHOR: &str = "property 2 (overrode a skip marker)";
 const SILENT: &str = "property 3 (a loss was silent)";
 const NOT_RESCUED: &str = "property 3 (no rescue)";
+const STRICTER_THAN_ALL: &str = "property 4 (paged where all would not)";
+const FALSELY_PASSED: &str = "property 5 (shown as passed)";
+const WRONG_NOTICE: &str = "property 6 (the notice about the glob)";
 const SENT_DESPITE_NEVER: &str = "--send never (started a pipeline)";
+/// By this time after its start, a pipeline has long ended.
+const IDLE_AFTER_S: u64 = 1_200;
 
 pub(super) struct Judgement {
     /// Each property that is violated, with the subject.
@@ -37,7 +47,17 @@ pub(super) fn judge(record: &Record) -> Judgement {
     for build in record.paged.iter().filter(|build| !record.is_page_justified(build)) {
         violations.push((NEEDLESS_PAGE, format!("{} c{}", build.ref_name, build.commit)));
     }
-    let losses = Vec::from_iter(record.updates.iter().filter(|update| update.is_lost));
+    violations.extend(record.missed_only_as_usual.iter().map(|build| (STRICTER_THAN_ALL, build.clone())));
+    for (ref_name, commit) in record.passed.iter().filter(|(ref_name, commit)| !record.may_pass(ref_name, *commit)) {
+        violations.push((FALSELY_PASSED, format!("{ref_name} c{commit}")));
+    }
+    if !record.is_notice_right() {
+        violations.push((WRONG_NOTICE, format!("shown: {}", record.has_glob_notice)));
+    }
+    let with_verdict =
+        |verdict| record.updates.iter().filter(|update| update.at.scene > 0 && update.verdict == verdict).count();
+    let losses =
+        Vec::from_iter(record.updates.iter().filter(|update| update.is_lost || record.is_hidden_by_marker(update)));
     let usual = Vec::from_iter(losses.iter().filter(|lost| lost.needs_build() && record.has_precedent(lost)));
     for lost in &usual {
         if let Some(property) = record.judge_loss(lost) {
@@ -50,6 +70,12 @@ pub(super) fn judge(record: &Record) -> Judgement {
         ("losses of a usual kind", usual.len()),
         ("losses that need a rescue", usual.iter().filter(|lost| record.needs_rescue(lost)).count()),
         ("rescues", rescues),
+        ("refused webhooks", record.refusals),
+        ("pushes by a bot", with_verdict(Verdict::OtherPusher)),
+        ("ignored documentation", with_verdict(Verdict::OtherPath)),
+        ("pushes built as a pull request", with_verdict(Verdict::HasPullRequest)),
+        ("pushes that pass by another ref's build", record.passed.len()),
+        ("notices about a wrong glob", usize::from(record.has_glob_notice && record.setup.has_wrong_glob)),
         ("paged builds", record.paged.len()),
     ];
     Judgement { violations, totals }
@@ -103,8 +129,51 @@ impl Record {
     fn is_page_justified(&self, build: &PagedBuild) -> bool {
         let update = self.update_of(&build.ref_name, build.commit, build.at);
         let is_declined = self.declined.contains(&(build.ref_name.clone(), build.commit));
-        let is_stated_limit = update.verdict == Verdict::OtherPath && !update.change.has_skip_marker && !is_declined;
+        let is_stated_limit = match update.verdict {
+            // A pipeline's own push needs a skip marker.
+            Verdict::OtherPusher => !is_declined,
+            // The glob leaves out the pull request's build on purpose.
+            Verdict::HasPullRequest => self.setup.has_narrow_globs && update.contexts != ["ci/build"] && !is_declined,
+            // A poll cannot tell one push of several commits from several pushes.
+            Verdict::SkipMarker => {
+                let commits: usize = self.polled_with(update).map(|other| other.change.commits.len()).sum();
+                self.setup.send == "always" && !update.has_hook && commits > 1
+            }
+            Verdict::Build | Verdict::NoPipeline | Verdict::OtherPath => false,
+        };
         is_stated_limit || self.scene_of(update).any(|other| other.is_lost && self.is_about(build, other))
+    }
+
+    /// Whether surehook's only webhook for the update ends with the skip marker of a later push.
+    fn is_hidden_by_marker(&self, update: &Update) -> bool {
+        let ends_with_marker = self.polled_with(update).last().is_some_and(|last| last.verdict == Verdict::SkipMarker);
+        self.setup.send == "always" && update.at.scene > 0 && update.verdict == Verdict::Build && ends_with_marker
+    }
+
+    /// Whether a push that has no pipeline of its own ref may be shown as passed.
+    fn may_pass(&self, ref_name: &str, commit: CommitNumber) -> bool {
+        let update = self.update_of(ref_name, commit, Moment { step: usize::MAX, ..Moment::default() });
+        self.polled_with(update).chain(self.successors(update)).any(|covering| {
+            // A new branch accepts any build of its commit.
+            let is_new_branch = covering.kind().is_branch() && covering.change.before.is_none();
+            let mut of_commit = self.pipelines.iter().filter(|pipeline| pipeline.commit == covering.change.after);
+            of_commit.any(|pipeline| is_new_branch || self.can_pass_for(pipeline, covering))
+        })
+    }
+
+    fn is_notice_right(&self) -> bool {
+        let built = self.pipelines.iter().filter(|pipeline| pipeline.origin != Origin::Person);
+        let mut seen = Vec::from_iter(built.map(|pipeline| self.update_behind(pipeline)));
+        seen.retain(|update| {
+            let is_plain = self.polled_with(update).count() == 1 && update.change.pull.is_none();
+            update.at.scene > 0 && update.needs_build() && is_plain
+        });
+        let commits = BTreeSet::from_iter(seen.iter().map(|update| update.change.after)).len();
+        if self.setup.has_wrong_glob {
+            return self.has_glob_notice || commits < 3;
+        }
+        // An unknown service looks like a CI server, as long as no other one reports.
+        !self.has_glob_notice || (commits == 0 && (self.setup.has_unrelated_service || self.setup.has_narrow_globs))
     }
 
     /// Statuses name no ref, so a page may name another ref of the same commit. It may also name a later push.
@@ -119,10 +188,12 @@ impl Record {
             let is_own_or_later = pipeline.ref_name == lost.change.ref_name && pipeline.at.step >= lost.at.step;
             is_own_or_later || self.can_pass_for(pipeline, lost)
         });
-        // A push with a skip marker replaces nothing, unless one poll finds both pushes.
+        // A push with a skip marker replaces nothing, unless it is forced or one poll finds both pushes.
         let is_replaced = self.successors(lost).any(|later| {
             later.at.scene == lost.at.scene
-                && (!later.change.has_skip_marker || later.at.poll_period == lost.at.poll_period)
+                && (!later.change.has_skip_marker
+                    || later.change.is_forced
+                    || (lost.is_lost && later.at.poll_period == lost.at.poll_period))
         });
         // A merge replaces a new branch if one poll finds both, because the branch then has no commit of its own.
         let is_merged = lost.kind().is_branch()
@@ -134,7 +205,7 @@ impl Record {
             });
         if is_built || is_replaced || is_merged {
             None
-        } else if !self.paged.iter().any(|build| self.is_about(build, lost)) {
+        } else if !self.paged.iter().any(|build| build.at.scene == lost.at.scene) {
             Some(SILENT)
         } else if self.needs_rescue(lost) {
             Some(NOT_RESCUED)
@@ -146,10 +217,11 @@ impl Record {
     /// Whether the statuses of another build of the commit look like the update's own. Under a wide glob, that includes
     /// a manual run, and a pull request and its branch share their builds.
     fn can_pass_for(&self, pipeline: &Pipeline, lost: &Update) -> bool {
+        let kinds = [lost.kind(), RefKind::of(&pipeline.ref_name)];
         let is_shared = pipeline.origin == Origin::Person
-            || [lost.kind(), RefKind::of(&pipeline.ref_name)].contains(&RefKind::PullRequest);
-        pipeline.commit == lost.change.after
-            && (pipeline.context == lost.context || (is_shared && !self.setup.has_narrow_globs))
+            || (kinds.contains(&RefKind::PullRequest) && kinds.contains(&RefKind::Ordinary));
+        let has_workflows = lost.contexts.iter().all(|context| pipeline.contexts.contains(context));
+        pipeline.commit == lost.change.after && (has_workflows || (is_shared && !self.setup.has_narrow_globs))
     }
 
     /// Whether nobody has touched the update, and nothing else has built its commit.
@@ -164,7 +236,32 @@ impl Record {
             pipeline.commit == lost.change.after && pipeline.at.scene <= lost.at.scene && !is_rescue
         });
         let is_plain = self.polled_with(lost).all(|other| !other.change.has_skip_marker && !other.change.is_forced);
-        self.setup.send == "if-missing" && is_plain && !is_followed && !is_touched && !is_commit_shared
+        self.setup.send == "if-missing"
+            && is_plain
+            && !is_followed
+            && !is_touched
+            && !is_commit_shared
+            && self.is_known_as_person(lost)
+    }
+
+    /// Whether the forge names the pusher, or the CI server has built a push by the author, or no build can have pushed.
+    fn is_known_as_person(&self, lost: &Update) -> bool {
+        let mut earlier = self.pipelines.iter().filter(|pipeline| pipeline.at.step < lost.at.step);
+        let is_idle = earlier.clone().all(|pipeline| pipeline.at.time_s + IDLE_AFTER_S < lost.at.time_s);
+        let is_history_whole =
+            self.updates.iter().all(|update| update.change.ref_name != MAIN || !update.change.is_forced);
+        let has_built_author = earlier.any(|pipeline| {
+            let built = self.update_behind(pipeline);
+            pipeline.origin == Origin::Forge
+                && lost.competes_with(&pipeline.ref_name)
+                && built.change.author == lost.change.author
+                && self.has_commit_alone(built)
+        });
+        lost.has_hook || is_idle || (has_built_author && is_history_whole)
+    }
+
+    fn has_commit_alone(&self, update: &Update) -> bool {
+        self.updates.iter().filter(|other| other.change.after == update.change.after).count() == 1
     }
 
     /// Whether an earlier scene has a build of that kind that surehook could see, and could attribute to no other kind.
@@ -174,9 +271,16 @@ impl Record {
             let built = self.update_behind(pipeline);
             let is_hidden = self.polled_with(built).any(|other| other.at.step > built.at.step);
             let is_ambiguous = self.scene_of(built).any(|other| {
-                other.change.after == pipeline.commit && other.kind() != built.kind() && other.context == built.context
+                other.change.after == pipeline.commit
+                    && other.kind() != built.kind()
+                    && other.contexts[0] == built.contexts[0]
             });
-            built.kind() == lost.kind() && built.needs_build() && !is_hidden && !is_ambiguous
+            let is_for_documentation = built.change.is_documentation
+                && built.change.before.is_some()
+                && self.polled_with(built).count() == 1
+                && self.has_commit_alone(built);
+            let is_alike = built.kind() == lost.kind() && (is_for_documentation || !lost.change.is_documentation);
+            is_alike && !self.setup.has_wrong_glob && built.needs_build() && !is_hidden && !is_ambiguous
         })
     }
 

@@ -1,16 +1,20 @@
-//! Draws what people do in one repository. A story is plain data, and does not depend on what surehook does.
+//! Draws what people do in one repository. Only a release bot's pushes depend on what the CI server runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use surehook_testkit::rng::SeededRng;
 
-use self::Intent::{Approve, Branch, FastForward, ForceBack, Merge, OpenPull, Push, RollBack, RunByHand, Tag};
+use self::Intent::{
+    Approve, Branch, FastForward, ForceBack, Merge, Note, OpenPull, Push, Release, RollBack, RunByHand, Tag,
+};
 
 pub(super) const MAIN: &str = "refs/heads/main";
 const RELEASE: &str = "refs/heads/release/1";
 const TOPIC: &str = "refs/heads/topic";
 const FIX: &str = "refs/heads/fix";
-const SCENES: usize = 3;
+const IDEA: &str = "refs/heads/idea";
+pub(super) const BOT: &str = "releaser";
+const TEAM: &[&str] = &["ada", "ada", "grace"];
 
 /// A scene is one of these, at times with a further action. Independent actions would seldom meet in a short story.
 const ROUTINES: &[&[Intent]] = &[
@@ -22,6 +26,9 @@ const ROUTINES: &[&[Intent]] = &[
     &[Push(MAIN), RollBack],
     &[Push(MAIN), ForceBack],
     &[Push(MAIN), Tag],
+    &[Push(MAIN), Note],
+    &[Push(MAIN), Branch(IDEA)],
+    &[Push(MAIN), Branch(IDEA)],
     &[Push(RELEASE)],
     &[Push(FIX)],
     &[Push(TOPIC)],
@@ -29,6 +36,8 @@ const ROUTINES: &[&[Intent]] = &[
     &[Push(TOPIC), OpenPull],
     &[Push(TOPIC), OpenPull, Approve],
     &[Push(TOPIC), OpenPull, Merge],
+    &[Push(TOPIC), OpenPull, Push(TOPIC)],
+    &[Push(TOPIC), OpenPull, Push(TOPIC)],
     &[ForceBack],
     &[Tag],
     &[Tag, Tag],
@@ -37,14 +46,8 @@ const ROUTINES: &[&[Intent]] = &[
 const FURTHER_ACTIONS: &[Intent] =
     &[Push(MAIN), Push(TOPIC), Branch(FIX), Branch(RELEASE), Merge, FastForward, Tag, RunByHand, RollBack, Approve];
 
-/// An index into [`Story::commits`].
+/// An index into [`People::commits`].
 pub(super) type CommitNumber = usize;
-
-pub(super) struct Story {
-    pub(super) commits: Vec<Commit>,
-    /// The first scene happens before surehook is connected. All deadlines pass after each of the others.
-    pub(super) scenes: Vec<Vec<Step>>,
-}
 
 #[derive(Clone)]
 pub(super) struct Commit {
@@ -52,12 +55,8 @@ pub(super) struct Commit {
     /// The one file that it adds.
     pub(super) path: String,
     pub(super) message: &'static str,
-}
-
-pub(super) struct Step {
-    /// The time since the previous step.
-    pub(super) pause_s: u64,
-    pub(super) action: Action,
+    /// Also its pusher.
+    pub(super) author: &'static str,
 }
 
 pub(super) enum Action {
@@ -80,6 +79,10 @@ pub(super) struct RefChange {
     /// It is a branch whose new head has a skip marker.
     pub(super) has_skip_marker: bool,
     pub(super) is_forced: bool,
+    pub(super) is_documentation: bool,
+    pub(super) pusher: &'static str,
+    /// That of its head.
+    pub(super) author: &'static str,
     pub(super) pull: Option<PullChange>,
 }
 
@@ -117,27 +120,13 @@ impl RefKind {
     }
 }
 
-impl Story {
-    pub(super) fn draw(rng: SeededRng) -> Self {
-        let mut people =
-            People { rng, commits: Vec::new(), values: BTreeMap::new(), tags: 0, pulls: 0, is_pull_open: false };
-        let mut history = vec![Push(MAIN), Tag, Push(MAIN), Push(RELEASE), Push(FIX)];
-        history.retain(|intent| matches!(intent, Push(MAIN)) || !people.rng.one_in(3));
-        let mut scenes = vec![people.scene(&history)];
-        for _ in 0..SCENES {
-            let mut intents = people.rng.pick(ROUTINES).to_vec();
-            if people.rng.one_in(4) {
-                intents.push(*people.rng.pick(FURTHER_ACTIONS));
-            }
-            scenes.push(people.scene(&intents));
-        }
-        Self { commits: people.commits, scenes }
-    }
-}
-
 #[derive(Clone, Copy)]
-enum Intent {
+pub(super) enum Intent {
     Push(&'static str),
+    /// A push to `main` with a skip marker.
+    Note,
+    /// The push to `main` with which a pipeline ends.
+    Release,
     /// Creates a branch at the head of `main`.
     Branch(&'static str),
     OpenPull,
@@ -150,9 +139,10 @@ enum Intent {
     Approve,
 }
 
-struct People {
+pub(super) struct People {
     rng: SeededRng,
-    commits: Vec<Commit>,
+    actor: &'static str,
+    pub(super) commits: Vec<Commit>,
     /// The values that each ref has had, oldest first.
     values: BTreeMap<String, Vec<CommitNumber>>,
     tags: usize,
@@ -161,21 +151,43 @@ struct People {
 }
 
 impl People {
-    fn scene(&mut self, intents: &[Intent]) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for intent in intents {
-            if let Some(action) = self.act(*intent) {
-                steps.push(Step { pause_s: *self.rng.pick(&[10, 70]), action });
-            }
+    pub(super) fn new(rng: SeededRng) -> Self {
+        Self {
+            rng,
+            actor: TEAM[0],
+            commits: Vec::new(),
+            values: BTreeMap::new(),
+            tags: 0,
+            pulls: 0,
+            is_pull_open: false,
         }
-        steps
+    }
+
+    /// The work before surehook is connected.
+    pub(super) fn draw_history(&mut self) -> Vec<Intent> {
+        let mut history = vec![Push(MAIN), Tag, Push(MAIN), Push(RELEASE), Push(FIX)];
+        history.retain(|intent| matches!(intent, Push(MAIN)) || !self.rng.one_in(3));
+        history
+    }
+
+    pub(super) fn draw_scene(&mut self) -> Vec<Intent> {
+        let mut intents = self.rng.pick(ROUTINES).to_vec();
+        if self.rng.one_in(4) {
+            intents.push(*self.rng.pick(FURTHER_ACTIONS));
+        }
+        intents
     }
 
     /// `None` if the repository's state does not allow it.
-    fn act(&mut self, intent: Intent) -> Option<Action> {
+    pub(super) fn act(&mut self, intent: Intent) -> Option<Action> {
+        self.actor = if matches!(intent, Release) { BOT } else { *self.rng.pick(TEAM) };
         let main = self.head(MAIN);
         let changes = match intent {
             Push(branch) => self.push(branch),
+            Note | Release => {
+                let head = self.commit(vec![main?], if self.actor == BOT { "Release" } else { "Add a note [skip ci]" });
+                vec![self.set(MAIN, head)]
+            }
             Branch(branch) if self.head(branch).is_some() => return None,
             Branch(branch) => vec![self.set(branch, main?)],
             OpenPull if self.is_pull_open => return None,
@@ -229,13 +241,15 @@ impl People {
         self.is_pull_open = action != "closed";
         let pull = PullChange { number: self.pulls, branch: TOPIC.trim_start_matches("refs/heads/"), action };
         let head = self.head(TOPIC).unwrap();
-        RefChange { pull: Some(pull), ..self.set(&format!("refs/pull/{}/head", pull.number), head) }
+        let merged = self.reachable(Vec::from_iter(self.head(MAIN)));
+        let is_documentation = self.is_documentation(&Vec::from_iter(&self.reachable(vec![head]) - &merged));
+        RefChange { pull: Some(pull), is_documentation, ..self.set(&format!("refs/pull/{}/head", pull.number), head) }
     }
 
     fn commit(&mut self, parents: Vec<CommitNumber>, message: &'static str) -> CommitNumber {
         let number = self.commits.len();
-        let directory = self.rng.pick(&["src", "src", "docs"]);
-        self.commits.push(Commit { parents, path: format!("{directory}/{number}"), message });
+        let directory = if self.actor == BOT { "src" } else { *self.rng.pick(&["src", "src", "docs"]) };
+        self.commits.push(Commit { parents, path: format!("{directory}/{number}"), message, author: self.actor });
         number
     }
 
@@ -246,13 +260,29 @@ impl People {
             Some(before) if is_branch => self.reachable(vec![before]),
             _ => self.reachable(self.values.keys().filter_map(|name| self.head(name)).collect()),
         };
-        let commits = self.reachable(vec![after]).into_iter().rev().filter(|commit| !known.contains(commit)).collect();
+        let commits: Vec<_> =
+            self.reachable(vec![after]).into_iter().rev().filter(|commit| !known.contains(commit)).collect();
         self.values.entry(ref_name.to_owned()).or_default().push(after);
         let has_skip_marker = is_branch && self.commits[after].message.contains("[skip ci]");
-        RefChange { ref_name: ref_name.into(), before, after, commits, has_skip_marker, is_forced: false, pull: None }
+        RefChange {
+            ref_name: ref_name.into(),
+            before,
+            after,
+            is_documentation: self.is_documentation(&commits),
+            pusher: self.actor,
+            author: self.commits[after].author,
+            commits,
+            has_skip_marker,
+            is_forced: false,
+            pull: None,
+        }
     }
 
-    fn head(&self, ref_name: &str) -> Option<CommitNumber> {
+    fn is_documentation(&self, commits: &[CommitNumber]) -> bool {
+        !commits.is_empty() && commits.iter().all(|commit| self.commits[*commit].path.starts_with("docs/"))
+    }
+
+    pub(super) fn head(&self, ref_name: &str) -> Option<CommitNumber> {
         self.values.get(ref_name)?.last().copied()
     }
 

@@ -4,6 +4,9 @@ use surehook_testkit::rng::SeededRng;
 
 use super::people::{CommitNumber, RefChange};
 
+/// One for each workflow of a pipeline.
+pub(super) type Contexts = &'static [&'static str];
+
 pub(super) struct Record {
     pub(super) setup: Setup,
     pub(super) updates: Vec<Update>,
@@ -11,6 +14,13 @@ pub(super) struct Record {
     /// The refs and commits for which the CI server has responded to surehook that it builds nothing.
     pub(super) declined: Vec<(String, CommitNumber)>,
     pub(super) paged: Vec<PagedBuild>,
+    /// The refs and commits that `surehook status` shows as passed, although the CI server has not run them.
+    pub(super) passed: Vec<(String, CommitNumber)>,
+    /// The builds that were missing, although an endpoint that expects all builds was content.
+    pub(super) missed_only_as_usual: Vec<String>,
+    /// The endpoint for pushes says that it matches no status.
+    pub(super) has_glob_notice: bool,
+    pub(super) refusals: usize,
     /// The story, for people.
     pub(super) log: Vec<String>,
 }
@@ -25,6 +35,9 @@ pub(super) struct Setup {
     pub(super) has_result_deadline: bool,
     pub(super) has_unrelated_service: bool,
     pub(super) has_losses: bool,
+    pub(super) has_wrong_glob: bool,
+    /// Each endpoint has a twin that expects all builds.
+    pub(super) has_twins: bool,
 }
 
 impl Setup {
@@ -37,6 +50,8 @@ impl Setup {
             has_result_deadline: rng.one_in(2),
             has_unrelated_service: rng.one_in(3),
             has_losses: !rng.one_in(3),
+            has_wrong_glob: rng.one_in(12),
+            has_twins: rng.one_in(2),
         }
     }
 }
@@ -58,6 +73,9 @@ pub(super) enum Verdict {
     NoPipeline,
     SkipMarker,
     OtherPath,
+    OtherPusher,
+    /// It builds only the pull request of this branch.
+    HasPullRequest,
 }
 
 pub(super) struct Update {
@@ -65,8 +83,10 @@ pub(super) struct Update {
     pub(super) at: Moment,
     /// For the forge's own webhook.
     pub(super) verdict: Verdict,
-    /// The context that its pipeline would have.
-    pub(super) context: &'static str,
+    /// The contexts that its pipeline would have.
+    pub(super) contexts: Contexts,
+    /// The forge has sent its webhook to surehook.
+    pub(super) has_hook: bool,
     /// Its webhook would have started a pipeline, but was lost.
     pub(super) is_lost: bool,
 }
@@ -82,13 +102,13 @@ pub(super) enum Origin {
 pub(super) struct Pipeline {
     pub(super) ref_name: String,
     pub(super) commit: CommitNumber,
-    pub(super) context: &'static str,
+    pub(super) contexts: Contexts,
     pub(super) origin: Origin,
     pub(super) at: Moment,
     pub(super) approved_at: Option<Moment>,
 }
 
-/// A build that was listed as missing while the pager had an open page. The page itself names only the newest one.
+/// The build that a page names. A page stands for all builds that are missing, and names the newest.
 pub(super) struct PagedBuild {
     pub(super) ref_name: String,
     pub(super) commit: CommitNumber,
