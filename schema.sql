@@ -82,6 +82,7 @@
 --  65. crates/surehook-outbox/migrations/m0135_overtaking.sql
 --  66. crates/surehook-outbox/migrations/m0136_missed_events.sql
 --  67. crates/surehook-outbox/migrations/m0141_oldest_head.sql
+--  68. crates/surehook-outbox/migrations/m0154_proxy_failures.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -1493,6 +1494,7 @@ AS $function$
         WHEN cause = 'connection_lost' THEN 'it closes the connection without a response'
         WHEN cause = 'unreachable' THEN 'its host cannot be reached'
         WHEN cause = 'timeout' THEN 'it does not respond in time'
+        WHEN cause = 'proxy' THEN 'the sender''s proxy does not connect to it'
         WHEN cause = 'dns' THEN 'its host name cannot be resolved'
         WHEN cause = 'private_address' THEN 'its host has an address that is not public'
         WHEN cause = 'certificate_expired' THEN 'its TLS certificate has expired'
@@ -3147,7 +3149,10 @@ END $function$;
 --  60. crates/surehook-store/migrations/m0137_waiting_pushes.sql
 --  61. crates/surehook-store/migrations/m0138_process_starts.sql
 --  62. crates/surehook-store/migrations/m0143_seen_heads.sql
---  63. crates/surehook-store/migrations/m0151_build_rules.sql
+--  63. crates/surehook-store/migrations/m0144_plain_exclusions.sql
+--  64. crates/surehook-store/migrations/m0149_result_filters.sql
+--  65. crates/surehook-store/migrations/m0151_build_rules.sql
+--  66. crates/surehook-store/migrations/m0153_pause_ids.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3405,6 +3410,8 @@ CREATE INDEX commit_statuses_by_repository ON commit_statuses (repository_id, cr
 CREATE INDEX commit_statuses_by_time ON commit_statuses (created_at);
 CREATE TRIGGER check_sequence BEFORE INSERT ON commit_statuses FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_check_sequence('commit_statuses_status_id_seq', 'status_id');
+CREATE TRIGGER commit_statuses_mark_builds AFTER INSERT ON commit_statuses FOR EACH ROW
+    WHEN (new.state = ANY (ARRAY['failure'::text, 'error'::text])) EXECUTE FUNCTION surehook_mark_builds_of_failure();
 
 -- Unused one-time sign-in links.
 CREATE TABLE dashboard_links (
@@ -3497,6 +3504,9 @@ CREATE TABLE expected_builds (
     -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip,
     -- may_be_from_build, unreadable or unfetched.
     rescue_obstacle text,
+    -- Whether commit_sha or decided_by has had a failure or an error in any context. It only narrows the search for
+    -- failed builds.
+    may_have_failed boolean NOT NULL DEFAULT false,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT expected_builds_interruptions_check CHECK (interruptions >= 0),
@@ -3511,10 +3521,21 @@ CREATE INDEX expected_builds_finished_by_commit ON expected_builds (commit_sha) 
 CREATE INDEX expected_builds_finished_by_decider ON expected_builds (decided_by) WHERE state = 'finished'::text;
 CREATE INDEX expected_builds_listed_by_endpoint ON expected_builds (endpoint_id, delivered_at)
     WHERE after_sha <> ''::text;
+CREATE INDEX expected_builds_listed_by_ref ON expected_builds (substr(ref, 1, 500), delivered_at);
 CREATE INDEX expected_builds_listed_by_repository ON expected_builds (repository_id, delivered_at)
     WHERE after_sha <> ''::text;
 CREATE INDEX expected_builds_listed_by_state ON expected_builds (state, delivered_at) WHERE after_sha <> ''::text
     AND state <> 'finished'::text;
+CREATE INDEX expected_builds_listed_failed ON expected_builds (delivered_at) WHERE after_sha <> ''::text
+    AND may_have_failed;
+CREATE INDEX expected_builds_listed_failed_by_repository ON expected_builds (repository_id, delivered_at)
+    WHERE after_sha <> ''::text AND may_have_failed;
+CREATE INDEX expected_builds_listed_missed ON expected_builds (delivered_at) WHERE after_sha <> ''::text
+    AND (was_missed OR state = 'missing'::text);
+CREATE INDEX expected_builds_listed_rescued ON expected_builds (delivered_at) WHERE after_sha <> ''::text
+    AND rescued_at IS NOT NULL;
+CREATE INDEX expected_builds_listed_unbuilt ON expected_builds (delivered_at) WHERE after_sha <> ''::text
+    AND (state = 'dismissed'::text OR decided_by <> commit_sha);
 CREATE INDEX expected_builds_open ON expected_builds (repository_id, endpoint_id)
     WHERE state = ANY (ARRAY['expected'::text, 'running'::text, 'missing'::text]);
 CREATE INDEX expected_builds_running_on_forge ON expected_builds (delivered_at) WHERE forge_is_running;
@@ -3523,6 +3544,8 @@ CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint
 CREATE INDEX expected_builds_unsent_rescues ON expected_builds (rescued_at) WHERE rescued_at IS NOT NULL
     AND NOT is_sent AND NOT was_missed;
 CREATE INDEX expected_builds_unsurveyed ON expected_builds (endpoint_id, survey_due_at) WHERE survey_due_at IS NOT NULL;
+CREATE TRIGGER expected_builds_find_failure BEFORE INSERT OR UPDATE OF state, decided_by ON expected_builds
+    FOR EACH ROW WHEN (NOT new.may_have_failed) EXECUTE FUNCTION surehook_find_failure_of_build();
 
 -- The repositories of which a status has expired. Unlike others without statuses, they have had a CI.
 CREATE TABLE expired_status_repositories (
@@ -4097,8 +4120,8 @@ CREATE TABLE forges (
     site_headers jsonb NOT NULL DEFAULT '{}'::jsonb,
     -- The source of the body of a push in the forge's own format. forge: its webhook. mirror: it is always rendered.
     push_body_from text NOT NULL DEFAULT 'forge'::text,
-    -- Globs of the only repositories to follow. Empty: all. Otherwise the last two entries of excludes are only for
-    -- release 0.6.0.
+    -- Globs of the only repositories to follow. Empty: all. With a selection, release 0.7.0 appended two entries to
+    -- excludes, which are ignored.
     includes text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT forges_pkey PRIMARY KEY (connection_id),
     CONSTRAINT forges_name_key UNIQUE (name),
@@ -4111,8 +4134,6 @@ CREATE TABLE forges (
     CONSTRAINT forges_problem_check CHECK (problem = ANY (ARRAY['unreachable'::text, 'rejected'::text])),
     CONSTRAINT forges_push_body_from_check CHECK (push_body_from = ANY (ARRAY['forge'::text, 'mirror'::text])),
     CONSTRAINT forges_retained_settings_check CHECK (jsonb_typeof(retained_settings) = 'object'::text),
-    CONSTRAINT forges_selection_needs_0_7 CHECK (includes = '{}'::text[] OR excludes @> ARRAY['*'::text,
-        '../needs surehook 0.7'::text]),
     CONSTRAINT forges_signals_check CHECK (signals >= 0)
 ) WITH (fillfactor=70);
 CREATE UNIQUE INDEX forges_org_key ON forges (url, lower(org));
@@ -4726,6 +4747,12 @@ CREATE TABLE surehook_installation (
     rewound_at timestamp with time zone,
     -- Set by restore --paused. Servers and workers then contact nobody.
     is_paused boolean NOT NULL DEFAULT false,
+    -- Random for each pause, and kept after it. It distinguishes a copy from its original.
+    pause_id uuid,
+    -- When restore --resume last ran. NULL if it has not run since the last pause.
+    resumed_at timestamp with time zone,
+    -- When the first migration was applied.
+    created_at timestamp with time zone NOT NULL DEFAULT now(),
     CONSTRAINT surehook_installation_pkey PRIMARY KEY (singleton),
     CONSTRAINT surehook_installation_generation_check CHECK (generation >= 0),
     CONSTRAINT surehook_installation_singleton_check CHECK (singleton)
@@ -4834,6 +4861,37 @@ CREATE TABLE watches (
     CONSTRAINT watches_url_check CHECK (url <> ''::text),
     CONSTRAINT watches_write_error_check CHECK (write_error <> ''::text)
 );
+
+-- Internal. Sets may_have_failed from the statuses that are already stored.
+CREATE OR REPLACE FUNCTION surehook_find_failure_of_build()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    NEW.may_have_failed := EXISTS (
+        SELECT FROM commit_statuses
+         WHERE repository_id = NEW.repository_id AND sha = ANY (ARRAY[NEW.commit_sha, NEW.decided_by])
+           AND state IN ('failure', 'error'));
+    RETURN NEW;
+END $function$;
+
+-- Internal. Sets may_have_failed for the builds of a new status.
+CREATE OR REPLACE FUNCTION surehook_mark_builds_of_failure()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    -- Each alternative matches a partial index.
+    UPDATE expected_builds SET may_have_failed = true
+     WHERE repository_id = NEW.repository_id AND NOT may_have_failed
+       AND (state = 'finished' AND commit_sha = NEW.sha
+            OR state = 'finished' AND decided_by = NEW.sha
+            OR state = 'dismissed' AND commit_sha = NEW.sha
+            OR state IN ('expected', 'running', 'missing') AND commit_sha = NEW.sha);
+    RETURN NULL;
+END $function$;
 
 -- Wakes the tasks that sleep until a stored time. Internal.
 CREATE OR REPLACE FUNCTION surehook_notify_schedule()

@@ -2,15 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use surehook_core::model::alerts::problem::DELIVERY_LABEL;
 use surehook_core::model::builds::ContextGlob;
 use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::pushes::payload::PushEvent;
+use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::Database;
+use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::missing::Misses;
 
+use super::statuses::plain;
 use super::{former_name, without_ci};
 use crate::AppError;
 use crate::diagnosis::attempts::has_delivered;
@@ -21,6 +26,8 @@ use crate::wording::{count, span_words};
 const DETAILS_BYTES_MAX: usize = 1_000;
 /// The names get this much room even if the end of the causes is then cut off.
 const NAMES_BYTES_MIN: usize = 400;
+const TITLE_CHARS_MAX: usize = 72;
+const AUTHOR_CHARS_MAX: usize = 40;
 const EXCERPT_CHARS_MAX: usize = 120;
 /// A word of this length that contains a digit may be a credential.
 const SECRET_CHARS_MIN: usize = 16;
@@ -39,7 +46,8 @@ pub(crate) async fn describe(
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
             let total = misses.iter().map(|group| group.builds).sum();
             let sentences = explain_missing_build(database, deadline, build, true).await?;
-            report = format!("{}. {}", unreported(deadline, build, total), sentences.join(". "));
+            let heading = heading(database, build).await?;
+            report = format!("{}. {}", unreported(deadline, build, &heading, total), sentences.join(". "));
         }
     }
     let repositories = BTreeSet::from_iter(misses.iter().map(|group| group.repository.as_str()));
@@ -69,7 +77,7 @@ fn with_repositories(endpoint: &str, repositories: &[&str], report: &str) -> Str
 }
 
 /// Its first sentence is short enough for a notification on a phone.
-fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> String {
+fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, heading: &str, total: i64) -> String {
     let push = &build.push;
     let (awaited, limit_s) = match deadline.result_within_s {
         Some(limit_s) if build.expectation.started_at.is_some() || limit_s < deadline.within_s => ("result", limit_s),
@@ -89,12 +97,39 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, total: i64) -> St
         others => format!(". {} also missing", count(others, "other build is", "other builds are")),
     };
     format!(
-        "the build of {} ({origin}) {outcome}. Commit {:.12} got no {awaited}{matching} within {} at endpoint {}{others}",
+        "the build of {} ({origin}) {outcome}. Commit {:.12} got no {awaited}{matching} within {} at endpoint {} \
+         {DELIVERY_LABEL}{}){heading}{others}",
         build.repository,
         push.commit_sha,
         span_words(limit_s.unsigned_abs().into()),
         deadline.name,
+        build.delivery_id,
     )
+}
+
+/// A further sentence with the title and author of the commit or pull request. Empty if the event has expired.
+async fn heading(database: &Database, build: &ExpectedBuild) -> Result<String, AppError> {
+    let mut title = None;
+    let mut author = None;
+    inspect_payloads(database, &[build.push.event_id], |_, event| {
+        if build.push.is_pull_request() {
+            let heading = PullRequestHeading::read(event.payload);
+            title = heading.title;
+            author = heading.author;
+        } else if let Ok(PushEvent { head_commit: Some(commit), .. }) = serde_json::from_slice(event.payload) {
+            title = Some(commit.title().to_owned());
+            author = Some(commit.author.name);
+        }
+    })
+    .await?;
+    let Some(title) = title else { return Ok(String::new()) };
+    let by = author.map(|name| format!(" by {}", shortened(&plain(&name), AUTHOR_CHARS_MAX))).unwrap_or_default();
+    Ok(format!(". The change is \"{}\"{by}", shortened(&Mask::Hide.text(&plain(&title)), TITLE_CHARS_MAX)))
+}
+
+fn shortened(text: &str, chars_max: usize) -> String {
+    let ellipsis = if text.chars().count() > chars_max { "…" } else { "" };
+    format!("{text:.chars_max$}{ellipsis}")
 }
 
 /// Sentences without final periods about a missing build: what became of its webhook, and the likely causes. Only an
@@ -123,7 +158,7 @@ pub(crate) async fn explain_missing_build(
         causes += &format!("; {interrupted} was interrupted meanwhile, and the CI server may not retry a status");
     }
     if let Some(error) = build.forge_error.as_ref().filter(|_| is_for_admin) {
-        causes += &format!("; the last read of the forge's statuses and check runs was incomplete: {error}");
+        causes += &format!("; {error}");
     }
     sentences.push(format!("Likely causes: {causes}"));
     Ok(sentences)
@@ -212,8 +247,7 @@ fn excerpt(body: &str) -> String {
             follows_label = SECRET_LABELS.iter().any(|label| word.to_lowercase().contains(label));
         }
     }
-    let ellipsis = if masked.chars().count() > EXCERPT_CHARS_MAX { "…" } else { "" };
-    format!("{masked:.EXCERPT_CHARS_MAX$}{ellipsis}")
+    shortened(&masked, EXCERPT_CHARS_MAX)
 }
 
 #[cfg(test)]

@@ -11,12 +11,14 @@ use surehook_core::model::builds::{
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{deadline_checks, facts, rescues};
+use surehook_store::builds::{deadline_checks, facts, list, rescues};
+use url::Url;
 use uuid::Uuid;
 
 use super::checker::COMMIT_DELAY_MAX;
 use super::missing_text::explain_missing_build;
 use super::{queues, seen_by};
+use crate::lookup::links;
 use crate::{App, AppError};
 
 /// The most later pushes with statuses that are read.
@@ -50,6 +52,10 @@ pub(crate) struct BuildView {
     pub(crate) status: Option<CommitStatus>,
     /// Whether that status belongs to a later commit of the ref.
     pub(crate) is_later_commit: bool,
+    /// If its own commit has no result or was cancelled, the status of a later commit that contains it.
+    pub(crate) covered_by: Option<CommitStatus>,
+    /// The page of the build that has `status`.
+    pub(crate) link: Option<String>,
     /// The deadline for the next status.
     pub(crate) due_at: Option<Timestamp>,
     /// It has no status, and the CI server is working on earlier builds.
@@ -59,6 +65,7 @@ pub(crate) struct BuildView {
     pub(crate) assumed_for: Option<String>,
     /// It started after `if-missing` had sent its webhook.
     pub(crate) is_rescued: bool,
+    pub(crate) was_missed: bool,
 }
 
 /// An event and an endpoint.
@@ -76,8 +83,8 @@ pub(crate) async fn builds_of(app: &App, recipients: &Recipients) -> Result<Hash
     if updates.is_empty() {
         return Ok(views);
     }
-    let facts = BuildFacts::read(app, recipients, &event_ids).await?;
     let repository_ids = Vec::from_iter(updates.iter().map(|update| update.target.repository_id));
+    let facts = BuildFacts::read(app, recipients, &event_ids, &repository_ids).await?;
     let reporting = facts::reporting_repositories(&app.database, &repository_ids).await?;
     let mut groups: HashMap<(Uuid, bool), Vec<Update>> = HashMap::new();
     for update in updates {
@@ -118,10 +125,17 @@ struct BuildFacts<'a> {
     places: HashMap<BuildKey, QueuePlace>,
     endings: HashMap<BuildKey, Ending>,
     rescued: Vec<BuildKey>,
+    missed: Vec<BuildKey>,
+    home_pages: HashMap<Uuid, Url>,
 }
 
 impl<'a> BuildFacts<'a> {
-    async fn read(app: &'a App, recipients: &'a Recipients, event_ids: &[Uuid]) -> Result<Self, AppError> {
+    async fn read(
+        app: &'a App,
+        recipients: &'a Recipients,
+        event_ids: &[Uuid],
+        repository_ids: &[Uuid],
+    ) -> Result<Self, AppError> {
         let database = &app.database;
         let deadlines = endpoints::build_deadlines(database).await?;
         let checked_at = deadline_checks::checked_at(database).await?;
@@ -129,9 +143,11 @@ impl<'a> BuildFacts<'a> {
         let places = queues::places(database, &deadlines, &builds).await?;
         let endings = expected::endings(database, event_ids).await?;
         let rescued = rescues::rescued(database, event_ids).await?;
+        let missed = list::missed(database, event_ids).await?;
+        let home_pages = links::home_pages(app, repository_ids).await?;
         let deadlines = deadlines.into_iter().map(|deadline| (deadline.endpoint_id, deadline)).collect();
         let builds = builds.into_iter().map(|build| ((build.push.event_id, build.endpoint_id), build)).collect();
-        Ok(Self { app, recipients, deadlines, checked_at, builds, places, endings, rescued })
+        Ok(Self { app, recipients, deadlines, checked_at, builds, places, endings, rescued, missed, home_pages })
     }
 
     fn recipients(&self, push: &BuildTarget) -> &[(Uuid, Option<Timestamp>)] {
@@ -151,7 +167,8 @@ impl<'a> BuildFacts<'a> {
                 let deadline = self.deadlines.get(&endpoint_id).filter(|_| !is_exempt);
                 let recipient = Recipient { endpoint_id, published_at, deadline };
                 let coverage = own.seen_by(self.app, deadline).await?.coverage(push);
-                if coverage.own.is_some_and(|build| build.has_result()) {
+                let is_cancelled = coverage.status.is_some_and(CommitStatus::is_cancelled);
+                if coverage.own.is_some_and(|build| build.has_result()) && !is_cancelled {
                     views.extend(self.view(push, &recipient, coverage, coverage));
                 } else {
                     undecided.push(recipient);
@@ -178,7 +195,23 @@ impl<'a> BuildFacts<'a> {
         for recipient in recipients {
             let any = reports.seen_by(self.app, recipient.deadline).await?;
             let relevant = any.clone().limited_to(&containing);
-            views.extend(self.view(push, recipient, relevant.coverage(push), any.coverage(push)));
+            let Some((key, mut view)) = self.view(push, recipient, relevant.coverage(push), any.coverage(push)) else {
+                continue;
+            };
+            if matches!(view.state, BuildState::Running | BuildState::Passed | BuildState::Failed) {
+                view.covered_by = covering_status(relevant, push);
+            }
+            // The first later build may have been cancelled for yet another.
+            if let Some(later) = view.covered_by.clone().filter(|_| view.is_later_commit) {
+                view.state = match later.state {
+                    StatusState::Pending => BuildState::Running,
+                    StatusState::Success => BuildState::Passed,
+                    StatusState::Failure | StatusState::Error => BuildState::Failed,
+                };
+                view.link = later.link_from(self.home_pages.get(&push.repository_id));
+                view.status = Some(later);
+            }
+            views.push((key, view));
         }
         Ok(views)
     }
@@ -197,6 +230,8 @@ impl<'a> BuildFacts<'a> {
         let place = self.places.get(&key).copied().unwrap_or_default();
         let mut view = describe(push, coverage, any, stored, deadline, place);
         view.is_rescued = view.status.is_some() && self.rescued.contains(&key);
+        view.was_missed = self.missed.contains(&key);
+        view.link = view.status.as_ref().and_then(|status| status.link_from(self.home_pages.get(&push.repository_id)));
         if view.state == BuildState::Dismissed {
             match self.endings.get(&key).copied() {
                 Some(Ending::AwaitsApproval) => view = BuildView { state: BuildState::Running, due_at: None, ..view },
@@ -261,6 +296,21 @@ async fn commits_containing(app: &App, update: &Update, reports: &Reports) -> Re
     Ok(facts::history(&app.database, &push, until).await?.containing(&push))
 }
 
+/// The status of the later commit that was built instead of the pushed one. A cancelled build counts only if no other follows.
+fn covering_status(mut reports: Reports, push: &BuildTarget) -> Option<CommitStatus> {
+    let mut covering = None;
+    loop {
+        let coverage = reports.coverage(push);
+        let Some(status) = coverage.status.cloned() else { return covering };
+        if coverage.is_by_later_commit(push) {
+            covering = Some(status.clone());
+        }
+        if !status.is_cancelled() || reports.statuses.remove(&status.sha).is_none() {
+            return covering;
+        }
+    }
+}
+
 /// `coverage` counts only the commits that contain the pushed one. `any` counts every later push, as the deadline check does.
 fn describe(
     push: &BuildTarget,
@@ -298,7 +348,10 @@ fn describe(
         is_queued: place.is_queued && state == BuildState::Expected,
         builds_ahead: if is_open { place.builds_ahead } else { 0 },
         assumed_for: any.assumed_for.map(String::from),
+        covered_by: None,
+        link: None,
         is_rescued: false,
+        was_missed: false,
     }
 }
 

@@ -64,6 +64,9 @@ pub struct DeliveryBuild {
     pub state: ProgressState,
     /// The state and its reason, for people.
     pub summary: String,
+    /// See [`EndpointProgress::is_inconclusive`].
+    #[serde(skip)]
+    pub is_inconclusive: bool,
 }
 
 impl DeliveryBuild {
@@ -72,7 +75,7 @@ impl DeliveryBuild {
             ProgressState::Delivered => format!("There is {}.", line.detail),
             _ => format!("Build {}: {}.", line.word(), line.detail.trim_end_matches('.')),
         };
-        Self { state: line.state, summary }
+        Self { state: line.state, summary, is_inconclusive: line.is_inconclusive() }
     }
 }
 

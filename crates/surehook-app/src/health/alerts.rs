@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::alerts::{Alert, runbook};
 use surehook_store::alerts;
 use utoipa::ToSchema;
@@ -47,7 +48,9 @@ pub(crate) fn view(alert: Alert, as_of: Timestamp) -> AlertView {
     AlertView {
         severity: entry.as_ref().map(|entry| entry.severity.as_str().to_owned()),
         runbook: entry.is_some().then(|| runbook::link_to("", &alert.kind)),
-        what_to_do: entry.map(|entry| entry.advice).unwrap_or_default(),
+        what_to_do: Kind::parse(&alert.kind)
+            .map(|kind| kind.advice_for(&alert.name, &alert.details))
+            .unwrap_or_default(),
         alert_id: alert.alert_id,
         kind: alert.kind,
         subject: alert.subject,

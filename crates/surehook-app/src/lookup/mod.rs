@@ -1,4 +1,5 @@
-//! Resolves what a user has typed: names in `filters`, and abbreviated ids in `ids`.
+//! Resolves what a user has typed: names in `filters`, and abbreviated ids in `ids`. `links` finds a repository's page.
 
 pub(crate) mod filters;
 pub mod ids;
+pub(crate) mod links;

@@ -5,28 +5,93 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::{Ending, ExpectationState, QueuePlace};
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
-use surehook_store::builds::expected::{self, ExpectedBuild, Filter};
+use surehook_outbox::store::history::EventSelection;
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::list::{self, BuildSelection, BuildSubset};
+use surehook_store::builds::pull_request_changes;
+use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
-use super::progress::{self, OUTCOMES_MAX, PushOutcome, PushResult};
+use super::labels::parse_commit;
+use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
 use crate::builds::queues;
 use crate::lookup::filters;
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, OpenEnum, Page, PageRequest};
+
+/// A page for a result ends early once it has examined this many builds with other results.
+const MISMATCHES_MAX: usize = 300;
+/// A batch takes the same number of queries however small it is.
+const BATCH_MIN: u32 = 20;
+
+/// A stored state, a result as it is shown, or a mark.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumString, strum::VariantNames)]
+#[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
+pub enum BuildFilter {
+    Failed,
+    Passed,
+    Cancelled,
+    Covered,
+    Superseded,
+    NoBuild,
+    Unconfirmed,
+    Waiting,
+    Running,
+    Missing,
+    Missed,
+    Rescued,
+    Expected,
+    Finished,
+    Dismissed,
+}
+
+impl BuildFilter {
+    pub const WORDS: &[&str] = <Self as strum::VariantNames>::VARIANTS;
+
+    /// The builds to read, and the result that they must also show. Results are not stored, because later statuses change them.
+    fn conditions(self) -> (BuildSubset, Option<PushResult>) {
+        use BuildSubset::{All, InState, MayHaveFailed, Unbuilt};
+        match self {
+            Self::Failed => (MayHaveFailed, Some(PushResult::Failed)),
+            Self::Passed => (All, Some(PushResult::Passed)),
+            Self::Cancelled => (MayHaveFailed, Some(PushResult::Cancelled)),
+            Self::Covered => (Unbuilt, Some(PushResult::Covered)),
+            Self::Superseded => (Unbuilt, Some(PushResult::Superseded)),
+            Self::NoBuild => (InState(ExpectationState::Dismissed), Some(PushResult::NoBuild)),
+            Self::Unconfirmed => (InState(ExpectationState::Dismissed), Some(PushResult::Unconfirmed)),
+            Self::Waiting | Self::Expected => (InState(ExpectationState::Expected), None),
+            Self::Running => (InState(ExpectationState::Running), None),
+            Self::Missing => (InState(ExpectationState::Missing), None),
+            Self::Missed => (BuildSubset::Missed, None),
+            Self::Rescued => (BuildSubset::Rescued, None),
+            Self::Finished => (InState(ExpectationState::Finished), None),
+            Self::Dismissed => (InState(ExpectationState::Dismissed), None),
+        }
+    }
+}
 
 /// Selects expected builds. All conditions that are set must match.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct BuildQuery {
     /// `expected`, which includes queued builds, `running`, `finished`, `missing`, or `dismissed`, which includes unconfirmed ones.
+    /// Also a mark, `missed` or `rescued`, or an `own_result`: `failed`, `passed`, `cancelled`, `covered`, `superseded`,
+    /// `no_build`, `unconfirmed` or `waiting`. A page for a result can be short or empty, and still have a `next_cursor`.
     #[schema(value_type = Option<String>)]
-    pub state: Option<ExpectationState>,
+    pub state: Option<BuildFilter>,
     /// An endpoint's name or id.
     pub endpoint: Option<String>,
     /// A repository name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repository: Option<String>,
+    /// A branch, a tag or a full ref name.
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    pub ref_name: Option<String>,
+    /// The id of a pushed commit, or at least its first 7 digits.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub commit: Option<String>,
     /// Delivered at or after this time.
     pub since: Option<TimeSpec>,
     /// Delivered before this time.
@@ -88,7 +153,7 @@ impl ExpectedBuildView {
     /// The result. Without an outcome, the stored state gives it, unless the build has finished.
     pub fn result(&self) -> OpenEnum<PushResult> {
         if let Some(outcome) = &self.outcome {
-            return outcome.result.clone();
+            return outcome.shown().clone();
         }
         OpenEnum::Known(match self.state {
             _ if self.is_unconfirmed => PushResult::Unconfirmed,
@@ -100,8 +165,16 @@ impl ExpectedBuildView {
         })
     }
 
-    /// Why it was dismissed, or not rescued.
+    /// Its position in the list.
+    fn key(&self) -> (Timestamp, Uuid, Uuid) {
+        (self.delivered_at, self.event_id, self.endpoint_id)
+    }
+
+    /// Why it is covered, was dismissed, or was not rescued.
     pub fn explanation(&self) -> Option<String> {
+        if let Some(outcome) = self.outcome.as_ref().filter(|outcome| outcome.covered_by.is_some()) {
+            return Some(outcome.detail.clone());
+        }
         self.reason.clone().or_else(|| self.unsent_reason.as_ref().map(|reason| format!("not sent, because {reason}")))
     }
 
@@ -125,13 +198,83 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
     };
     let (since, until) = time::range(app, query.since, query.until).await?;
     let after = page.after()?.or(until.map(|until| (until, Uuid::nil(), Uuid::nil())));
-    let filter = Filter { endpoint_ids, only_endpoint_id, repository_id, state: query.state, after };
-    let mut builds = expected::list(&app.database, filter, page.rows_to_read()).await?;
-    builds.retain(|build| Some(build.delivered_at) >= since);
+    let event_ids = match &query.commit {
+        Some(commit) => Some(events_of_commit(app, commit, repository_id).await?),
+        None => None,
+    };
+    let (subset, result) = query.state.map_or((BuildSubset::All, None), BuildFilter::conditions);
+    let ref_name = query.ref_name;
+    let selection =
+        BuildSelection { endpoint_ids, only_endpoint_id, repository_id, ref_name, event_ids, subset, since, after };
+    if let Some(result) = result {
+        return Box::pin(list_by_result(app, &deadlines, selection, result, page.limit)).await;
+    }
+    read_page(app, &deadlines, &selection, &page).await
+}
+
+/// Like [`list()`], with the builds' outcomes.
+pub async fn list_with_outcomes(
+    app: &App,
+    query: BuildQuery,
+    page: PageRequest,
+) -> Result<Page<ExpectedBuildView>, AppError> {
+    let mut page = list(app, query, page).await?;
+    add_outcomes(app, &mut page.items).await?;
+    Ok(page)
+}
+
+/// The missing builds of one push or pull request.
+pub async fn missing_of_event(app: &App, event_id: Uuid) -> Result<Vec<ExpectedBuildView>, AppError> {
+    let mut builds = expected::of_event(&app.database, event_id).await?;
+    builds.retain(|build| build.expectation.state == ExpectationState::Missing);
+    views(app, &build_deadlines(&app.database).await?, builds).await
+}
+
+/// Reads the selected builds in batches, and keeps those that show `result`.
+async fn list_by_result(
+    app: &App,
+    deadlines: &[BuildDeadline],
+    mut selection: BuildSelection,
+    result: PushResult,
+    limit: u32,
+) -> Result<Page<ExpectedBuildView>, AppError> {
+    let batch_request = PageRequest::first(limit.clamp(BATCH_MIN, OUTCOMES_MAX as u32));
+    let mut items = Vec::new();
+    let mut examined = 0;
+    loop {
+        let Page { items: mut batch, next_cursor } = read_page(app, deadlines, &selection, &batch_request).await?;
+        add_outcomes(app, &mut batch).await?;
+        selection.after = batch.last().map(ExpectedBuildView::key);
+        examined += batch.len();
+        items.extend(batch.into_iter().filter(|build| build.result() == result));
+        if items.len() > limit as usize {
+            return Ok(PageRequest::first(limit).page(items, ExpectedBuildView::key));
+        }
+        if items.len() == limit as usize || next_cursor.is_none() || examined - items.len() >= MISMATCHES_MAX {
+            return Ok(Page { items, next_cursor });
+        }
+    }
+}
+
+async fn read_page(
+    app: &App,
+    deadlines: &[BuildDeadline],
+    selection: &BuildSelection,
+    page: &PageRequest,
+) -> Result<Page<ExpectedBuildView>, AppError> {
+    let builds = list::page(&app.database, selection, page.rows_to_read()).await?;
+    Ok(page.page(views(app, deadlines, builds).await?, ExpectedBuildView::key))
+}
+
+async fn views(
+    app: &App,
+    deadlines: &[BuildDeadline],
+    builds: Vec<ExpectedBuild>,
+) -> Result<Vec<ExpectedBuildView>, AppError> {
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
     let endings = expected::endings(&app.database, &event_ids).await?;
-    let places = queues::places(&app.database, &deadlines, &builds).await?;
-    Ok(page.page(builds, |last| (last.delivered_at, last.push.event_id, last.endpoint_id)).map(|build| {
+    let places = queues::places(&app.database, deadlines, &builds).await?;
+    let view = |build: ExpectedBuild| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
         let key = (build.push.event_id, build.endpoint_id);
         ExpectedBuildView::new(
@@ -140,25 +283,32 @@ pub async fn list(app: &App, query: BuildQuery, page: PageRequest) -> Result<Pag
             endings.get(&key).copied(),
             places.get(&key).copied().unwrap_or_default(),
         )
-    }))
+    };
+    Ok(builds.into_iter().map(view).collect())
 }
 
-/// Like [`list`], with the builds' outcomes.
-pub async fn list_with_outcomes(
-    app: &App,
-    query: BuildQuery,
-    page: PageRequest,
-) -> Result<Page<ExpectedBuildView>, AppError> {
-    let mut page = list(app, query, page).await?;
-    let event_ids = Vec::from_iter(page.items.iter().take(OUTCOMES_MAX).map(|build| build.event_id));
+/// Reads the outcomes that the first [`OUTCOMES_MAX`] builds lack.
+async fn add_outcomes(app: &App, builds: &mut [ExpectedBuildView]) -> Result<(), AppError> {
+    let event_ids = Vec::from_iter(
+        builds.iter().take(OUTCOMES_MAX).filter(|build| build.outcome.is_none()).map(|build| build.event_id),
+    );
     progress::inspect_lines(app, &event_ids, |event_id, lines| {
-        for build in page.items.iter_mut().take(OUTCOMES_MAX).filter(|build| build.event_id == event_id) {
+        for build in builds.iter_mut().take(OUTCOMES_MAX).filter(|build| build.event_id == event_id) {
             let line = lines.iter().find(|line| line.endpoint_id == build.endpoint_id);
             build.outcome = line.map(|line| PushOutcome::of(std::slice::from_ref(line)));
         }
     })
-    .await?;
-    Ok(page)
+    .await
+}
+
+/// The newest pushes that contain a commit, and the pull requests whose head it is or was.
+async fn events_of_commit(app: &App, commit: &str, repository_id: Option<Uuid>) -> Result<Vec<Uuid>, AppError> {
+    let commit = parse_commit(commit)?;
+    let ids = repository_id.map(|id| vec![id.to_string()]);
+    let heads = pull_request_changes::of_commit(&app.database, &commit, ids.as_deref(), PUSHES_MAX).await?;
+    let filter = PushFilter { commit: Some(commit), ..PushFilter::default() };
+    let pushes = search::keys(&app.database, &filter, &EventSelection::new(ids, PUSHES_MAX)).await?;
+    Ok(pushes.into_iter().map(|(_, event_id)| event_id).chain(heads.iter().map(|head| head.event_id)).collect())
 }
 
 /// For the fields that an older server omits.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use super::labels::{PushSummary, parse_commit};
 use super::list::{self, ChangeView, EventLabel};
 use super::progress::{self, OUTCOMES_MAX, PushOutcome};
-use crate::lookup::filters;
+use crate::lookup::{filters, links};
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, Page, PageRequest};
 
@@ -220,11 +220,17 @@ async fn views(
 ) -> Result<Vec<EventView>, AppError> {
     let ids = Vec::from_iter(events.iter().map(|event| event.event_id));
     let counts = EventCounts::load(app, &ids).await?;
+    let repository_ids = Vec::from_iter(events.iter().filter_map(|event| event.aggregate_id.parse::<Uuid>().ok()));
+    let home_pages = links::home_pages(app, &repository_ids).await?;
     let mut views = Vec::new();
     let mut positions = HashMap::new();
     for event in events {
         let label = labels.get(&event.event_id).cloned().unwrap_or_default();
         let mut view = EventView::new(event, &counts, label);
+        let home_page = view.aggregate_id.parse::<Uuid>().ok().and_then(|id| home_pages.get(&id));
+        if let (Some(change), Some(home_page)) = (&mut view.change, home_page) {
+            change.link_commit(home_page);
+        }
         if view.change.is_some() && positions.len() < outcomes_max {
             view.outcome = Some(PushOutcome::of(&[]));
             positions.insert(view.event_id, views.len());

@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::events::{self, EventQuery, EventView};
 use super::labels::{PushSummary, first_line, parse_commit};
-use crate::lookup::filters;
+use crate::lookup::{filters, links};
 use crate::{App, AppError, Page, PageRequest, time};
 
 /// A push, or a new head of a pull request.
@@ -33,6 +33,9 @@ pub struct ChangeView {
     /// The number of commits that a push brought.
     pub total_commits: Option<u64>,
     pub is_forced: bool,
+    /// The page of the commit or pull request on its forge. Always an HTTP or HTTPS URL.
+    #[serde(default)]
+    pub url: Option<String>,
 }
 
 impl ChangeView {
@@ -52,6 +55,17 @@ impl ChangeView {
         match number_in(&self.ref_name) {
             Some(number) => format!("pull request {number}"),
             None => super::labels::short_ref(&self.ref_name).to_owned(),
+        }
+    }
+
+    pub fn is_pull_request(&self) -> bool {
+        number_in(&self.ref_name).is_some()
+    }
+
+    /// Links a push to its commit below the repository's home page.
+    pub(super) fn link_commit(&mut self, home_page: &url::Url) {
+        if let Some(commit) = self.commit.as_ref().filter(|_| !self.is_pull_request()) {
+            self.url = Some(format!("{}/commit/{commit}", home_page.as_str().trim_end_matches('/')));
         }
     }
 
@@ -118,8 +132,9 @@ pub(crate) async fn labels(app: &App, event_ids: &[Uuid]) -> Result<HashMap<Uuid
         let push = PushSummary::of(event.payload);
         let change = match heads.remove(&event_id) {
             Some(head) => {
-                let PullRequestHeading { title, author } = PullRequestHeading::read(event.payload);
-                let change = ChangeView::of_ref(head.ref_name, Some(head.commit_sha));
+                let PullRequestHeading { title, author, url } = PullRequestHeading::read(event.payload);
+                let url = url.as_deref().and_then(links::web_url).map(String::from);
+                let change = ChangeView { url, ..ChangeView::of_ref(head.ref_name, Some(head.commit_sha)) };
                 Some(change.with_heading(title.as_deref(), author.as_deref()))
             }
             None if event.event_type == EVENT_TYPE => ChangeView::of_push(&push, event.payload),

@@ -39,7 +39,7 @@ pub fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
     let entry = runbook::Entry::of(&alert.kind, &alert.name);
     let severity = entry.as_ref().map_or(Severity::Error, |entry| entry.severity).as_str();
     let runbook = entry.is_some().then(|| runbook::link_to(runbook_url, &alert.kind));
-    let advice = entry.map(|entry| entry.advice).unwrap_or_default();
+    let advice = Kind::parse(&alert.kind).map(|kind| kind.advice_for(&alert.name, &alert.details)).unwrap_or_default();
     let mut native = json!({
         "event_type": ALERT_EVENT,
         "alert_id": alert.alert_id,

@@ -95,11 +95,16 @@ impl Dialect for Gitlab {
             "canceled" => StatusState::Error,
             _ => StatusState::Pending,
         };
+        let description = match status {
+            _ if is_tolerated => Some(format!("{status}, which is allowed")),
+            "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
+            _ => text(&fields["description"]),
+        };
         Some(ForgeStatus {
             id: fields["id"].as_i64().unwrap_or_default(),
             state,
             context: text(&fields["name"]).unwrap_or_else(|| "default".into()),
-            description: is_tolerated.then(|| format!("{status}, which is allowed")).or(text(&fields["description"])),
+            description,
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,

@@ -9,6 +9,8 @@ pub struct PullRequestHeading {
     pub title: Option<String>,
     /// The login of its author. On GitLab, the name of its last commit's author.
     pub author: Option<String>,
+    /// Its page, as reported. It can have any scheme.
+    pub url: Option<String>,
 }
 
 impl PullRequestHeading {
@@ -17,7 +19,11 @@ impl PullRequestHeading {
         let Ok(Body { pull_request }) = serde_json::from_slice(body) else { return Self::default() };
         // GitLab gives only the id of a merge request's author.
         let author = pull_request.user.or(pull_request.last_commit.and_then(|commit| commit.author));
-        Self { title: pull_request.title, author: author.and_then(|author| author.login.or(author.name)) }
+        Self {
+            title: pull_request.title,
+            author: author.and_then(|author| author.login.or(author.name)),
+            url: pull_request.html_url.or(pull_request.url),
+        }
     }
 }
 
@@ -30,6 +36,9 @@ struct Body {
 #[derive(Deserialize)]
 struct Fields {
     title: Option<String>,
+    html_url: Option<String>,
+    /// The page on GitLab, which has no `html_url`.
+    url: Option<String>,
     user: Option<Person>,
     last_commit: Option<LastCommit>,
 }
@@ -52,11 +61,12 @@ mod tests {
     #[test]
     fn the_author_is_not_the_sender() {
         for body in [
-            r#"{"sender":{"login":"bot"},"pull_request":{"title":"Fix","user":{"login":"shop-team"}}}"#,
-            r#"{"user":{"name":"bot"},"object_attributes":{"title":"Fix","last_commit":{"author":{"name":"shop-team"}}}}"#,
+            r#"{"sender":{"login":"bot"},"pull_request":{"url":"api","html_url":"page","title":"Fix","user":{"login":"shop-team"}}}"#,
+            r#"{"user":{"name":"bot"},"object_attributes":{"url":"page","title":"Fix","last_commit":{"author":{"name":"shop-team"}}}}"#,
         ] {
             let heading = PullRequestHeading::read(body.as_bytes());
             assert_eq!((heading.title.as_deref(), heading.author.as_deref()), (Some("Fix"), Some("shop-team")));
+            assert_eq!(heading.url.as_deref(), Some("page"));
         }
         assert_eq!(PullRequestHeading::read(b"").title, None);
     }

@@ -71,18 +71,6 @@ pub struct Delivered<'a> {
     pub push: &'a BuildTarget,
 }
 
-/// Selects builds. All conditions that are set must match.
-pub struct Filter {
-    /// The endpoints that have a deadline.
-    pub endpoint_ids: Vec<Uuid>,
-    /// One of them.
-    pub only_endpoint_id: Option<Uuid>,
-    pub repository_id: Option<Uuid>,
-    pub state: Option<ExpectationState>,
-    /// The delivery time, event and endpoint of the previous page's last build.
-    pub after: Option<(Timestamp, Uuid, Uuid)>,
-}
-
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
 /// A redelivery reopens a dismissed build, unless it was withdrawn.
 pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
@@ -276,34 +264,6 @@ pub async fn find(
     event_id: Uuid,
 ) -> Result<Option<ExpectedBuild>, DatabaseError> {
     Ok(of_event(database, event_id).await?.into_iter().find(|build| build.endpoint_id == endpoint_id))
-}
-
-/// Lists builds, most recently delivered first.
-pub async fn list(database: &Database, filter: Filter, limit: i64) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-    let sql = "
-        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
-               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
-               EXISTS (SELECT FROM remotes AS m
-                        WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
-          FROM expected_builds AS b
-          JOIN repositories AS r USING (repository_id)
-         WHERE (b.endpoint_id = ANY ($1)) IS TRUE AND b.after_sha <> ''
-           AND ($7::uuid IS NULL OR b.endpoint_id = $7)
-           AND ($8::uuid IS NULL OR b.repository_id = $8)
-           AND ($2::text IS NULL OR b.state = $2)
-           AND ($3::timestamptz IS NULL
-                OR b.delivered_at <= $3 AND (b.delivered_at, b.event_id, b.endpoint_id) < ($3, $4, $5))
-         ORDER BY b.delivered_at DESC, b.event_id DESC, b.endpoint_id DESC
-         LIMIT $6";
-    let Filter { endpoint_ids, only_endpoint_id, repository_id, state, after } = filter;
-    let state = state.map(<&str>::from);
-    let at = after.map(|key| key.0);
-    let event_id = after.map(|key| key.1);
-    let endpoint_id = after.map(|key| key.2);
-    let params: Params<'_> =
-        &[&endpoint_ids, &state, &at, &event_id, &endpoint_id, &limit, &only_endpoint_id, &repository_id];
-    Plan::Custom.query(database, sql, params).await?.iter().map(from_row).collect()
 }
 
 /// A few of the contexts of a push's commit. A forge's statuses can be older than the poll that found the push.

@@ -6,6 +6,7 @@
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
 //! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents` and `rescues` serve the rules
 //!   of the same names.
+//! - `list` pages through builds for people.
 //! - `missing` is read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 //!   `contexts` is read for an endpoint's health.
 
@@ -15,6 +16,7 @@ pub mod demands;
 pub mod expected;
 pub mod facts;
 pub mod forge_statuses;
+pub mod list;
 pub mod missing;
 pub mod precedents;
 pub mod pull_request_changes;

@@ -14,7 +14,7 @@ use super::facts;
 use crate::forges::remotes::poll_periods;
 
 /// A build that has a status was started by `if-missing`.
-const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
+pub(super) const IS_RESCUED: &str = "rescued_at IS NOT NULL AND is_sent AND NOT was_missed";
 
 /// Pushes and pull requests, by what became of their builds.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, ToSchema)]

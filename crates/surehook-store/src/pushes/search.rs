@@ -87,6 +87,23 @@ fn source(filter: &PushFilter, selection: &EventSelection) -> (Plan, String) {
     (Plan::Indexed, source)
 }
 
+/// Whether a ref has had this commit since before surehook knew its repository. `commit` can be a prefix.
+pub async fn is_initial_head(
+    database: &Database,
+    commit: &str,
+    repository_ids: Option<&[Uuid]>,
+    ref_name: Option<&str>,
+) -> Result<bool, DatabaseError> {
+    let sql = "
+        SELECT FROM repository_refs
+         WHERE seq = 0 AND hold IS NULL AND starts_with(encode(value, 'hex'), $1) AND encode(value, 'hex') ~ '[^0]'
+           AND ($2::uuid[] IS NULL OR repository_id = ANY ($2))
+           AND ($3::bytea IS NULL OR ref IN ($3, 'refs/' || $3, 'refs/heads/' || $3, 'refs/tags/' || $3))
+         LIMIT 1";
+    let rows = Plan::Custom.query(database, sql, &[&commit, &repository_ids, &ref_name.map(str::as_bytes)]).await?;
+    Ok(!rows.is_empty())
+}
+
 /// The number and epoch of a repository's newest push.
 pub async fn high_water(database: &Database, repository_id: Uuid) -> Result<HighWater, DatabaseError> {
     let sql = "SELECT last_sequence, sequence_epoch FROM repositories WHERE repository_id = $1";

@@ -121,6 +121,19 @@ pub async fn resolve(client: &impl Sql, repository_id: Uuid) -> Result<Option<Re
     client.query_opt(SELECT, &[&repository_id, &DEFAULT_PUBLIC_URL]).await?.as_ref().map(from_row).transpose()
 }
 
+/// The home pages of these repositories. Unlike an identity, it has no default, because surehook serves no such page.
+pub async fn home_pages(
+    client: &impl Sql,
+    repository_ids: &[Uuid],
+) -> Result<Vec<(Uuid, Option<String>)>, DatabaseError> {
+    let sql = "
+        SELECT repository_id,
+               coalesce(r.web_url, m.web_url, coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path)
+          FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id)
+         WHERE r.repository_id = ANY ($1)";
+    client.query(sql, &[&repository_ids]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
 pub(crate) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
     Ok(read_row!(row => RepositoryIdentity { name, web_url, clone_url, ssh_url, forge_id, created_at }))
 }

@@ -1,6 +1,6 @@
 //! Tests of builds.
 
-mod deadlines;
+pub(crate) mod deadlines;
 mod filters;
 mod forge_reads;
 pub(crate) mod forge_results;

@@ -23,6 +23,14 @@ const PAGES: &[(&str, usize)] = &[
     ("builds?state=missing&endpoint=ci", 1),
     ("builds?state=dismissed", 0),
     ("builds?repository=dormant", 2),
+    ("builds?state=failed", 30),
+    ("builds?state=failed&repository=dormant", 1),
+    ("builds?state=passed&endpoint=ci", 30),
+    ("builds?state=covered", 0),
+    ("builds?state=missed", 1),
+    ("builds?state=rescued", 0),
+    ("builds?ref=lost", 1),
+    ("builds?state=failed&ref=lost", 0),
 ];
 
 /// An installation with 100 changes. No worker runs, so the URL gets no request.
@@ -77,7 +85,8 @@ async fn read_each_page(mut test: TestApp) -> (TestApp, Vec<i64>) {
             surehook_web::router(WebState::new(app, String::new(), TaskTracker::new(), CancellationToken::new()))
         });
         let page = Browser::sign_in(&test).await.page(&format!("/-/{path}")).await;
-        let results = page.matches("\">Passed</span>").count() + page.matches("\">Missing</span>").count();
+        let badges = ["Passed", "Failed", "Missing"].map(|word| page.matches(&format!("\">{word}</span>")).count());
+        let results: usize = badges.iter().sum();
         assert_eq!(results, *shown, "{path}: {page}");
         costs.push(rows_read(&test).await - before);
     }

@@ -1,6 +1,6 @@
 -- Adds the changes :first to :last, which get older with their number, from a real push to `busy` and its endpoint `ci`.
 --
--- Every fifth is a pull request. All have passed, except for the oldest of the first 100: 98 is missing, and 99 and 100
+-- Every fifth is a pull request. Every third has failed, 98 is missing, and the others have passed. 99 and 100
 -- are the only ones of `dormant`. Each also adds status webhooks and application events that are newer than any change.
 CREATE TEMPORARY TABLE changes AS
 SELECT n, md5('event ' || n)::uuid AS event_id, repository_id, name, n % 5 = 0 AS is_pull_request,
@@ -41,7 +41,8 @@ SELECT endpoint_id, event_id, event_id, repository_id, convert_to(ref, 'UTF8'), 
        CASE WHEN n = 98 THEN 'missing' ELSE 'finished' END, CASE WHEN n <> 98 THEN at - interval '1 second' END, NULL
   FROM changes, outbox_lanes;
 INSERT INTO commit_statuses (repository_id, sha, state, context, creator, created_at)
-SELECT repository_id, sha, 'success', 'ci/test', 'ci', at + interval '1 second' FROM changes WHERE n <> 98;
+SELECT repository_id, sha, CASE WHEN n % 3 = 0 THEN 'failure' ELSE 'success' END, 'ci/test', 'ci', at + interval '1 second'
+  FROM changes WHERE n <> 98;
 
 DROP TABLE changes;
 ANALYZE outbox_events, outbox_deliveries, outbox_attempts, expected_builds, commit_statuses, pull_request_changes;

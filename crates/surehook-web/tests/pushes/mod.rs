@@ -1,3 +1,4 @@
 //! Tests of pushes.
 
 mod list;
+mod results;

@@ -1,10 +1,11 @@
 //! `surehook build`: lists the builds that endpoints expect, and dismisses missing ones.
 
 use clap::Subcommand;
+use clap::builder::PossibleValuesParser;
 use jiff::Timestamp;
-use surehook_app::builds::{DismissBuilds, DismissedBuilds, ExpectationState};
+use surehook_app::builds::{DismissBuilds, DismissedBuilds};
 use surehook_app::lookup::ids::DIGITS_MIN;
-use surehook_app::pushes::build_list::{BuildQuery, ExpectedBuildView};
+use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::wording::count;
 use uuid::Uuid;
 
@@ -19,11 +20,13 @@ const NONE_FOUND: &str = "No builds found. Only endpoints with --expect-status h
 #[derive(Debug, Subcommand)]
 pub enum BuildCommand {
     /// List the pushes and pull requests of the endpoints with --expect-status, newest first
-    #[command(after_help = "Example:\n  surehook build list --state missing\n\n\
-        To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY")]
+    #[command(
+        after_help = "Examples:\n  surehook build list --state failed\n  surehook build list --state missing\n\n\
+        To see why a build is missing and how to start it, run: surehook delivery explain DELIVERY"
+    )]
     List {
-        /// Only builds in this state: expected ones are waiting, finished ones passed or failed, and dismissed includes unconfirmed
-        #[arg(long, value_parser = ["expected", "running", "finished", "missing", "dismissed"])]
+        /// Only builds with this result or mark. Missed ones are or were missing, finished ones have any result, and dismissed ones are no longer expected
+        #[arg(long, value_parser = PossibleValuesParser::new(BuildFilter::WORDS))]
         state: Option<String>,
         /// Only builds of this endpoint
         #[arg(long, value_name = "NAME")]
@@ -72,8 +75,13 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
                 state: state.and_then(|state| state.parse().ok()),
                 endpoint,
                 repository: repo,
+                ..BuildQuery::default()
             };
-            let page = client.list_builds(query, page_request(limit, cursor)).await?;
+            let mut page = client.list_builds(query.clone(), page_request(limit, cursor)).await?;
+            // The search for a rare result can take several requests.
+            while page.items.is_empty() && page.next_cursor.is_some() {
+                page = client.list_builds(query.clone(), page_request(limit, page.next_cursor)).await?;
+            }
             let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
@@ -99,7 +107,7 @@ async fn only_missing_build(client: Client<'_>, id: &str, endpoint: Option<Strin
     if id.len() < DIGITS_MIN {
         return Err(CliError::new(format!("Give at least {DIGITS_MIN} digits of a missing build's id."), advice));
     }
-    let query = BuildQuery { state: Some(ExpectationState::Missing), endpoint, ..BuildQuery::default() };
+    let query = BuildQuery { state: Some(BuildFilter::Missing), endpoint, ..BuildQuery::default() };
     let mut builds = all_pages(async |page| client.list_builds(query.clone(), page).await).await?;
     let prefix = id.to_ascii_lowercase();
     builds.retain(|build| {

@@ -199,7 +199,7 @@ async fn waiting_ends_with_the_result_of_the_build() {
         &run(status(&world, &clone, &[]), 0),
         &["ci passed ci/test: 12 tests https://ci.test/1", "archive delivered"],
     );
-    assert_has(&run(status(&world, &clone, &["HEAD~", "--wait"]), 0), &["ci passed ci/test on the later commit"]);
+    assert_has(&run(status(&world, &clone, &["HEAD~", "--wait"]), 0), &["ci covered ci/test on the later commit"]);
 
     report(&push("3").await, "failure", "javascript:alert(1)");
     let failed = run(status(&world, &clone, &["--wait"]), 1);

@@ -32,6 +32,7 @@ fn evaluate(alert: Alert, now: Timestamp) -> Finding {
     let Some(kind) = Kind::parse(&alert.kind) else {
         return Finding::fail("alert", found, "See: surehook alert list");
     };
-    let advice = format!("{}\nMore: {}", kind.advice(&alert.name).join("\n"), manual::runbook(kind.name()));
+    let advice =
+        format!("{}\nMore: {}", kind.advice_for(&alert.name, &alert.details).join("\n"), manual::runbook(kind.name()));
     Finding::problem(Problem::new(kind, alert.subject, alert.name, found)).with_advice(advice)
 }

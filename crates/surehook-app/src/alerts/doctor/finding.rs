@@ -84,7 +84,7 @@ impl Finding {
     pub(super) fn problem(problem: Problem) -> Self {
         let Problem { kind, name, details, is_tentative, .. } = &problem;
         let result = if *is_tentative { Level::Warn } else { level(*kind) };
-        let finding = Self::new(check_name(*kind), result, details, Some(kind.advice(name).join("\n")));
+        let finding = Self::new(check_name(*kind), result, details, Some(kind.advice_for(name, details).join("\n")));
         Self { kind: Some(kind.name().into()), problem: Some(problem), ..finding }
     }
 

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
+use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::DeliveryStatus;
@@ -51,6 +52,18 @@ pub struct EndpointProgress {
     /// The build started after `if-missing` had sent its webhook.
     #[serde(default)]
     pub is_rescued: bool,
+    /// The build is or was missing.
+    #[serde(default)]
+    pub was_missed: bool,
+    /// The state is `failed`, because the CI server cancelled the build of this commit.
+    #[serde(default)]
+    pub is_cancelled: bool,
+    /// A later commit that contains this one, and was built instead. Without `is_cancelled`, the state is that of a later build.
+    #[serde(default)]
+    pub covered_by: Option<String>,
+    /// One clause about the build, for a list.
+    #[serde(skip)]
+    build_reason: Option<String>,
     #[serde(skip)]
     pub(super) build: Option<BuildState>,
 }
@@ -101,6 +114,8 @@ impl StateWord for EndpointProgress {
     fn word(&self) -> &'static str {
         match self.state {
             _ if self.is_unconfirmed => UNCONFIRMED,
+            _ if self.is_cancelled => "cancelled",
+            _ if self.covered_by.is_some() => "covered",
             ProgressState::Undelivered if self.detail == SKIPPED => DeliveryStatus::Skipped.word(),
             ProgressState::Undelivered => DeliveryStatus::Failed.word(),
             ProgressState::NotSent if self.delivery_id.is_some() && !self.is_withheld() => {
@@ -114,6 +129,11 @@ impl StateWord for EndpointProgress {
 }
 
 impl EndpointProgress {
+    /// Whether the state says nothing good or bad about this commit itself.
+    pub fn is_inconclusive(&self) -> bool {
+        self.is_unconfirmed || self.is_cancelled || self.covered_by.is_some()
+    }
+
     pub(crate) fn result(&self) -> ProgressResult {
         use ProgressState as State;
         match self.state {
@@ -125,6 +145,11 @@ impl EndpointProgress {
                 ProgressResult::Pending
             }
         }
+    }
+
+    /// The main clause of the detail.
+    pub(super) fn reason(&self) -> &str {
+        self.build_reason.as_deref().or(self.detail.split("; ").next()).unwrap_or_default()
     }
 
     /// Whether [`Self::add_build`] applies.
@@ -166,6 +191,10 @@ impl EndpointProgress {
             builds_ahead: 0,
             notes: Vec::new(),
             is_rescued: false,
+            was_missed: false,
+            is_cancelled: false,
+            covered_by: None,
+            build_reason: None,
             build: None,
         }
     }
@@ -200,6 +229,10 @@ impl EndpointProgress {
             builds_ahead: 0,
             notes: Vec::new(),
             is_rescued: false,
+            was_missed: false,
+            is_cancelled: false,
+            covered_by: None,
+            build_reason: None,
             build: None,
         }
     }
@@ -207,46 +240,36 @@ impl EndpointProgress {
     /// Continues the line of a delivered or withheld webhook with its build.
     pub(super) fn add_build(&mut self, build: &BuildView, now: Timestamp) {
         let webhook = if self.is_withheld() { LEFT_TO_FORGE } else { "webhook delivered" };
-        let no_build = match build.expected_context.as_deref() {
-            None | Some("*") => "no build".to_owned(),
-            Some(glob) => format!("no build matching {glob}"),
-        };
         let deadline = build.due_at.map(|at| format!("; deadline {}", when(at, now))).unwrap_or_default();
-        let reported = build.status.as_ref().map(|status| {
-            let later =
-                if build.is_later_commit { format!(" on the later commit {:.7}", status.sha) } else { String::new() };
-            let description = status.description.as_deref().filter(|text| !text.is_empty());
-            format!("{}{later}{}", status.context, description.map(|text| format!(": {text}")).unwrap_or_default())
-        });
-        (self.state, self.detail) = match (build.state, reported) {
-            (BuildState::Passed, Some(text)) => (ProgressState::Passed, text),
-            (BuildState::Failed, Some(text)) => (ProgressState::Failed, text),
-            (BuildState::Superseded, _) => {
-                let sha = build.status.as_ref().map_or("", |status| status.sha.as_str());
-                (ProgressState::Superseded, format!("no result; the CI built {sha:.7}, which replaced this commit"))
+        let mut reason = build_reason(build, self.is_withheld());
+        (self.state, self.detail) = match build.state {
+            BuildState::Passed => (ProgressState::Passed, reason.clone()),
+            BuildState::Failed => (ProgressState::Failed, reason.clone()),
+            BuildState::Superseded | BuildState::Ended(_) => {
+                (ProgressState::Superseded, format!("no result; {reason}"))
             }
-            (BuildState::Excused(ending), _) => (self.state, format!("{webhook}; no build; {}", ending.describe())),
-            (BuildState::Ended(ending), _) => (ProgressState::Superseded, format!("no result; {}", ending.describe())),
-            (BuildState::Running, Some(text)) if build.builds_ahead > 0 => {
+            BuildState::Excused(_) => (self.state, format!("{webhook}; no build; {reason}")),
+            BuildState::Running if build.status.is_some() && build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
-                (ProgressState::Running, format!("{text}; {ahead} no result yet{deadline}"))
+                (ProgressState::Running, format!("{reason}; {ahead} no result yet{deadline}"))
             }
-            (BuildState::Running, Some(text)) => (ProgressState::Running, text + &deadline),
-            (BuildState::Missing | BuildState::Dismissed, Some(text)) => {
-                (ProgressState::Missing, format!("the build started, but reported no result in time ({text})"))
+            BuildState::Running if build.status.is_some() => (ProgressState::Running, format!("{reason}{deadline}")),
+            BuildState::Missing => (ProgressState::Missing, reason.clone()),
+            BuildState::Dismissed => (ProgressState::Missing, format!("{reason}; dismissed by an operator")),
+            BuildState::Expected | BuildState::Running => {
+                (ProgressState::Waiting, format!("{webhook}; {reason}{deadline}"))
             }
-            (BuildState::Missing | BuildState::Dismissed, None) if self.is_withheld() => {
-                (ProgressState::Missing, format!("the CI reported {no_build} in time"))
-            }
-            (BuildState::Missing | BuildState::Dismissed, None) => {
-                (ProgressState::Missing, format!("the CI accepted the webhook, but reported {no_build} in time"))
-            }
-            _ if build.is_queued => {
-                let ahead = count(build.builds_ahead, "earlier build", "earlier builds");
-                (ProgressState::Waiting, format!("{webhook}; behind {ahead} in the CI{deadline}"))
-            }
-            _ => (ProgressState::Waiting, format!("{webhook}; {no_build} yet{deadline}")),
         };
+        self.is_cancelled = build.state == BuildState::Failed
+            && !build.is_later_commit
+            && build.status.as_ref().is_some_and(CommitStatus::is_cancelled);
+        if let Some(later) = &build.covered_by {
+            reason = format!("included in the later commit {:.7}, which {}", later.sha, predicate(later));
+            if self.is_cancelled {
+                self.detail += &format!("; {reason}");
+            }
+            self.covered_by = Some(later.sha.clone());
+        }
         if let Some(other) = &build.assumed_for {
             self.detail += &format!("; the commit's statuses name no ref, and are assumed to be those of {other}");
         }
@@ -255,10 +278,55 @@ impl EndpointProgress {
         self.is_queued = build.is_queued;
         self.builds_ahead = build.builds_ahead;
         self.build = Some(build.state);
-        if build.state == BuildState::Dismissed {
-            self.detail += "; dismissed by an operator";
+        self.build_reason = Some(reason);
+        self.was_missed = build.was_missed;
+        self.target_url.clone_from(&build.link);
+    }
+}
+
+/// One clause that explains the state of a build.
+fn build_reason(build: &BuildView, is_withheld: bool) -> String {
+    let no_build = match build.expected_context.as_deref() {
+        None | Some("*") => "no build".to_owned(),
+        Some(glob) => format!("no build matching {glob}"),
+    };
+    let reported = |status: &CommitStatus| {
+        let mut text = status.context.clone();
+        if build.is_later_commit {
+            text += &format!(" on the later commit {:.7} {}", status.sha, predicate(status));
         }
-        self.target_url = build.status.as_ref().and_then(|status| status.link()).map(String::from);
+        if let Some(description) = status.description.as_deref().filter(|text| !text.is_empty()) {
+            text += &format!(": {description}");
+        }
+        text
+    };
+    match (build.state, &build.status) {
+        (BuildState::Passed | BuildState::Failed | BuildState::Running, Some(status)) => reported(status),
+        (BuildState::Superseded, Some(status)) => format!("the CI built {:.7}, which replaced this commit", status.sha),
+        (BuildState::Excused(ending) | BuildState::Ended(ending), _) => ending.describe().to_owned(),
+        (BuildState::Missing | BuildState::Dismissed, Some(status)) => {
+            format!("the build started, but reported no result in time ({})", reported(status))
+        }
+        (BuildState::Missing | BuildState::Dismissed, None) if is_withheld => {
+            format!("the CI reported {no_build} in time")
+        }
+        (BuildState::Missing | BuildState::Dismissed, None) => {
+            format!("the CI accepted the webhook, but reported {no_build} in time")
+        }
+        _ if build.is_queued => {
+            format!("behind {} in the CI", count(build.builds_ahead, "earlier build", "earlier builds"))
+        }
+        _ => format!("{no_build} yet"),
+    }
+}
+
+/// Completes a sentence about the commit or context that has this status.
+fn predicate(status: &CommitStatus) -> &'static str {
+    match status.state {
+        StatusState::Pending => "has no result yet",
+        StatusState::Success => "passed",
+        _ if status.is_cancelled() => "was cancelled",
+        StatusState::Failure | StatusState::Error => "failed",
     }
 }
 

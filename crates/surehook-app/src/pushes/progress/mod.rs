@@ -33,7 +33,7 @@ use crate::{App, AppError, time};
 /// The most items of a page that get an outcome, which takes several queries to read.
 pub(crate) const OUTCOMES_MAX: usize = 100;
 /// The newest pushes of a commit that are considered.
-const PUSHES_MAX: i64 = 50;
+pub(super) const PUSHES_MAX: i64 = 50;
 /// The most pushes and pull requests whose statuses one call reads from their forges.
 const REFRESHED_MAX: usize = 3;
 
@@ -60,6 +60,9 @@ pub struct CommitProgress {
     /// The commit's statuses could not be read from its forge, so the builds are shown as they were last stored.
     #[serde(default)]
     pub statuses_may_be_outdated: bool,
+    /// It has no recorded push, because a ref already had it when the repository was connected to surehook.
+    #[serde(default)]
+    pub predates_connection: bool,
     /// The database's time when this was read.
     pub as_of: Timestamp,
 }
@@ -84,7 +87,11 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
     let commit = parse_commit(commit)?;
     let aggregate_ids = filters::aggregate_ids(app, query.repository, None).await?;
     let mut found = pull_requests_of(app, &commit, aggregate_ids.as_deref(), query.ref_name.as_deref()).await?;
-    found.extend(pushes_of(app, &commit, aggregate_ids, query.ref_name).await?);
+    found.extend(pushes_of(app, &commit, aggregate_ids.clone(), query.ref_name.clone()).await?);
+    let repository_ids = aggregate_ids.map(|ids| Vec::from_iter(ids.iter().filter_map(|id| id.parse::<Uuid>().ok())));
+    let predates_connection = found.is_empty()
+        && search::is_initial_head(&app.database, &commit, repository_ids.as_deref(), query.ref_name.as_deref())
+            .await?;
     found.sort_by_key(|(event, _)| std::cmp::Reverse(event.created_at));
 
     let mut pushes = describe(app, &found).await?;
@@ -111,7 +118,14 @@ pub async fn of_commit(app: &App, commit: &str, query: CommitQuery) -> Result<Co
         pushes = describe(app, &found).await?;
     }
     let as_of = time::now(app).await?;
-    Ok(CommitProgress { commit, result: overall_result(&pushes), pushes, statuses_may_be_outdated, as_of })
+    Ok(CommitProgress {
+        commit,
+        result: overall_result(&pushes),
+        pushes,
+        statuses_may_be_outdated,
+        predates_connection,
+        as_of,
+    })
 }
 
 /// For each ref, the latest push that contains the commit, newest first.

@@ -17,6 +17,17 @@ pub struct PushOutcome {
     /// `delayed`, `running`, `waiting`, `passed`, `unconfirmed`, `no_build`, `delivered` or `not_sent`.
     #[schema(value_type = String)]
     pub result: OpenEnum<PushResult>,
+    /// The result that people are shown. It is `covered` where `result` is that of a later commit, and `cancelled` where
+    /// `result` is `failed` because of a cancelled build. Absent from the responses of older servers.
+    #[serde(default)]
+    #[schema(value_type = Option<String>)]
+    pub own_result: Option<OpenEnum<PushResult>>,
+    /// A later commit that contains this one, and was built instead.
+    #[serde(default)]
+    pub covered_by: Option<String>,
+    /// A build is or was missing.
+    #[serde(default)]
+    pub was_missed: bool,
     /// A build started after `if-missing` had sent its webhook.
     pub is_rescued: bool,
     /// The endpoint that decides the result.
@@ -40,6 +51,8 @@ pub enum PushResult {
     #[strum(to_string = "no build")]
     NoBuild,
     Unconfirmed,
+    /// Only a later commit that contains it was built.
+    Covered,
     Passed,
     Waiting,
     Running,
@@ -48,6 +61,7 @@ pub enum PushResult {
     /// An operator dismissed the missing build.
     Dismissed,
     Superseded,
+    Cancelled,
     /// A webhook is a dead letter, or an operator skipped it.
     Undelivered,
     Missing,
@@ -55,15 +69,28 @@ pub enum PushResult {
 }
 
 impl PushOutcome {
+    /// The result for people.
+    pub fn shown(&self) -> &OpenEnum<PushResult> {
+        self.own_result.as_ref().unwrap_or(&self.result)
+    }
+
+    /// Whether a build was missing, and the result no longer says so.
+    pub fn has_missed_mark(&self) -> bool {
+        self.was_missed && *self.shown() != PushResult::Missing
+    }
+
     /// Endpoints without a delivery do not count, so a list need not examine them.
     pub(crate) fn of(lines: &[EndpointProgress]) -> Self {
         let with_delivery = lines.iter().filter(|line| line.delivery_id.is_some());
-        let decisive = with_delivery.max_by_key(|&line| (result_at(line), Reverse(&line.endpoint)));
+        let decisive = with_delivery.clone().max_by_key(|&line| (own_result_at(line), Reverse(&line.endpoint)));
         Self {
-            result: decisive.map_or(PushResult::NotSent, result_at).into(),
+            result: with_delivery.map(result_at).max().unwrap_or(PushResult::NotSent).into(),
+            own_result: Some(decisive.map_or(PushResult::NotSent, own_result_at).into()),
+            covered_by: decisive.and_then(|line| line.covered_by.clone()),
+            was_missed: lines.iter().any(|line| line.was_missed),
             is_rescued: lines.iter().any(|line| line.is_rescued),
             endpoint: decisive.map(|line| line.endpoint.clone()),
-            detail: decisive.map_or("no endpoint has a webhook for it", |line| line.detail.as_str()).to_owned(),
+            detail: decisive.map_or("no endpoint has a webhook for it", EndpointProgress::reason).to_owned(),
             target_url: decisive.and_then(|line| line.target_url.clone()),
         }
     }
@@ -71,7 +98,19 @@ impl PushOutcome {
 
 impl fmt::Display for PushOutcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}{}", self.result, if self.is_rescued { " (rescued)" } else { "" })
+        let rescued = if self.is_rescued { " (rescued)" } else { "" };
+        let missed = if self.has_missed_mark() { " (missed)" } else { "" };
+        write!(formatter, "{}{rescued}{missed}", self.shown())
+    }
+}
+
+fn own_result_at(line: &EndpointProgress) -> PushResult {
+    if line.is_cancelled {
+        PushResult::Cancelled
+    } else if line.covered_by.is_some() {
+        PushResult::Covered
+    } else {
+        result_at(line)
     }
 }
 
@@ -104,12 +143,14 @@ mod tests {
         let (state, detail) = match word {
             "withheld" | "unconfirmed" => ("not_sent", "webhook left to the forge"),
             "rescued" => ("passed", ""),
+            "covered" | "cancelled" => ("failed", ""),
             state => (state, ""),
         };
         let fields = json!({
             "endpoint_id": Uuid::nil(), "endpoint": word, "state": state, "detail": detail,
             "delivery_id": (word != "filtered").then_some(Uuid::nil()),
             "is_rescued": word == "rescued", "is_unconfirmed": word == "unconfirmed",
+            "is_cancelled": word == "cancelled", "covered_by": (word == "covered").then_some("3f2a91c"),
         });
         serde_json::from_value(fields).unwrap()
     }
@@ -127,6 +168,10 @@ mod tests {
             ("passed retrying", "delayed"),
             ("passed undelivered", "undelivered"),
             ("passed running missing", "missing"),
+            ("covered delivered", "covered"),
+            ("covered passed", "passed"),
+            ("cancelled passed", "cancelled"),
+            ("covered cancelled missing", "missing"),
             ("rescued", "passed (rescued)"),
             ("rescued missing failed", "failed (rescued)"),
         ] {

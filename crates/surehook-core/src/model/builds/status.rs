@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
+use url::Url;
 use utoipa::ToSchema;
 
 /// The description of a pending status whose forge says that a person must approve the build.
@@ -40,6 +41,25 @@ impl CommitStatus {
     pub fn awaits_approval(&self) -> bool {
         let names_approval = |text: &String| text.to_ascii_lowercase().contains("approval");
         self.state == StatusState::Pending && self.description.as_ref().is_some_and(names_approval)
+    }
+
+    /// A status has no state for this, so CI servers end the description with the word. A count of tests is no such report.
+    pub fn is_cancelled(&self) -> bool {
+        let text = self.description.as_deref().unwrap_or_default().to_ascii_lowercase();
+        let last_word = text.trim_end_matches('.').rsplit(' ').next();
+        matches!(self.state, StatusState::Failure | StatusState::Error)
+            && matches!(last_word, Some("cancelled" | "canceled"))
+            && !text.contains("fail")
+            && !text.contains([',', ':'])
+    }
+
+    /// Like [`Self::link`], but a path without a host, as Gitea Actions reports it, leads to the repository's forge.
+    pub fn link_from(&self, repository_url: Option<&Url>) -> Option<String> {
+        let Some(path) = self.target_url.as_deref().filter(|url| url.starts_with('/')) else {
+            return self.link().map(String::from);
+        };
+        let base = repository_url?;
+        base.join(path).ok().filter(|url| url.origin() == base.origin()).map(String::from)
     }
 
     /// The target URL, if it is safe to link to.
@@ -112,8 +132,54 @@ pub fn decisive<'a>(latest: impl IntoIterator<Item = &'a CommitStatus>) -> Optio
         let weight = match status.state {
             StatusState::Success => 0,
             StatusState::Pending => 1,
-            StatusState::Failure | StatusState::Error => 2,
+            // A job that fails can cancel the others.
+            _ if status.is_cancelled() => 2,
+            StatusState::Failure | StatusState::Error => 3,
         };
         (weight, status.status_id)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(text: &str) -> CommitStatus {
+        CommitStatus {
+            status_id: 1,
+            sha: String::new(),
+            state: StatusState::Failure,
+            context: "test".into(),
+            description: Some(text.into()),
+            target_url: Some(text.into()),
+            creator: String::new(),
+            created_at: Timestamp::UNIX_EPOCH,
+        }
+    }
+
+    #[test]
+    fn a_failure_is_not_taken_for_a_cancellation() {
+        for text in ["Has been cancelled", "cancelled", "Pipeline was canceled."] {
+            assert!(failure(text).is_cancelled(), "{text}");
+        }
+        for text in ["", "2 errors, 1 cancelled", "Failed and cancelled", "test_cancelled", "rpc: context canceled"] {
+            assert!(!failure(text).is_cancelled(), "{text}");
+        }
+        let jobs = [failure("Failing after 3s"), CommitStatus { status_id: 2, ..failure("cancelled") }];
+        assert_eq!(decisive(&jobs).unwrap().status_id, 1);
+    }
+
+    #[test]
+    fn a_relative_link_stays_on_the_forge() {
+        let repository = Url::parse("https://example.com/git/acme/app").unwrap();
+        for (reported, link) in [
+            ("/git/acme/app/actions/runs/1", Some("https://example.com/git/acme/app/actions/runs/1")),
+            ("https://ci.example.com/1", Some("https://ci.example.com/1")),
+            ("//example.org/1", None),
+            ("javascript:alert(1)", None),
+        ] {
+            assert_eq!(failure(reported).link_from(Some(&repository)).as_deref(), link);
+        }
+        assert_eq!(failure("/runs/1").link_from(None), None);
+    }
 }

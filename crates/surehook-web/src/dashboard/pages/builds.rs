@@ -7,7 +7,7 @@ use surehook_app::builds::{self, DismissBuilds, ExpectationState};
 use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::events::{self, EventView};
 use surehook_app::pushes::list::ChangeView;
-use surehook_app::pushes::progress::PushOutcome;
+use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use surehook_app::wording::count;
 use uuid::Uuid;
 
@@ -26,11 +26,16 @@ async fn list(visit: Visit) -> PageResult {
         let state = params.typed("state")?;
         let since = params.time("since")?;
         let until = params.time("until")?;
-        let [endpoint, repository] = ["endpoint", "repository"].map(|name| params.optional(name));
-        let query = BuildQuery { state, endpoint, repository, since, until };
-        build_list::list(app, query, visit.page()).await
+        let commit = params.commit("commit")?;
+        let [endpoint, repository, ref_name] = ["endpoint", "repository", "ref"].map(|name| params.optional(name));
+        let query = BuildQuery { state, endpoint, repository, ref_name, commit, since, until };
+        Box::pin(build_list::list_with_outcomes(app, query, visit.page())).await
     };
-    let found = found.await;
+    let mut found = found.await;
+    // The stored state also counts the running build of a later commit.
+    if let (Ok(page), "running") = (&mut found, params.text("state")) {
+        page.items.retain(|build| build.result() != PushResult::Covered);
+    }
     let name = params.text("endpoint");
     let has_missing = found.iter().flat_map(|page| &page.items).any(|build| build.state == ExpectationState::Missing);
     let mut event_ids = Vec::from_iter(found.iter().flat_map(|page| &page.items).map(|build| build.event_id));
@@ -39,18 +44,21 @@ async fn list(visit: Visit) -> PageResult {
     let events = events::with_ids(app, &event_ids).await?;
     let dismiss_all = html! {
         // It would also dismiss the builds that these filters hide.
-        @if has_missing && !name.is_empty() && !["repository", "since", "until"].iter().any(|filter| params.has(filter)) {
+        @if has_missing && !name.is_empty() && !["repository", "ref", "commit", "since", "until"].iter().any(|filter| params.has(filter)) {
             @let path = links::with_query("builds/dismiss", [("endpoint", name)]);
             (visit.danger_button(&path, "Dismiss all", &format!("Dismiss all missing builds of {name}?")))
         }
     };
     let fields = html! {
         input type="hidden" name="state" value=(params.text("state"));
-        (Field::new("repository", "Repository").input(params.text("repository")))
+        (super::events::filter_fields(&visit))
         (Field::new("endpoint", "Endpoint").input(name))
     };
+    let has_more = found.as_ref().is_ok_and(|page| page.next_cursor.is_some());
     visit.list(pushes::screen(&visit, dismiss_all), fields, found, |builds| html! {
-        @if builds.is_empty() {
+        @if builds.is_empty() && has_more {
+            (ui::empty("No match so far", html! { p { "The next page searches earlier pushes." } }))
+        } @else if builds.is_empty() {
             (ui::empty("No matching pushes", html! { p { "This filter covers the endpoints that have an expected status." } }))
         } @else {
             (pushes::table_of_rows(html! { @for id in &event_ids { (row(&visit, *id, &events, builds)) } }))
@@ -72,6 +80,9 @@ fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBu
     let change = ChangeView::of_ref(first.ref_name.clone(), Some(first.commit.clone()));
     let outcome = PushOutcome {
         result: first.result(),
+        own_result: None,
+        covered_by: None,
+        was_missed: false,
         is_rescued: false,
         endpoint: Some(first.endpoint_name.clone()),
         detail: "the event has expired".into(),
@@ -93,17 +104,21 @@ fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBu
 /// What the push's outcome does not say about one of its `listed` builds, and the actions for a missing one.
 fn particulars(visit: &Visit, build: &ExpectedBuildView, outcome: &PushOutcome, listed: usize) -> Markup {
     let name = build.endpoint_name.as_str();
-    let event = build.event_id.to_string();
     html! {
         @if listed > 1 || outcome.endpoint.as_deref() != Some(name) { small { (name) ": " (build.result().to_string()) } }
         @if let Some(reason) = build.explanation().filter(|reason| !outcome.detail.contains(reason)) { small { (reason) } }
-        @if build.state == ExpectationState::Missing {
-            div.row {
-                @if build.can_redeliver {
-                    (visit.button(&format!("{}/redeliver", links::delivery(build.delivery_id)), "Redeliver"))
-                }
-                (visit.button(&links::with_query("builds/dismiss", [("endpoint", name), ("event", event.as_str())]), "Dismiss"))
-            }
+        @if build.state == ExpectationState::Missing { div.row { (actions(visit, build)) } }
+    }
+}
+
+/// The buttons for a missing build.
+pub(super) fn actions(visit: &Visit, build: &ExpectedBuildView) -> Markup {
+    let event = build.event_id.to_string();
+    let query = [("endpoint", build.endpoint_name.as_str()), ("event", event.as_str())];
+    html! {
+        @if build.can_redeliver {
+            (visit.button(&format!("{}/redeliver", links::delivery(build.delivery_id)), "Redeliver"))
         }
+        (visit.button(&links::with_query("builds/dismiss", query), "Dismiss"))
     }
 }

@@ -124,7 +124,11 @@ async fn show(visit: Visit) -> PageResult {
         }
     };
     let build = explanation.build.as_ref().map(|build| build.state);
-    let tone = build.map_or(status::of_delivery(delivery).0, status::progress_tone);
+    let tone = match &explanation.build {
+        Some(build) if build.is_inconclusive => Tone::Neutral,
+        Some(build) => status::progress_tone(build.state),
+        None => status::of_delivery(delivery).0,
+    };
     Ok(screen(delivery, build).actions(actions).show_live(html! {
         (diagnosis::panel(&visit, tone, &explanation.diagnosis))
         (history)

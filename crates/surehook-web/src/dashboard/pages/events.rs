@@ -3,6 +3,7 @@
 use maud::{Markup, Render as _, html};
 use surehook_app::AppError;
 use surehook_app::deliveries::DeliveryStatus;
+use surehook_app::pushes::build_list::{self, ExpectedBuildView};
 use surehook_app::pushes::events::{EventDetail, EventQuery, EventView};
 use surehook_app::pushes::progress::EndpointProgress;
 use surehook_app::wording::count;
@@ -11,7 +12,7 @@ use surehook_core::model::state::StateWord as _;
 
 use super::pushes::{self, PushRow};
 use super::ui::{self, Field, Icon, Tone};
-use super::{PageResult, Reply, Routes, Screen, Visit, links, page, status};
+use super::{PageResult, Reply, Routes, Screen, Visit, builds, links, page, status};
 
 const COMMITS_SHOWN: usize = 20;
 
@@ -103,10 +104,21 @@ async fn show(visit: Visit) -> PageResult {
     let lines = visit.caller().event_progress(visit.id()?).await?;
     let EventDetail { event, payload, .. } = visit.caller().event(visit.id()?).await?;
     let push = serde_json::from_str::<PushEvent>(payload.as_str()).ok();
+    let missing = match visit.admin() {
+        Ok(app) if event.missing_builds > 0 => build_list::missing_of_event(app, event.event_id).await?,
+        _ => Vec::new(),
+    };
     let screen = match PushRow::of(&event) {
         Some(row) => Screen::new(&row.change.title)
             .section("pushes")
             .parent("pushes", "Pushes")
+            .actions(html! {
+                @if let Some(url) = &row.change.url {
+                    a.button href=(url) rel="noreferrer" {
+                        @if row.change.is_pull_request() { "Open pull request" } @else { "Open commit" }
+                    }
+                }
+            })
             .subtitle(html! { (pushes::badges(row.outcome)) (pushes::origin(row.repository, row.change)) }),
         None => Screen::new(status::title(&event.aggregate_name, &event.push, &event.event_type))
             .parent("events", "Events")
@@ -115,7 +127,7 @@ async fn show(visit: Visit) -> PageResult {
     Ok(screen.show_live(html! {
         div.split {
             div.stack {
-                (ui::card("Webhooks and builds", progress_table(&lines)))
+                (ui::card("Webhooks and builds", progress_table(&visit, &lines, &missing)))
                 @if let Some(push) = &push { (commits(push)) }
                 (ui::collapsed("Payload", ui::body(payload.as_str())))
             }
@@ -144,7 +156,7 @@ fn delivery_counts(EventView { statuses, .. }: &EventView) -> Markup {
     }
 }
 
-fn progress_table(lines: &[EndpointProgress]) -> Markup {
+fn progress_table(visit: &Visit, lines: &[EndpointProgress], missing: &[ExpectedBuildView]) -> Markup {
     if lines.is_empty() {
         let advice = html! { p { "An administrator can add one, and send it earlier events with a backfill." } };
         return ui::empty("No endpoint subscribes to this event", advice);
@@ -152,7 +164,7 @@ fn progress_table(lines: &[EndpointProgress]) -> Markup {
     html! {
         ul.issues aria-label="Endpoints" {
             @for line in lines {
-                @let tone = if line.is_unconfirmed { Tone::Neutral } else { status::progress_tone(line.state) };
+                @let tone = if line.is_inconclusive() { Tone::Neutral } else { status::progress_tone(line.state) };
                 @let description = html! {
                     div.row {
                         strong {
@@ -163,9 +175,13 @@ fn progress_table(lines: &[EndpointProgress]) -> Markup {
                     }
                     small { bdi { (line.detail) } }
                     @for note in &line.notes { small { bdi { (note) } } }
+                    @if let Some(build) = missing.iter().find(|build| build.endpoint_id == line.endpoint_id) {
+                        div.row.build-actions { (builds::actions(visit, build)) }
+                    }
                 };
                 @let link = html! {
-                    @if let Some(url) = &line.target_url { a.button href=(url) rel="noreferrer" { "Open build" } }
+                    @let label = if line.covered_by.is_some() && !line.is_cancelled { "Open later build" } else { "Open build" };
+                    @if let Some(url) = &line.target_url { a.button href=(url) rel="noreferrer" { (label) } }
                 };
                 (ui::issue(&line.endpoint_id.to_string(), tone, description, link))
             }

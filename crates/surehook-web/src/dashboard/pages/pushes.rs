@@ -11,13 +11,20 @@ use uuid::Uuid;
 use super::ui::{self, Icon, Tone};
 use super::{PageResult, Screen, Visit, events, links};
 
-/// The path, the value of `state`, and the label.
-const TABS: &[(&str, &str, &str)] = &[
-    ("pushes", "", "All"),
-    ("builds", "missing", "Missing"),
-    ("builds", "expected", "Waiting"),
-    ("builds", "running", "Running"),
-    ("builds", "dismissed", "Not required"),
+/// The value of `state`, and the label.
+const TABS: &[(&str, &str)] = &[
+    ("", "All"),
+    ("failed", "Failed"),
+    ("missing", "Missing"),
+    ("waiting", "Waiting"),
+    ("running", "Running"),
+    ("passed", "Passed"),
+    ("cancelled", "Cancelled"),
+    ("covered", "Covered"),
+    ("no_build", "No build"),
+    ("unconfirmed", "Unconfirmed"),
+    ("missed", "Missed"),
+    ("rescued", "Rescued"),
 ];
 
 /// One push or pull request in a table.
@@ -47,15 +54,15 @@ pub(super) async fn list(visit: Visit) -> PageResult {
     })
 }
 
-/// The heading of the list, with the tabs that filter it by the state of a build.
+/// The heading of the list, with the tabs that filter it by the result of a build.
 pub(super) fn screen(visit: &Visit, actions: Markup) -> Screen {
     let params = visit.params();
     let tabs = html! {
         nav.tabs aria-label="Builds" {
-            @for (path, state, label) in TABS {
-                @let kept = ["repository", "since", "until"].map(|name| (name, params.text(name)));
-                @let endpoint = if state.is_empty() { "" } else { params.text("endpoint") };
-                @let query = [("state", *state), ("endpoint", endpoint)].into_iter().chain(kept);
+            @for (state, label) in TABS {
+                @let kept = ["endpoint", "repository", "ref", "commit", "since", "until"].map(|name| (name, params.text(name)));
+                @let path = if state.is_empty() && !params.has("endpoint") { "pushes" } else { "builds" };
+                @let query = [("state", *state)].into_iter().chain(kept);
                 @let current = (params.text("state") == *state).then_some("true");
                 a href=(links::with_query(path, query)) aria-current=[current] { (label) }
             }
@@ -77,9 +84,12 @@ pub(super) fn table_of_rows(rows: Markup) -> Markup {
 
 pub(super) fn badges(outcome: &PushOutcome) -> Markup {
     html! {
-        (ui::badge(style(&outcome.result).0, ui::label(&outcome.result.to_string())))
+        (ui::badge(style(outcome.shown()).0, ui::label(&outcome.shown().to_string())))
         @if outcome.is_rescued {
             span.badge.warning title="The build started only after surehook sent the webhook" { "Rescued" }
+        }
+        @if outcome.has_missed_mark() {
+            span.badge.warning title="The build did not report in time" { "Missed" }
         }
     }
 }
@@ -113,11 +123,21 @@ impl<'a> PushRow<'a> {
 impl Render for PushRow<'_> {
     fn render(&self) -> Markup {
         let outcome = self.outcome;
-        let (tone, icon) = style(&outcome.result);
-        // The detail of these results starts with the build's own name.
-        let names_build =
-            matches!(outcome.result.known(), Some(PushResult::Passed | PushResult::Failed | PushResult::Running));
-        let endpoint = outcome.endpoint.as_ref().filter(|_| !names_build);
+        let (tone, icon) = style(outcome.shown());
+        // The reasons for the other results are about the change, or name the build.
+        let is_about_endpoint = matches!(
+            outcome.shown().known(),
+            Some(
+                PushResult::Missing
+                    | PushResult::Dismissed
+                    | PushResult::Undelivered
+                    | PushResult::Delayed
+                    | PushResult::Waiting
+                    | PushResult::Delivered
+            )
+        );
+        let endpoint = outcome.endpoint.as_ref().filter(|_| is_about_endpoint);
+        let own_build = outcome.target_url.as_ref().filter(|_| *outcome.shown() != PushResult::Covered);
         html! {
             tr.push data-key=(self.event_id) {
                 td {
@@ -132,7 +152,7 @@ impl Render for PushRow<'_> {
                 td {
                     div.row {
                         (badges(outcome))
-                        @if let Some(url) = &outcome.target_url { a href=(url) rel="noreferrer" { "Open build" } }
+                        @if let Some(url) = own_build { a href=(url) rel="noreferrer" { "Open build" } }
                     }
                     small { @if let Some(name) = endpoint { (name) ": " } bdi { (outcome.detail) } }
                     (self.extra)
@@ -155,7 +175,10 @@ fn style(result: &OpenEnum<PushResult>) -> (Tone, Icon) {
         Some(PushResult::Waiting) => (Tone::Busy, Icon::Clock),
         Some(PushResult::Delayed) => (Tone::Warning, Icon::Clock),
         Some(PushResult::Superseded) => (Tone::Warning, Icon::Dash),
+        Some(PushResult::Cancelled) => (Tone::Neutral, Icon::Cross),
         Some(PushResult::Unconfirmed) | None => (Tone::Neutral, Icon::Info),
-        Some(PushResult::NotSent | PushResult::NoBuild | PushResult::Dismissed) => (Tone::Neutral, Icon::Dash),
+        Some(PushResult::NotSent | PushResult::NoBuild | PushResult::Covered | PushResult::Dismissed) => {
+            (Tone::Neutral, Icon::Dash)
+        }
     }
 }

@@ -80,7 +80,13 @@ pub(super) const ROWS: &[Row] = &[
     (ROOT, Command(&["listen"]), "to receive webhooks and run a command for each, use `surehook receive`"),
     (
         ROOT,
-        Command(&["push", "send", "trigger"]),
+        Command(&["push", "pushes"]),
+        "to list pushes with their results, run `surehook event list`, or `surehook build list --state failed`. To send \
+         a webhook without `git push`, run `surehook endpoint test NAME`",
+    ),
+    (
+        ROOT,
+        Command(&["send", "trigger"]),
         "`git push` causes webhooks. To send one by hand, run `surehook endpoint test NAME`",
     ),
     (&["repo"], Command(&["clone", "mirror"]), "to mirror a repository, run `surehook repo follow URL`"),

@@ -110,6 +110,10 @@ async fn report(client: Client<'_>, args: &StatusArgs, out: Out) -> Result<ExitC
         warn("The commit's statuses could not be read from the forge, so those shown may be outdated.");
     }
     let (problem, advice) = match progress.result {
+        ProgressResult::NotPushed if progress.predates_connection => (
+            "predates the repository's connection to surehook, so no push of it is recorded",
+            "To find the existing heads on a forge that have no build, run: surehook endpoint test ENDPOINT",
+        ),
         ProgressResult::NotPushed => return Err(not_pushed(commit, &query)),
         ProgressResult::NotSent if args.wait && has_unconfirmed_build(&progress) => ("has no build", ""),
         ProgressResult::NotSent if args.wait => ("was sent to no endpoint", "No build will start."),
@@ -130,7 +134,9 @@ async fn wait(
     let started = Instant::now();
     let mut shown = HashMap::new();
     let mut is_unavailable = false;
-    if progress.result == ProgressResult::NotPushed {
+    if progress.predates_connection {
+        eprintln!("Commit {:.7} predates the connection to surehook. Waiting for a new push of it.", progress.commit);
+    } else if progress.result == ProgressResult::NotPushed {
         eprintln!("Waiting for commit {:.7} to be pushed and captured.", progress.commit);
     }
     loop {
@@ -203,7 +209,7 @@ fn not_pushed(commit: &str, query: &CommitQuery) -> CliError {
     let target = if target.is_empty() { String::new() } else { format!(" to {}", target.join(", ")) };
     CliError::new(
         format!("No push of commit {commit:.7}{target} is recorded."),
-        "Push it first. A push to a forge appears after the next poll; --wait waits for it. A commit is also not found \
-         if its push has expired, or had over 100 later commits; then ask for the branch's last commit.",
+        "A push to a forge appears after the next poll; --wait waits for it. A pushed commit is also not found if it \
+         predates the repository's connection to surehook, if its push has expired, or if that had over 100 later commits.",
     )
 }

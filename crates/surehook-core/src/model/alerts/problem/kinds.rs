@@ -155,8 +155,8 @@ kinds! {
     /// A push or pull request was delivered, but the expected commit status did not arrive in time.
     BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
         "List the builds: surehook build list --state missing --endpoint {name}",
-        "Correct the CI server, then see how to start each build: surehook delivery explain DELIVERY",
-        "If a build is not needed: surehook build dismiss --endpoint {name} --event EVENT",
+        "Correct the CI server, then see how to start the build: surehook delivery explain DELIVERY",
+        "If the build is not needed: surehook build dismiss DELIVERY",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
     AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [

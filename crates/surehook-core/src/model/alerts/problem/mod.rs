@@ -15,6 +15,9 @@ pub use self::cause::Cause;
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
 
+/// Precedes a delivery's id in the details of a problem. An alert stores only that text, so its steps take the id from there.
+pub const DELIVERY_LABEL: &str = "(delivery ";
+
 /// The subject of the database's problems. All processes use it, so that they share one page.
 pub const DATABASE_SUBJECT: &str = "database";
 
@@ -217,6 +220,14 @@ impl Kind {
     /// The first steps to take, for the subject called `name`.
     pub fn advice(self, name: &str) -> Vec<String> {
         self.remedy().iter().map(|line| line.replace("{name}", name)).collect()
+    }
+
+    /// Like [`Self::advice`], with the id of the delivery that `details` names after [`DELIVERY_LABEL`].
+    pub fn advice_for(self, name: &str, details: &str) -> Vec<String> {
+        let labeled = details.split_once(DELIVERY_LABEL).and_then(|(_, rest)| rest.split_once(')'));
+        let delivery_id = labeled.and_then(|(id, _)| uuid::Uuid::parse_str(id).ok());
+        let Some(id) = delivery_id.map(|id| id.to_string()) else { return self.advice(name) };
+        self.remedy().iter().map(|line| line.replace("DELIVERY", &id).replace("{name}", name)).collect()
     }
 
     /// The severity's name, or `notice` for a kind that opens no alert.

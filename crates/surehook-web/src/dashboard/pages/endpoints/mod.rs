@@ -99,9 +99,13 @@ async fn show(visit: Visit) -> PageResult {
         (problems(&endpoint))
         (ui::warnings(&ui::spelled(&warnings)))
         @if let Some(counts) = builds {
-            @let list = links::with_query("builds", [("endpoint", endpoint.record.name.as_str())]);
+            @let list = |state| links::with_query("builds", [("state", state), ("endpoint", endpoint.record.name.as_str())]);
             (ui::card("Builds", html! {
-                p { a href=(list) { (counts.to_string()) } }
+                p {
+                    a href=(list("")) { (counts.seen) " seen" } ", "
+                    a href=(list("rescued")) { (counts.rescued) " rescued" } ", "
+                    a href=(list("missed")) { (counts.missed) " missed" }
+                }
                 small { "Within the retention period. A build is rescued if it starts after surehook sends its lost webhook." }
             }))
         }
