@@ -1,6 +1,7 @@
 //! Tests of deliveries.
 
 mod deleted_repositories;
+mod guarantees;
 mod history;
 mod redeliveries;
 mod sending;
