@@ -4,17 +4,18 @@ use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::common::Outbox;
 
-/// A lane with these pushes, each a branch and a number or a tag, at a URL that has worked.
+/// A lane with these pushes, each a branch and a number or a tag, at a URL that has worked. A name with a dot is the
+/// type of another event.
 async fn lane_of(pushes: &[&str], receiver: &Receiver, settings: &str) -> Outbox {
     let outbox = Outbox::new().await;
-    outbox.endpoint("ci", &receiver.url("/"), &format!("not_found = 'auto', max_attempts = 2{settings}")).await;
+    outbox.endpoint("ci", &receiver.url("/"), &format!("not_found = 'auto', max_attempts = 4{settings}")).await;
     let mut sql = "INSERT INTO endpoint_successes SELECT endpoint_id, now() FROM endpoints;".to_owned();
     for push in pushes {
         let branch = push.trim_end_matches(char::is_numeric);
         let name = if branch == "v" { format!("tags/{push}") } else { format!("heads/{branch}") };
         let payload = format!(r#"{{"name":"{push}","ref":"refs/{name}"}}"#);
-        sql +=
-            &format!("SELECT outbox_enqueue_many(ARRAY['RepositoryPushed'], ARRAY['app'], ARRAY['{payload}'::bytea]);");
+        let event_type = if push.contains('.') { *push } else { "RepositoryPushed" };
+        sql += &format!("SELECT outbox_enqueue_many(ARRAY['{event_type}'], ARRAY['app'], ARRAY['{payload}'::bytea]);");
     }
     outbox.sql.batch_execute(&sql).await.unwrap();
     outbox
@@ -29,14 +30,21 @@ async fn accepting_only(word: &'static str, otherwise: u16) -> Receiver {
         .await
 }
 
+async fn until_ended(outbox: &Outbox, deliveries: u32) {
+    outbox.until(&format!("SELECT done_seq = {deliveries} FROM outbox_lanes")).await;
+}
+
 #[tokio::test]
 async fn pushes_pass_the_refs_that_get_404() {
     let receiver = accepting_only("main", 404).await;
     let outbox = lane_of(&["docs1", "docs2", "wiki1", "docs3", "main1", "main2"], &receiver, "").await;
     let _worker = outbox.worker();
-    outbox.drained().await;
+    until_ended(&outbox, 2).await;
+    receiver.wait_for(receiver.requests().len() + 12).await;
     assert_eq!(Vec::from_iter(names(&receiver).into_iter().filter(|name| name.contains("main"))), ["main1", "main2"]);
-    assert_eq!(outbox.states().await, [("failed".to_owned(), 4), ("published".to_owned(), 2)]);
+    assert_eq!(outbox.states().await, [("pending".to_owned(), 4), ("published".to_owned(), 2)]);
+    receiver.respond_to_all(MockResponse::status(200));
+    outbox.drained().await;
     let misplaced = "SELECT count(*) FROM outbox_attempts AS a FULL JOIN outbox_deliveries AS d USING (lane_id, seq)
                       WHERE a.delivery_id IS DISTINCT FROM d.delivery_id";
     assert_eq!(outbox.count(misplaced).await, 0);
@@ -66,10 +74,15 @@ async fn an_outage_behind_a_404_loses_nothing_whenever_it_ends() {
 }
 
 #[tokio::test]
-async fn nothing_overtakes_in_a_blocking_lane_or_among_tags() {
-    for (pushes, settings) in [(["docs1", "main1"], ", on_dead = 'block'"), (["v1", "v2"], "")] {
+async fn nothing_overtakes_in_a_blocking_lane_among_tags_or_around_other_events() {
+    for (pushes, settings) in [
+        (&["docs1", "main1"][..], ", on_dead = 'block'"),
+        (&["v1", "v2"], ""),
+        (&["order.created", "order.paid"], ""),
+        (&["docs1", "order.paid", "main1"], ""),
+    ] {
         let receiver = accepting_only(pushes[1], 404).await;
-        let outbox = lane_of(&pushes, &receiver, settings).await;
+        let outbox = lane_of(pushes, &receiver, settings).await;
         let _worker = outbox.worker();
         receiver.wait_for(6).await;
         assert_eq!(names(&receiver)[..6], [pushes[0]; 6]);
@@ -93,9 +106,9 @@ async fn an_interrupted_overtaking_only_repeats_the_accepted_push() {
         );
         outbox.sql.batch_execute(&fail_once).await.unwrap();
         let _worker = outbox.worker();
-        outbox.drained().await;
+        until_ended(&outbox, 1).await;
         assert_eq!(names(&receiver).iter().filter(|name| *name == "main1").count(), 2, "{step}");
-        assert_eq!(outbox.states().await, [("failed".to_owned(), 1), ("published".to_owned(), 1)], "{step}");
+        assert_eq!(outbox.states().await, [("pending".to_owned(), 1), ("published".to_owned(), 1)], "{step}");
     }
 }
 
@@ -104,7 +117,6 @@ async fn an_attempt_ahead_of_its_schedule_is_not_counted() {
     let receiver = accepting_only("main", 403).await;
     let outbox = lane_of(&["docs1"], &receiver, ", retry_max_delay_ms = 300000").await;
     let history = "
-        UPDATE endpoints SET max_attempts = 4;
         UPDATE outbox_lanes SET attempts = 3, strikes = 3;
         INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, started_at, duration_ms, created_at)
         SELECT lane_id, seq, attempt, delivery_id, 'strike', now() - ago_s * interval '1 second', 1, now()

@@ -44,13 +44,10 @@ impl FailedRetry {
         if let (Next::Retry(delay), Some(fresh_in)) = (verdict.next, self.fresh_attempt_in()) {
             verdict.next = Next::Retry(delay.min(fresh_in));
         }
-        if self.is_not_found() && self.history.is_overtaken && self.has_used_attempts() {
-            verdict.next = Next::Dead(DeathReason::MaxAttempts);
-        }
         verdict
     }
 
-    /// Whether to send a later delivery of the lane, to learn if a 404 concerns only this one.
+    /// Whether a 404 has lasted so long that it may concern only this delivery.
     pub(crate) fn may_be_overtaken(&self, verdict: &Verdict) -> bool {
         let is_in_doubt = verdict.outcome == AttemptOutcome::Busy && self.has_used_attempts();
         self.is_not_found() && matches!(verdict.next, Next::Retry(_)) && (is_in_doubt || self.history.is_overtaken)

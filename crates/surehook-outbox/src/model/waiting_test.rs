@@ -52,20 +52,20 @@ fn retry_after_is_not_shortened() {
 }
 
 #[test]
-fn a_404_is_overtaken_when_its_attempts_are_used_up_and_only_then_becomes_a_dead_letter() {
+fn a_404_is_overtaken_when_its_attempts_are_used_up_and_keeps_its_schedule() {
     let not_now = AttemptResponse::Status(404, Some(Duration::from_secs(5)));
-    // (schedule, response, earlier attempts, seconds failing, overtaken, [may be overtaken, dead letter])
+    // (schedule, response, earlier attempts, seconds failing, overtaken, may be overtaken)
     let table = [
-        (Schedule::GENERAL, status(404), 5, 45, false, [false, false]),
-        (Schedule::GENERAL, status(404), 6, 60, false, [true, false]),
-        (Schedule::GENERAL, status(404), 2, 600, false, [false, false]),
-        (Schedule::GENERAL, status(404), 9_000, 900_000, false, [true, false]),
-        (Schedule::GENERAL, status(404), 7, 65, true, [false, true]),
-        (Schedule::GENERAL, status(404), 1, 1, true, [true, false]),
-        (Schedule::GENERAL, status(503), 7, 65, true, [false, false]),
-        (Schedule::GENERAL, not_now, 7, 65, false, [false, false]),
-        (Schedule::OWNED, status(404), 7, 65, false, [false, false]),
-        (Schedule::OWNED, status(404), 9, 400, false, [true, false]),
+        (Schedule::GENERAL, status(404), 5, 45, false, false),
+        (Schedule::GENERAL, status(404), 6, 60, false, true),
+        (Schedule::GENERAL, status(404), 2, 600, false, false),
+        (Schedule::GENERAL, status(404), 9_000, 900_000, false, true),
+        (Schedule::GENERAL, status(404), 7, 65, true, true),
+        (Schedule::GENERAL, status(404), 1, 1, true, true),
+        (Schedule::GENERAL, status(503), 7, 65, true, false),
+        (Schedule::GENERAL, not_now, 7, 65, false, false),
+        (Schedule::OWNED, status(404), 7, 65, false, false),
+        (Schedule::OWNED, status(404), 9, 400, false, true),
     ];
     for (row, (schedule, answer, attempts, seconds, is_overtaken, expected)) in table.into_iter().enumerate() {
         let failing_for = Duration::from_secs(seconds);
@@ -73,6 +73,7 @@ fn a_404_is_overtaken_when_its_attempts_are_used_up_and_only_then_becomes_a_dead
         let before = Head { attempts, ..Head::default() };
         let failed = FailedRetry { policy: POLICY, schedule, before, answer, history };
         let verdict = failed.revise(retry::evaluate(&POLICY, before, status(503), || 0.0), 0.0);
-        assert_eq!([failed.may_be_overtaken(&verdict), matches!(verdict.next, Next::Dead(_))], expected, "row {row}");
+        assert_eq!(failed.may_be_overtaken(&verdict), expected, "row {row}");
+        assert!(matches!(verdict.next, Next::Retry(_)), "row {row}");
     }
 }

@@ -11,11 +11,11 @@ use crate::model::waiting::FailureHistory;
 /// How many pending deliveries of a lane are searched for one that may overtake.
 const SEARCHED_MAX: i64 = 1_000;
 
-/// A delivery that can be sent first without reordering the events of its subject.
+/// A push that would pass only pushes to other refs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Overtaker {
     pub(crate) seq: i64,
-    /// The receiver has recently accepted a delivery with the same subject.
+    /// The receiver has recently accepted a push to the same ref.
     pub(crate) has_worked: bool,
 }
 
@@ -30,26 +30,24 @@ const HISTORY: &str = "
            (SELECT started_at, outcome FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND attempt = $3::bigint
              ORDER BY created_at DESC LIMIT 1) AS previous";
 
-/// The subject of a push is its ref, and that of an application's event its type. Tags share one, so that an older
-/// release is never deployed last. So do all other events, because several types can concern one pull request.
-/// Nothing overtakes a delivery whose subject is unknown.
+/// The first pending push to each ref, up to the first delivery that is not a push, which has no `ref`. Tags count as
+/// one ref, so that an older release is never deployed last. The 20 deliveries before the head show which refs work.
 const OVERTAKERS: &str = "
     WITH nearby AS MATERIALIZED (
-        SELECT d.seq, d.event_id,
+        SELECT d.seq,
                (SELECT CASE WHEN e.event_type = 'RepositoryPushed'
-                            THEN regexp_replace(outbox_push_ref(e.payload), '^refs/tags/.*', 'refs/tags/')
-                            WHEN starts_with(e.event_type, 'surehook.') THEN 'surehook.' ELSE e.event_type END
-                  FROM outbox_events AS e WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at LIMIT 1) AS subject
+                            THEN regexp_replace(outbox_push_ref(e.payload), '^refs/tags/.*', 'refs/tags/') END
+                  FROM outbox_events AS e WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at LIMIT 1) AS ref
           FROM outbox_deliveries AS d WHERE d.lane_id = $1 AND d.seq BETWEEN $2::bigint - 20 AND $3
     ), accepted AS MATERIALIZED (
-        SELECT subject FROM nearby AS n
+        SELECT ref FROM nearby AS n
          WHERE seq < $2 AND (SELECT true FROM outbox_attempts WHERE lane_id = $1 AND seq = n.seq AND ends = 'published' LIMIT 1)
     )
-    SELECT seq, (subject IN (SELECT subject FROM accepted)) IS TRUE AS has_worked
-      FROM (SELECT seq, subject, bool_and(subject IS NOT NULL) OVER (ORDER BY seq) AS is_known,
-                   min(event_id::text) OVER so_far = max(event_id::text) OVER so_far AS is_first_event
-              FROM nearby WHERE seq >= $2 WINDOW so_far AS (PARTITION BY subject ORDER BY seq)) AS pending
-     WHERE seq > $2 AND is_known AND is_first_event ORDER BY seq";
+    SELECT seq, (ref IN (SELECT ref FROM accepted)) IS TRUE AS has_worked
+      FROM (SELECT seq, ref, bool_and(ref IS NOT NULL) OVER (ORDER BY seq) AS are_all_pushes,
+                   seq = min(seq) OVER (PARTITION BY ref) AS is_first_of_ref
+              FROM nearby WHERE seq >= $2) AS pending
+     WHERE seq > $2 AND are_all_pushes AND is_first_of_ref ORDER BY seq";
 
 /// The worker keeps the counts of the former head, and records them with its attempt.
 const RESET_HEAD: &str = "

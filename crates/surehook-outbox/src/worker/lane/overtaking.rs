@@ -1,4 +1,4 @@
-//! Sends a later delivery of a lane whose head keeps getting 404, to tell a rejection from an outage.
+//! Sends a push to another ref if the push at the head of a lane keeps getting 404.
 //!
 //! If that fails too, nothing changes. If it is accepted, it becomes the lane's head and is recorded like any other
 //! delivery. The former head is then tried again, because the receiver may have recovered between the two requests.
@@ -43,7 +43,7 @@ impl LaneRun {
         self.conclude(delivery, failed)
     }
 
-    /// One delivery whose subject has worked, and one other. Each group takes turns.
+    /// One push whose ref has worked, and one other. Each group takes turns.
     async fn choose_overtakers(&self, head: &Delivery, attempts: u32) -> Vec<i64> {
         // An unrecorded report would refer to the numbers before the move.
         if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
