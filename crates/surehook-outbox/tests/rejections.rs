@@ -116,14 +116,16 @@ async fn an_interrupted_overtaking_only_repeats_the_accepted_push() {
 async fn an_attempt_ahead_of_its_schedule_is_not_counted() {
     let receiver = accepting_only("main", 403).await;
     let outbox = lane_of(&["docs1"], &receiver, ", retry_max_delay_ms = 300000").await;
+    // The short wait after a transient failure does not replace the wait after the last rejection.
     let history = "
-        UPDATE outbox_lanes SET attempts = 3, strikes = 3;
+        UPDATE outbox_lanes SET attempts = 4, strikes = 3;
         INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, started_at, duration_ms, created_at)
-        SELECT lane_id, seq, attempt, delivery_id, 'strike', now() - ago_s * interval '1 second', 1, now()
-          FROM outbox_deliveries, (VALUES (1, 60), (2, 55), (3, 25)) AS a (attempt, ago_s)";
+        SELECT lane_id, seq, attempt, delivery_id, outcome, now() - ago_s * interval '1 second', 1, now()
+          FROM outbox_deliveries,
+               (VALUES (1, 'strike', 40), (2, 'strike', 35), (3, 'strike', 5), (4, 'busy', 3)) AS a (attempt, outcome, ago_s)";
     outbox.sql.batch_execute(history).await.unwrap();
     let _worker = outbox.worker();
-    outbox.until("SELECT attempts = 4 AND strikes = 3 FROM outbox_lanes").await;
+    outbox.until("SELECT attempts = 5 AND strikes = 3 FROM outbox_lanes").await;
 }
 
 #[tokio::test]

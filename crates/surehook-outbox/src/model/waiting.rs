@@ -14,10 +14,9 @@ pub(crate) const FRESH_ATTEMPT_AFTER: Duration = Duration::from_secs(60);
 pub(crate) struct FailureHistory {
     /// The time since the first attempt. Unlike [`Head::age`], it includes outages.
     pub(crate) failing_for: Duration,
-    /// The time from the start of the previous attempt to the start of the current one.
-    pub(crate) since_previous: Duration,
-    /// The previous attempt was a rejection.
-    pub(crate) was_rejected: bool,
+    /// The time from the start of the previous failure of the same class, a rejection or a transient failure, to the
+    /// start of the current attempt. `None` if there was none.
+    pub(crate) since_same_class: Option<Duration>,
     /// The receiver has accepted a later delivery of the lane.
     pub(crate) is_overtaken: bool,
 }
@@ -35,10 +34,11 @@ pub(crate) struct FailedRetry {
 impl FailedRetry {
     /// Corrects the verdict of the retry policy. `jitter` is a random number in `0.0..1.0`.
     pub(crate) fn revise(&self, mut verdict: Verdict, jitter: f64) -> Verdict {
-        if self.is_ahead_of_schedule() && verdict.next != Next::Dead(DeathReason::MaxAge) {
+        let is_rejected = verdict.outcome == AttemptOutcome::Strike;
+        if self.is_ahead_of_schedule(is_rejected) && verdict.next != Next::Dead(DeathReason::MaxAge) {
             verdict.head.strikes = self.before.strikes;
             verdict.head.unanswered = self.before.unanswered;
-            let wait = self.schedule.wait(&verdict.head, verdict.outcome == AttemptOutcome::Strike);
+            let wait = self.schedule.wait(&verdict.head, is_rejected);
             verdict.next = Next::Retry(retry::delay(&self.policy, wait, self.answer, jitter));
         }
         if let (Next::Retry(delay), Some(fresh_in)) = (verdict.next, self.fresh_attempt_in()) {
@@ -53,10 +53,10 @@ impl FailedRetry {
         self.is_not_found() && matches!(verdict.next, Next::Retry(_)) && (is_in_doubt || self.history.is_overtaken)
     }
 
-    /// The fresh attempt, or a later one that was brought forward, must not make a dead letter sooner.
-    fn is_ahead_of_schedule(&self) -> bool {
-        let wait = self.schedule.wait(&self.before, self.history.was_rejected);
-        self.history.failing_for >= FRESH_ATTEMPT_AFTER && self.history.since_previous < self.shortest(wait)
+    /// An attempt that was brought forward, for whatever reason, must not make a dead letter sooner.
+    fn is_ahead_of_schedule(&self, is_rejected: bool) -> bool {
+        let wait = self.shortest(self.schedule.wait(&self.before, is_rejected));
+        self.history.since_same_class.is_some_and(|waited| waited < wait)
     }
 
     fn fresh_attempt_in(&self) -> Option<Duration> {

@@ -26,8 +26,7 @@ fn attempt_times(policy: Policy, answer: AttemptResponse) -> Vec<u64> {
     {
         failing_for += since_previous;
         times.push(failing_for.as_secs());
-        let was_rejected = verdict.outcome == AttemptOutcome::Strike;
-        let history = FailureHistory { failing_for, since_previous, was_rejected, is_overtaken: false };
+        let history = FailureHistory { failing_for, since_same_class: Some(since_previous), is_overtaken: false };
         let failed = FailedRetry { policy, schedule: Schedule::GENERAL, before: verdict.head, answer, history };
         verdict = failed.revise(retry::evaluate(&policy, verdict.head, answer, || 1.0), 1.0);
     }
@@ -69,7 +68,7 @@ fn a_404_is_overtaken_when_its_attempts_are_used_up_and_keeps_its_schedule() {
     ];
     for (row, (schedule, answer, attempts, seconds, is_overtaken, expected)) in table.into_iter().enumerate() {
         let failing_for = Duration::from_secs(seconds);
-        let history = FailureHistory { failing_for, since_previous: failing_for, was_rejected: false, is_overtaken };
+        let history = FailureHistory { failing_for, since_same_class: Some(failing_for), is_overtaken };
         let before = Head { attempts, ..Head::default() };
         let failed = FailedRetry { policy: POLICY, schedule, before, answer, history };
         let verdict = failed.revise(retry::evaluate(&POLICY, before, status(503), || 0.0), 0.0);

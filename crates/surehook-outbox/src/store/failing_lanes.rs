@@ -22,13 +22,12 @@ pub(crate) struct Overtaker {
 /// The attempts of a blocking dead letter are numbered from one again when it is retried.
 const HISTORY: &str = "
     SELECT extract(epoch FROM clock_timestamp() - earliest.started_at)::float8 AS failing_s,
-           extract(epoch FROM clock_timestamp() - previous.started_at)::float8 AS since_previous_s,
-           previous.outcome = 'strike' AS was_rejected,
+           (SELECT extract(epoch FROM clock_timestamp() - started_at)::float8 FROM outbox_attempts
+             WHERE lane_id = $1 AND seq = $2 AND attempt <= $3::bigint AND (outcome = 'strike') = $4
+             ORDER BY attempt DESC, created_at DESC LIMIT 1) AS since_same_class_s,
            (SELECT overtaken_seq >= $2 FROM outbox_lanes WHERE lane_id = $1 ORDER BY turn DESC LIMIT 1) IS TRUE AS is_overtaken
       FROM (SELECT started_at FROM outbox_attempts WHERE lane_id = $1 AND seq = $2
-             ORDER BY attempt, created_at DESC LIMIT 1) AS earliest,
-           (SELECT started_at, outcome FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND attempt = $3::bigint
-             ORDER BY created_at DESC LIMIT 1) AS previous";
+             ORDER BY attempt, created_at DESC LIMIT 1) AS earliest";
 
 /// The first pending push to each ref, up to the first delivery that is not a push, which has no `ref`. Tags count as
 /// one ref, so that an older release is never deployed last. The 20 deliveries before the head show which refs work.
@@ -73,15 +72,19 @@ pub(crate) async fn history(
     lane_id: i64,
     seq: i64,
     attempts: u32,
+    is_rejected: bool,
     took: Duration,
 ) -> Result<Option<FailureHistory>, DatabaseError> {
-    let Some(row) = session.query_opt(HISTORY, &[&lane_id, &seq, &i64::from(attempts)]).await? else { return Ok(None) };
+    let Some(row) = session.query_opt(HISTORY, &[&lane_id, &seq, &i64::from(attempts), &is_rejected]).await? else {
+        return Ok(None);
+    };
     // The clock may have been set back.
     let duration = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
+    let since_same_class_s: Option<f64> = row.try_get("since_same_class_s")?;
     Ok(Some(read_row!(row => FailureHistory {
-        was_rejected, is_overtaken;
+        is_overtaken;
         failing_for: duration(row.try_get("failing_s")?),
-        since_previous: duration(row.try_get("since_previous_s")?).saturating_sub(took),
+        since_same_class: since_same_class_s.map(|seconds| duration(seconds).saturating_sub(took)),
     })))
 }
 

@@ -92,8 +92,9 @@ impl Assessment<'_> {
         }
         let query = async {
             let session = self.session().await?;
-            failing_lanes::history(&session, self.lane_id, self.delivery.seq, before.attempts, sent.started.elapsed())
-                .await
+            let is_rejected = verdict.outcome == AttemptOutcome::Strike;
+            let took = sent.started.elapsed();
+            failing_lanes::history(&session, self.lane_id, self.delivery.seq, before.attempts, is_rejected, took).await
         };
         let history = self.bounded("read the earlier attempts of a delivery", query).await??;
         Some(FailedRetry { policy, schedule, before, answer: sent.answer, history })
