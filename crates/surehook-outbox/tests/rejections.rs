@@ -127,21 +127,3 @@ async fn an_attempt_ahead_of_its_schedule_is_not_counted() {
     let _worker = outbox.worker();
     outbox.until("SELECT attempts = 5 AND strikes = 3 FROM outbox_lanes").await;
 }
-
-#[tokio::test]
-async fn rejections_slow_the_retries_of_an_owner_but_no_first_attempt() {
-    let outbox = Outbox::new().await;
-    let receiver = accepting_only("order", 400).await;
-    let settings = "owner = 'acme', aggregate_group = 'acme', retry_max_delay_ms = 3600000";
-    outbox.endpoint("acme", &receiver.url("/"), settings).await;
-    let invoices = "SELECT outbox_enqueue('Invoice', 'acme/' || n, 'invoice') FROM generate_series(1, 100) AS n";
-    outbox.sql.batch_execute(invoices).await.unwrap();
-    let _worker = outbox.worker();
-    outbox.until("SELECT bool_and(attempts > 0) FROM outbox_lanes").await;
-
-    outbox.sql.batch_execute("SELECT outbox_end_backoff(endpoint_id) FROM endpoints").await.unwrap();
-    outbox.until("SELECT bool_and(epoch > 1 AND owner IS NULL) FROM outbox_lanes").await;
-    assert!(receiver.requests().len() < 180);
-    outbox.sql.batch_execute("SELECT outbox_enqueue('Order', 'acme/0', 'order')").await.unwrap();
-    outbox.until("SELECT count(*) = 1 FROM outbox_attempts WHERE ends = 'published'").await;
-}

@@ -12,7 +12,6 @@ use uuid::Uuid;
 
 use super::concurrency::{Circuit, Concurrency, Feedback};
 use super::quotas::Demand;
-use super::retry_pace::RetryPace;
 use crate::model::retry::{QUICK_RETRIES, owned_delay_max};
 use crate::model::target::Target;
 use crate::store::concurrency::ConcurrencyState;
@@ -46,7 +45,6 @@ struct Limits {
     /// The version of its settings at the last poll.
     version: Option<Timestamp>,
     concurrency: Concurrency,
-    retries: RetryPace,
     active: usize,
     /// The upper bound of the concurrency limit.
     max: usize,
@@ -79,7 +77,6 @@ impl Limiter {
         }
         if limits.version.replace(version).is_some_and(|before| before != version) {
             limits.concurrency.probe_now(now);
-            limits.retries = RetryPace::default();
         }
     }
 
@@ -258,9 +255,6 @@ impl Limiter {
             limits.concurrency.record(feedback, limits.active, now);
             if matches!(feedback, Feedback::Success(_)) {
                 limits.succeeded_at = Some(now);
-                limits.retries = RetryPace::default();
-            } else if feedback == Feedback::Rejection && target.settings().owner.is_some() {
-                limits.retries.record_rejection(now);
             }
             let change = match (before, limits.concurrency.circuit()) {
                 (Circuit::Closed, Circuit::Open { .. }) => Some(CircuitChange::Opened),
@@ -275,14 +269,6 @@ impl Limiter {
             self.room.notify_one();
         }
         change
-    }
-
-    /// Takes the endpoint's next turn for a retry, or returns how long to postpone the retry.
-    pub(super) fn take_retry_turn(&self, target: &Target, jitter: f64) -> Result<(), Duration> {
-        let Some(delay_max) = owned_delay_max(target) else { return Ok(()) };
-        let now = Instant::now();
-        let mut endpoints = self.endpoints.lock();
-        limits(&mut endpoints, self.start, target.endpoint_id, now).retries.take_turn(delay_max, now, jitter)
     }
 
     /// Reserves the next send time under the rate limit. Returns `None` if the request need not wait.
@@ -308,7 +294,7 @@ impl Limiter {
         let mut forgotten = Vec::new();
         endpoints.retain(|endpoint_id, limits| {
             let idle = limits.active == 0 && now.duration_since(limits.used_at) > FORGET_AFTER;
-            if idle && limits.concurrency.circuit() == Circuit::Closed && !limits.retries.is_slow() {
+            if idle && limits.concurrency.circuit() == Circuit::Closed {
                 forgotten.push(*endpoint_id);
                 return false;
             }
@@ -361,7 +347,6 @@ fn limits(endpoints: &mut HashMap<Uuid, Limits>, start: usize, endpoint_id: Uuid
         previous_url: None,
         version: None,
         concurrency: Concurrency::new(start, now),
-        retries: RetryPace::default(),
         active: 0,
         max: usize::MAX,
         crowded: false,

@@ -30,7 +30,6 @@ mod progress;
 mod quotas;
 mod recorder;
 mod reports;
-mod retry_pace;
 pub(crate) mod schedule;
 mod settings;
 mod shared;

@@ -149,12 +149,6 @@ impl LaneRun {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
         let mut sent = 0;
-        if head.attempts > 0
-            && let Err(wait) = self.shared.limiter.take_retry_turn(&self.target, jitter())
-        {
-            self.report(done, head, None, Report::default(), Some(Release::After(wait)));
-            return;
-        }
         while self.wait_for_recorder().await && !self.should_release(sent) {
             let found = match self.next(done).await {
                 // The next claim has the current settings.
