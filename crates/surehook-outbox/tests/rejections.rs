@@ -1,5 +1,6 @@
 //! A verdict on one message is not a verdict on the receiver.
 
+use surehook_outbox::store::operate::{ReplaySettings, redeliver};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 
 use crate::common::Outbox;
@@ -126,4 +127,25 @@ async fn an_attempt_ahead_of_its_schedule_is_not_counted() {
     outbox.sql.batch_execute(history).await.unwrap();
     let _worker = outbox.worker();
     outbox.until("SELECT attempts = 5 AND strikes = 3 FROM outbox_lanes").await;
+}
+
+#[tokio::test]
+async fn withheld_pushes_and_their_redeliveries_pass_a_redelivery_that_gets_404() {
+    let receiver = accepting_only("main", 404).await;
+    let pushes = ["docs1", "wiki1", "docs2", "main1", "docs3"];
+    let outbox = lane_of(&pushes, &receiver, ", expect_status = 'ci', send = 'if-missing'").await;
+    let requested = "UPDATE outbox_deliveries SET replay = seq = 1, has_new_id = seq = 3";
+    outbox.sql.batch_execute(requested).await.unwrap();
+    let main = outbox.sql.query_one("SELECT delivery_id FROM outbox_deliveries WHERE seq = 4", &[]).await.unwrap();
+    let _worker = outbox.worker();
+    until_ended(&outbox, 3).await;
+    assert_eq!(outbox.states().await, [("pending".to_owned(), 2), ("skipped".to_owned(), 3)]);
+
+    redeliver(&outbox.database, main.get(0), &ReplaySettings::default()).await.unwrap();
+    until_ended(&outbox, 4).await;
+    receiver.respond_to_all(MockResponse::status(200));
+    outbox.drained().await;
+    let mut names = names(&receiver);
+    names.dedup();
+    assert_eq!(names, ["docs1", "main1", "docs1", "docs2"]);
 }

@@ -19,6 +19,22 @@ pub(crate) struct Overtaker {
     pub(crate) has_worked: bool,
 }
 
+/// A pending delivery that is not a replay.
+pub(crate) struct OrdinaryDelivery {
+    pub(crate) seq: i64,
+    pub(crate) delivery_id: Uuid,
+    pub(crate) event_type: String,
+}
+
+/// The deliveries that pass the head of a lane.
+#[derive(Clone, Copy)]
+pub(crate) enum Passing<'a> {
+    /// The receiver has accepted this one.
+    Accepted(i64),
+    /// These need no request. They are in order.
+    Withheld(&'a [OrdinaryDelivery]),
+}
+
 /// The attempts of a blocking dead letter are numbered from one again when it is retried.
 const HISTORY: &str = "
     SELECT extract(epoch FROM clock_timestamp() - earliest.started_at)::float8 AS failing_s,
@@ -48,21 +64,33 @@ const OVERTAKERS: &str = "
               FROM nearby WHERE seq >= $2) AS pending
      WHERE seq > $2 AND are_all_pushes AND is_first_of_ref ORDER BY seq";
 
-/// The worker keeps the counts of the former head, and records them with its attempt.
+const ORDINARY_DELIVERIES: &str = "
+    SELECT d.seq, d.delivery_id, e.event_type
+      FROM outbox_deliveries AS d,
+           LATERAL (SELECT event_type FROM outbox_events
+                     WHERE event_id = d.event_id AND created_at = d.event_created_at LIMIT 1) AS e
+     WHERE d.lane_id = $1 AND d.seq > $2 AND d.seq <= $3 AND NOT d.replay ORDER BY d.seq";
+
+/// The worker keeps the counts of the former head, and records them with its attempt. A mark on a pending delivery
+/// moves back by one for each delivery in `$5` that passes it.
 const RESET_HEAD: &str = "
     UPDATE outbox_lanes
-       SET attempts = 0, strikes = 0, unanswered = 0, overtaken_seq = greatest(overtaken_seq, $5),
-           uncertain_seq = uncertain_seq + (uncertain_seq > done_seq AND uncertain_seq < $5)::integer
+       SET attempts = 0, strikes = 0, unanswered = 0,
+           overtaken_seq = greatest($6::bigint, overtaken_seq + (SELECT count(*) FROM unnest($5::bigint[]) AS moved
+                                                                  WHERE overtaken_seq > done_seq AND overtaken_seq < moved)),
+           uncertain_seq = uncertain_seq + (SELECT count(*) FROM unnest($5::bigint[]) AS moved
+                                             WHERE uncertain_seq > done_seq AND uncertain_seq < moved)
      WHERE lane_id = $1 AND epoch = $2 AND owner = $3 AND done_seq = $4";
 
-/// A unique key is checked for each row, so the deliveries first move to numbers that no lane reaches.
+/// `$3` lists the numbers that follow `$2`, in their new order. A unique key is checked for each row, so the deliveries
+/// first move to numbers that no lane reaches.
 const RENUMBER: [&str; 3] = [
-    "UPDATE outbox_deliveries SET seq = (1::bigint << 62) + CASE seq WHEN $3::bigint THEN $2::bigint ELSE seq + 1 END
-      WHERE lane_id = $1 AND seq BETWEEN $2 AND $3",
+    "UPDATE outbox_deliveries SET seq = (1::bigint << 62) + $2::bigint + array_position($3::bigint[], seq)
+      WHERE lane_id = $1 AND seq > $2::bigint AND seq <= $2::bigint + cardinality($3::bigint[])",
     "UPDATE outbox_deliveries SET seq = seq - (1::bigint << 62)
-      WHERE lane_id = $1 AND seq BETWEEN (1::bigint << 62) + $2::bigint AND (1::bigint << 62) + $3::bigint",
-    "UPDATE outbox_attempts SET seq = CASE seq WHEN $3::bigint THEN $2::bigint ELSE seq + 1 END
-      WHERE lane_id = $1 AND seq BETWEEN $2 AND $3",
+      WHERE lane_id = $1 AND seq > (1::bigint << 62) AND seq <= (1::bigint << 62) + $2::bigint + cardinality($3::bigint[])",
+    "UPDATE outbox_attempts SET seq = $2::bigint + array_position($3::bigint[], seq)
+      WHERE lane_id = $1 AND seq > $2::bigint AND seq <= $2::bigint + cardinality($3::bigint[])",
 ];
 
 /// The history of a delivery with this many recorded attempts, whose current one `took` this long. `None` if they have
@@ -95,20 +123,41 @@ pub(crate) async fn overtakers(session: &Session, lane: &ClaimedLane) -> Result<
     rows.iter().map(|row| Ok(read_row!(row => Overtaker { seq, has_worked }))).collect()
 }
 
-/// Makes delivery `seq` the lane's head, and moves those before it back by one. Atomic, and must not be repeated.
+/// The deliveries behind that head that are not replays, in order.
+pub(crate) async fn ordinary_deliveries(
+    session: &Session,
+    lane: &ClaimedLane,
+) -> Result<Vec<OrdinaryDelivery>, DatabaseError> {
+    let until_seq = lane.last_seq.min(lane.done_seq + SEARCHED_MAX);
+    let rows = session.query(ORDINARY_DELIVERIES, &[&lane.lane_id, &(lane.done_seq + 1), &until_seq]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => OrdinaryDelivery { seq, delivery_id, event_type }))).collect()
+}
+
+/// Moves deliveries to the front of the lane. The others keep their order. Atomic, and must not be repeated.
 /// Returns false if the worker has lost the lane.
 pub(crate) async fn move_to_head(
     session: &mut Session,
     worker: Uuid,
     lane: &ClaimedLane,
-    seq: i64,
+    passing: Passing<'_>,
 ) -> Result<bool, DatabaseError> {
+    let (moved, accepted) = match passing {
+        Passing::Accepted(seq) => (vec![seq], Some(seq)),
+        Passing::Withheld(all) => (all.iter().map(|delivery| delivery.seq).collect(), None),
+    };
+    let last_moved = moved.last().copied().unwrap_or(lane.done_seq);
+    let mut order = moved.clone();
+    order.extend((lane.done_seq + 1..last_moved).filter(|seq| !moved.contains(seq)));
     let transaction = session.transaction().await?;
-    if transaction.execute(RESET_HEAD, &[&lane.lane_id, &lane.epoch, &worker, &lane.done_seq, &seq]).await? == 0 {
+    if transaction
+        .execute(RESET_HEAD, &[&lane.lane_id, &lane.epoch, &worker, &lane.done_seq, &moved, &accepted])
+        .await?
+        == 0
+    {
         return Ok(false);
     }
     for statement in RENUMBER {
-        transaction.execute(statement, &[&lane.lane_id, &(lane.done_seq + 1), &seq]).await?;
+        transaction.execute(statement, &[&lane.lane_id, &lane.done_seq, &order]).await?;
     }
     transaction.commit().await?;
     Ok(true)

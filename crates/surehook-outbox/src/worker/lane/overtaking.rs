@@ -2,6 +2,8 @@
 //!
 //! If that fails too, nothing changes. If it is accepted, it becomes the lane's head and is recorded like any other
 //! delivery. The former head is then tried again, because the receiver may have recovered between the two requests.
+//!
+//! Withheld deliveries pass too, because the deadlines of their builds begin only when they are recorded.
 
 use std::time::Duration;
 
@@ -12,43 +14,53 @@ use crate::model::retry::{Head, Next};
 use crate::model::target::route::rendering_error;
 use crate::store::bodies::BodyKey;
 use crate::store::claim::Range;
-use crate::store::failing_lanes::{self, Overtaker};
+use crate::store::failing_lanes::{self, Overtaker, Passing};
 use crate::worker::assess::annotate;
 use crate::worker::bodies::LoadProgress;
 
-/// The longest wait of an overtaken head. A receiver that is starting gets this long to respond consistently.
-const CONFIRM_AFTER: Duration = Duration::from_secs(5);
+/// The longest wait of a head that has just been passed. Further deliveries can pass at its next attempt.
+const OVERTAKEN_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl LaneRun {
-    /// Reports the failed attempt of the lane's head, after trying later deliveries.
-    pub(super) async fn conclude_or_overtake(&mut self, mut delivery: Delivery, mut failed: Attempted) -> Step {
-        for seq in self.choose_overtakers(&delivery, failed.verdict.head.attempts).await {
-            let Some((mut later, attempted)) = self.send_out_of_turn(seq).await else { continue };
+    /// Reports the failed attempt of the lane's head, after letting later deliveries pass.
+    pub(super) async fn conclude_or_overtake(&mut self, head: Delivery, mut failed: Attempted) -> Step {
+        // An unrecorded report would refer to the numbers before the move.
+        if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
+            return self.conclude(head, failed);
+        }
+        let withheld = self.withheld_behind(&head).await;
+        if !withheld.is_empty() {
+            if !self.move_to_head(&head, Passing::Withheld(&withheld)).await {
+                return Step::Released;
+            }
+            let done_seq = self.withhold_all(&withheld);
+            return self.conclude_overtaken(Delivery { seq: done_seq + 1, ..head }, failed);
+        }
+        for seq in self.choose_overtakers(&head, failed.verdict.head.attempts).await {
+            let Some((later, attempted)) = self.send_out_of_turn(seq).await else { continue };
             if attempted.verdict.next != Next::Published {
                 annotate(&mut failed.sent, "a later delivery also failed");
                 continue;
             }
-            if !self.move_to_head(&delivery, seq).await {
+            if !self.move_to_head(&head, Passing::Accepted(seq)).await {
                 return Step::Released;
             }
-            later.seq = delivery.seq;
-            delivery.seq += 1;
-            self.conclude(later, attempted);
+            self.conclude(Delivery { seq: head.seq, ..later }, attempted);
             annotate(&mut failed.sent, "a later delivery was accepted");
-            if let Next::Retry(delay) = &mut failed.verdict.next {
-                *delay = CONFIRM_AFTER.min(*delay);
-            }
-            break;
+            return self.conclude_overtaken(Delivery { seq: head.seq + 1, ..head }, failed);
         }
-        self.conclude(delivery, failed)
+        self.conclude(head, failed)
+    }
+
+    fn conclude_overtaken(&self, head: Delivery, mut failed: Attempted) -> Step {
+        if let Next::Retry(delay) = &mut failed.verdict.next {
+            *delay = OVERTAKEN_WAIT_MAX.min(*delay);
+        }
+        self.conclude(head, failed)
     }
 
     /// One push whose ref has worked, and one other. Each group takes turns.
     async fn choose_overtakers(&self, head: &Delivery, attempts: u32) -> Vec<i64> {
-        // An unrecorded report would refer to the numbers before the move.
-        if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
-            return Vec::new();
-        }
         let assessment = self.assessment(head);
         let query = async { failing_lanes::overtakers(&assessment.session().await?, &self.lane).await };
         let all = assessment.bounded("find a later delivery to try", query).await.unwrap_or_default();
@@ -93,12 +105,12 @@ impl LaneRun {
     }
 
     /// After a failure the lane's numbers are unknown, so the claim ends as it would in a crash.
-    async fn move_to_head(&self, head: &Delivery, seq: i64) -> bool {
+    async fn move_to_head(&self, head: &Delivery, passing: Passing<'_>) -> bool {
         let assessment = self.assessment(head);
         let query = async {
-            failing_lanes::move_to_head(&mut assessment.session().await?, self.shared.id, &self.lane, seq).await
+            failing_lanes::move_to_head(&mut assessment.session().await?, self.shared.id, &self.lane, passing).await
         };
-        if assessment.bounded("record that a later delivery was accepted", query).await == Some(true) {
+        if assessment.bounded("move a later delivery to the head of its lane", query).await == Some(true) {
             return true;
         }
         if let Err(error) = self.shared.end_claim(self.lane.lane_id, self.lane.epoch).await {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use uuid::Uuid;
+
 use super::{LaneRun, Step, jitter};
 use crate::http::{Details, Sent};
 use crate::model::delivery::Delivery;
@@ -9,6 +11,7 @@ use crate::model::failure::FailureCause;
 use crate::model::retry::{AttemptOutcome, DeathReason, Head, Next, Verdict};
 use crate::model::send_mode::{WITHHELD, WITHHELD_CODE};
 use crate::store::claim;
+use crate::store::failing_lanes::OrdinaryDelivery;
 use crate::store::record::{Attempt, DeadLetter, Ends, Extra, LaneState, Release};
 use crate::worker::ObservedAttempt;
 use crate::worker::assess::Assessment;
@@ -127,18 +130,35 @@ impl LaneRun {
     pub(super) fn withhold(&self, delivery: &Delivery, head: Head) -> Step {
         // This may have been the probe, and the next request can be weeks away.
         self.shared.limiter.close_circuit(self.target.endpoint_id);
-        let attempts = vec![self.unsent_attempt(delivery, head, Ends::Skipped, WITHHELD)];
-        let extra = Extra { cause: None, code: Some(WITHHELD_CODE), response_headers: None };
-        let extras = [((self.lane.lane_id, delivery.seq, head.attempts + 1), extra)].into();
-        self.advance(delivery.seq, Report { attempts, extras, ..Report::default() })
+        let mut report = Report::default();
+        self.add_withheld(&mut report, delivery.seq, delivery.delivery_id, head);
+        self.advance(delivery.seq, report)
     }
 
-    fn unsent_attempt(&self, delivery: &Delivery, head: Head, ends: Ends, message: &str) -> Attempt {
+    /// Skips deliveries that have just moved to the front of the lane. Returns the new number of the last.
+    pub(super) fn withhold_all(&self, moved: &[OrdinaryDelivery]) -> i64 {
+        let mut report = Report::default();
+        let mut seq = self.lane.done_seq;
+        for delivery in moved {
+            seq += 1;
+            self.add_withheld(&mut report, seq, delivery.delivery_id, Head::default());
+        }
+        self.report(seq, Head::default(), None, report, None);
+        seq
+    }
+
+    fn add_withheld(&self, report: &mut Report, seq: i64, delivery_id: Uuid, head: Head) {
+        report.attempts.push(self.unsent_attempt(seq, delivery_id, head, Ends::Skipped, WITHHELD));
+        let extra = Extra { cause: None, code: Some(WITHHELD_CODE), response_headers: None };
+        report.extras.insert((self.lane.lane_id, seq, head.attempts + 1), extra);
+    }
+
+    fn unsent_attempt(&self, seq: i64, delivery_id: Uuid, head: Head, ends: Ends, message: &str) -> Attempt {
         Attempt {
             lane_id: self.lane.lane_id,
-            seq: delivery.seq,
+            seq,
             attempt: head.attempts + 1,
-            delivery_id: delivery.delivery_id,
+            delivery_id,
             outcome: AttemptOutcome::NotSent,
             ends: Some(ends),
             status_code: None,
@@ -164,7 +184,7 @@ impl LaneRun {
         );
         let extra = Extra { cause: Some(FailureCause::NotSent), code: None, response_headers: None };
         let report = Report {
-            attempts: vec![self.unsent_attempt(&delivery, head, Ends::Failed, message)],
+            attempts: vec![self.unsent_attempt(seq, delivery.delivery_id, head, Ends::Failed, message)],
             extras: [((self.lane.lane_id, seq, head.attempts + 1), extra)].into(),
             dead: vec![DeadLetter {
                 lane_id: self.lane.lane_id,
