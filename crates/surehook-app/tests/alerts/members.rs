@@ -287,3 +287,25 @@ async fn a_backlog_that_grows_through_short_failures_is_sent() {
     site.test.execute(slow_retries).await;
     site.page("endpoint_failing", "http_413", &["api"]).await;
 }
+
+#[tokio::test]
+async fn a_rate_limit_is_sent_only_when_the_receiver_stops_accepting() {
+    let site = Site::new(json!({})).await;
+    let mut statuses = [429, 200, 429, 200].into_iter();
+    let long_wait = || MockResponse::with_header(429, "Retry-After", "3600");
+    site.ci.set_script(move |_| statuses.next().map_or_else(long_wait, MockResponse::status));
+    for _ in 0..3 {
+        site.enqueue("api").await;
+    }
+    let _worker = site.test.start_worker();
+    site.test.until("EXISTS (SELECT FROM outbox_lanes WHERE done_seq = 2 AND attempts > 0)").await;
+    // The head has waited long behind others, and has itself been refused for long.
+    let earlier = "
+        UPDATE outbox_deliveries SET created_at = created_at - interval '3 minutes';
+        UPDATE outbox_attempts SET started_at = started_at - seq * interval '25 seconds' WHERE attempt = 1";
+    site.test.execute(earlier).await;
+    site.assert_silent().await;
+
+    site.test.execute("UPDATE endpoint_successes SET last_success_at = now() - interval '70 seconds'").await;
+    site.page("endpoint_failing", "http_429", &["api"]).await;
+}

@@ -30,7 +30,7 @@ pub struct FailingEndpoint {
 }
 
 /// A lane's `first_tried_at` measures `max_age`, and moves forward over the waits in which the endpoint has no success.
-/// Only the first attempt shows when the failures began.
+/// Only the first attempt shows when the failures began. A 429 counts only from the endpoint's last success.
 const FAILING: &str = concat!("
     SELECT e.endpoint_id, e.name, e.owner IS NOT NULL AS has_owner, x.is_for_alerts, e.state = 'paused' AS is_paused,
            EXISTS (SELECT FROM outbox_windows AS o WHERE o.endpoint_id = e.endpoint_id AND o.opened_at IS NOT NULL) AS is_circuit_open,
@@ -41,10 +41,14 @@ const FAILING: &str = concat!("
      CROSS JOIN LATERAL (SELECT e.event_types IS NOT DISTINCT FROM ARRAY['surehook.alert'] AS is_for_alerts) AS x
       LEFT JOIN LATERAL (
                SELECT lane_id, done_seq,
-                      least(first_tried_at, (SELECT a.started_at FROM outbox_attempts AS a
-                                              WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1
-                                              ORDER BY a.attempt LIMIT 1))
-                      - CASE WHEN e.owner IS NULL THEN ", waited_for_retries!(), " ELSE interval '0' END AS failing_since
+                      greatest(
+                          least(first_tried_at, (SELECT a.started_at FROM outbox_attempts AS a
+                                                  WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1
+                                                  ORDER BY a.attempt LIMIT 1))
+                          - CASE WHEN e.owner IS NULL THEN ", waited_for_retries!(), " ELSE interval '0' END,
+                          (SELECT CASE a.status_code WHEN 429 THEN s.last_success_at END FROM outbox_attempts AS a
+                            WHERE a.lane_id = l.lane_id AND a.seq = l.done_seq + 1 AND e.owner IS NULL
+                            ORDER BY a.attempt DESC LIMIT 1)) AS failing_since
                  FROM (SELECT first_tried_at, last_error, lane_id, done_seq FROM outbox_lanes
                         WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL ORDER BY ready_at DESC LIMIT 100) AS l
                 WHERE last_error IS NOT NULL AND first_tried_at IS NOT NULL ORDER BY failing_since LIMIT 1) AS lane ON true

@@ -190,7 +190,10 @@ fn groups_sql(sample: &str) -> String {
         )
         SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_name, reason, began.at AS failed_at,
                tried_at, has_later, is_repository, is_replaying, is_partial,
-               extract(epoch FROM clock_timestamp() - failing_since)::float8 AS failing_s,
+               -- A receiver that responds with 429 is only slow for as long as it accepts other requests.
+               extract(epoch FROM clock_timestamp() - greatest(failing_since, (
+                   SELECT last_success_at FROM endpoint_successes
+                    WHERE endpoint_id = g.endpoint_id AND g.cause = 'http_429')))::float8 AS failing_s,
                extract(epoch FROM clock_timestamp() - first_queued_at)::float8 AS age_s,
                CASE WHEN row_number() OVER (PARTITION BY endpoint_id ORDER BY cause IS NULL, g.failed_at DESC) <= $3
                       OR row_number() OVER (PARTITION BY endpoint_id ORDER BY first_queued_at) = 1

@@ -33,6 +33,8 @@ struct Fault {
     since: Seconds,
     /// Later events of its source may wait for it.
     holds_lane: bool,
+    /// Its last response was 429, so each success of its endpoint postpones its page.
+    is_throttled: bool,
     page_by: Seconds,
     until: Option<Seconds>,
 }
@@ -65,9 +67,21 @@ impl Oracle {
         // The manual's transient failures keep their place in the lane, as does a rejection that has attempts left.
         let is_transient = matches!(status, 408 | 429 | 502..=504 | 520..=524 | 530);
         let holds_lane = is_transient || [CI, DEPLOY].contains(&affected.endpoint.as_str());
+        let is_throttled = status == 429;
         match known {
-            Some(index) => self.faults[index].page_by = self.faults[index].page_by.min(page_by),
-            None => self.faults.push(Fault { affected, id: id.into(), since: now, page_by, holds_lane, until: None }),
+            Some(index) => {
+                self.faults[index].page_by = self.faults[index].page_by.min(page_by);
+                self.faults[index].is_throttled = is_throttled;
+            }
+            None => self.faults.push(Fault {
+                affected,
+                id: id.into(),
+                since: now,
+                page_by,
+                holds_lane,
+                is_throttled,
+                until: None,
+            }),
         }
     }
 
@@ -91,6 +105,11 @@ impl Oracle {
     pub(super) fn record_success(&mut self, affected: Affected, id: &str, now: Seconds) {
         for fault in self.faults.iter_mut().filter(|fault| fault.affected == affected && fault.id == id) {
             fault.until.get_or_insert(now);
+        }
+        for fault in &mut self.faults {
+            if fault.is_throttled && fault.affected.endpoint == affected.endpoint && !affected.is_build {
+                fault.page_by = now + WAIT_MAX_S;
+            }
         }
         self.successes.push((affected, now));
     }
@@ -131,7 +150,15 @@ impl Oracle {
     }
 
     fn add_fault(&mut self, affected: Affected, id: &str, since: Seconds, page_by: Seconds) {
-        self.faults.push(Fault { affected, id: id.into(), since, page_by, holds_lane: false, until: None });
+        self.faults.push(Fault {
+            affected,
+            id: id.into(),
+            since,
+            page_by,
+            holds_lane: false,
+            is_throttled: false,
+            until: None,
+        });
     }
 
     fn read<'a>(&'a self, incident: &'a Incident) -> ShownPage<'a> {
