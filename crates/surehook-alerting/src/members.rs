@@ -39,6 +39,7 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
             Kind::AlertEndpointFailing => problem.cause = latest_cause(pending).or(latest_cause(dead)),
             Kind::DeadLetters => list(problem, dead_letters(problem, dead), dead),
             Kind::EndpointFailing => list(problem, failing(problem, pending), pending),
+            Kind::OldestPending if pending.iter().any(|group| group.is_paused) => blame_pause(problem, pending),
             Kind::OldestPending => list(problem, overdue(problem, pending, earlier, pending_max), pending),
             _ => {}
         }
@@ -128,7 +129,16 @@ fn failing(problem: &Problem, groups: &[FailureGroup]) -> Vec<Member> {
     groups.iter().filter(|group| group.cause.is_some()).map(of_group).collect()
 }
 
-/// A delivery that waits without having failed shows a problem of the endpoint, such as a pause or a backlog, unless its
+/// Repairing the receiver of a paused endpoint delivers nothing. The pause therefore replaces the cause of any earlier
+/// failure, so that a page about that failure does not cover it.
+fn blame_pause(problem: &mut Problem, groups: &[FailureGroup]) {
+    problem.members = vec![Member::new(&problem.subject, &problem.name)];
+    if groups.iter().any(|group| group.cause.is_some()) {
+        problem.cause = Cause::Stopped;
+    }
+}
+
+/// A delivery that waits without having failed shows a problem of the endpoint, such as a backlog, unless its
 /// repository is among the `earlier` members. It has then waited behind a failure, and the repository is catching up.
 fn overdue(
     problem: &Problem,

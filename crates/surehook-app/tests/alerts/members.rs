@@ -309,3 +309,24 @@ async fn a_rate_limit_is_sent_only_when_the_receiver_stops_accepting() {
     site.test.execute("UPDATE endpoint_successes SET last_success_at = now() - interval '70 seconds'").await;
     site.page("endpoint_failing", "http_429", &["api"]).await;
 }
+
+#[tokio::test]
+async fn a_pause_replaces_the_page_about_an_earlier_failure() {
+    let site = Site::new(json!({ "max_attempts": 1000 })).await;
+    let _worker = site.test.start_worker();
+    site.enqueue("api").await;
+    site.keep_api_failing().await;
+    let failure = site.page("endpoint_failing", "http_413", &["api"]).await;
+
+    endpoints::pause(&site.test.app, "ci", "maintenance").await.unwrap();
+    site.make_overdue("api").await;
+    let mut messages = site.messages().await;
+    messages.sort_by_key(|message| message["state"] == "resolved");
+    let [pause, resolve] = <[Value; 2]>::try_from(messages).unwrap();
+    assert_eq!(resolve["dedup_key"], failure["dedup_key"]);
+    assert_eq!([&pause["state"], &pause["kind"], &pause["cause"]], ["open", "oldest_pending", "stopped"]);
+    let details = pause["details"].as_str().unwrap();
+    assert!(details.contains("is paused") && !details.contains("HTTP"), "{details}");
+    assert!(pause["what_to_do"].to_string().contains("surehook endpoint resume ci"));
+    site.assert_silent().await;
+}

@@ -72,6 +72,8 @@ pub struct FailureGroup {
     pub has_later: bool,
     /// All of them are being replayed.
     pub is_replaying: bool,
+    /// The endpoint is paused, so `cause` describes the past.
+    pub is_paused: bool,
     /// The endpoint may have further groups, outside the sample.
     pub is_partial: bool,
 }
@@ -190,6 +192,7 @@ fn groups_sql(sample: &str) -> String {
         )
         SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_name, reason, began.at AS failed_at,
                tried_at, has_later, is_repository, is_replaying, is_partial,
+               (SELECT state = 'paused' FROM endpoints WHERE endpoint_id = g.endpoint_id) IS TRUE AS is_paused,
                -- A receiver that responds with 429 is only slow for as long as it accepts other requests.
                extract(epoch FROM clock_timestamp() - greatest(failing_since, (
                    SELECT last_success_at FROM endpoint_successes
@@ -230,6 +233,7 @@ pub async fn groups(
         Ok(read_row!(row => FailureGroup {
             endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
             worked_at, failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
+            is_paused,
         }))
     };
     client.query(&sql, &[&endpoint_ids, &limit, &payloads, &PAYLOAD_START_BYTES]).await?.iter().map(read).collect()

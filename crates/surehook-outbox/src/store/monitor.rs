@@ -212,7 +212,8 @@ const PROBLEMS: &str = concat!(
     SELECT 'oldest_pending', w.endpoint_id::text, w.name, false,
            format('endpoint %s has had a delivery pending since %s%s', w.name,
                   to_char(x.since AT TIME ZONE 'UTC', 'YYYY-MM-DD HH24:MI') || ' UTC',
-                  (SELECT r.last FROM responses AS r WHERE r.endpoint_id = w.endpoint_id))
+                  CASE w.state WHEN 'paused' THEN '; the endpoint is paused, and delivery is stopped until you resume it'
+                               ELSE (SELECT r.last FROM responses AS r WHERE r.endpoint_id = w.endpoint_id) END)
       FROM watched AS w JOIN (SELECT endpoint_id, min(since) AS since FROM waiting GROUP BY endpoint_id) AS x ON x.endpoint_id = w.endpoint_id
      WHERE x.since < clock_timestamp() - $1 * interval '1 second'
     UNION ALL

@@ -135,7 +135,8 @@ kinds! {
     explained_by: [CircuitOpen, DeadLetters, EndpointFailing, EndpointGone, WorkersAway],
     remedy: [
         "Show the cause: surehook endpoint show {name}",
-        "If the receiver is down, delivery resumes in order when it recovers.",
+        "If the endpoint is paused: surehook endpoint resume {name}",
+        "If it is active and its receiver is down, delivery resumes in order when the receiver recovers.",
     ];
     /// An endpoint that has received pushes no longer matches any repository, branch or push, or misses those of a renamed repository.
     EndpointUnmatched = "endpoint_unmatched", Some(Error), explained_by: [], remedy: [
