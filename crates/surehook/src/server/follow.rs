@@ -2,6 +2,9 @@
 //! as is the request budget of each forge connection. While nothing is due, it sleeps until the next poll or a notification.
 //! Also adopts the repositories that no server polls, and takes over some from servers that poll more.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,7 +17,7 @@ use surehook_outbox::internal::ScheduleChanges;
 use surehook_outbox::internal::periodic::{
     LoopProgress, NextRun, OnFailure, OnStall, PeriodicTask, TaskSpec, resume_panic,
 };
-use surehook_outbox::{Database, DatabaseError};
+use surehook_outbox::{Database, DatabaseError, Wake};
 use surehook_store::forges::budgets::{self, Reservation};
 use surehook_store::forges::remotes::polls::{self, Due};
 use surehook_store::forges::remotes::{self, Remote};
@@ -155,12 +158,17 @@ impl Follower {
             preemption: context.preemption.clone(),
             alert_after: Duration::from_secs(context.config.follow.alert_after_s),
         };
+        let polls_max = context.config.follow.polls_max;
+        Self::with_poller(poller, context.database.clone(), &context.wake, context.metrics.clone(), polls_max)
+    }
+
+    fn with_poller(poller: Poller, database: Database, wake: &Wake, metrics: Metrics, polls_max: usize) -> Self {
         let now = Instant::now();
         Self {
-            database: context.database.clone(),
+            database,
             poller,
-            metrics: context.metrics.clone(),
-            polls_max: context.config.follow.polls_max,
+            metrics,
+            polls_max,
             running: Running::default(),
             sharing: Sharing {
                 grace_ends_at: now + ADOPT_AFTER,
@@ -169,7 +177,7 @@ impl Follower {
                 balance_at: now,
                 taking: None,
             },
-            changes: ScheduleChanges::of(&context.wake),
+            changes: ScheduleChanges::of(wake),
             list_at: now,
             rest_until: now,
             has_failed: false,

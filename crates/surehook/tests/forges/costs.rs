@@ -1,16 +1,13 @@
-//! Counts the rows that are read to register and to poll repositories beside many others.
+//! Counts the rows that are read to register and to fetch repositories beside many others.
 
-use std::time::Instant;
-
-use surehook_testkit::eventually;
 use surehook_testkit::forge::Dialect;
 
 use super::Site;
-use crate::world::{DEADLINE, World};
+use crate::world::World;
 
 const OTHERS: i64 = 5_000;
 
-/// Adds paused mirrors. If there is a connection, they are repositories that it has lost.
+/// Adds paused mirrors of repositories that the connection has lost.
 async fn add_others(world: &World) {
     let sql = format!(
         "WITH added AS (
@@ -18,9 +15,8 @@ async fn add_others(world: &World) {
              SELECT gen_random_uuid(), 'other-' || n, storage_id, ('other-' || n || '.git')::bytea, 'hosted', 'active'
                FROM storages, generate_series(1, {OTHERS}) AS n RETURNING repository_id, name, number)
          INSERT INTO remotes (repository_id, url, allow_private, interval_s, paused, connection_id, upstream_id, stopped)
-         SELECT repository_id, 'file:///nonexistent/' || added.name, false, 3600, true, f.connection_id, 1000000 + number,
-                CASE WHEN f.connection_id IS NOT NULL THEN 'gone' END
-           FROM added LEFT JOIN forges AS f ON true;
+         SELECT repository_id, 'file:///nonexistent/' || added.name, false, 3600, true, f.connection_id, 1000000 + number, 'gone'
+           FROM added, forges AS f;
          ANALYZE repositories, remotes"
     );
     world.sql.batch_execute(&sql).await.unwrap();
@@ -50,23 +46,4 @@ async fn registering_and_fetching_a_repository_does_not_read_the_others() {
         let reads = full_reads(&site.world, table).await;
         assert!(reads < NEW, "{table} was read {reads} times");
     }
-}
-
-#[tokio::test]
-async fn starting_a_poll_does_not_read_all_remotes() {
-    const DUE: usize = 48;
-    let world = World::new().await;
-    world.run(&["repo", "create", "hosted"]);
-    add_others(&world).await;
-    let resume =
-        format!("UPDATE remotes SET paused = false WHERE ctid = ANY (ARRAY(SELECT ctid FROM remotes LIMIT {DUE}))");
-    world.sql.batch_execute(&resume).await.unwrap();
-    let started = Instant::now();
-    let server = world.start_with(&world.database_url, &["serve", "--listen=127.0.0.1:0"]);
-    eventually(DEADLINE, async || (world.log().matches("poll failed").count() >= DUE).then_some(())).await;
-    drop(server);
-    let reads = full_reads(&world, "remotes").await;
-    // The remotes are listed twice a second while some are due. The rest allows for the start and the other loops.
-    let most = 20 + 4 * started.elapsed().as_secs() as i64;
-    assert!(reads <= most, "the remotes were read {reads} times, and not at most {most}");
 }
