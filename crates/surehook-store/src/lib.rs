@@ -89,6 +89,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0137_waiting_pushes",
     "m0138_process_starts",
     "m0143_seen_heads",
+    "m0144_plain_exclusions",
     "m0149_result_filters",
     "m0151_build_rules",
     "m0153_pause_ids",

@@ -191,8 +191,7 @@ async fn a_selection_follows_only_its_repositories_and_a_wider_one_sends_no_hist
     let added = site.connect(json!({ "includes": ["Acme/app*"], "excludes": ["*-old"] })).await;
     assert_eq!([&added["repositories"], &added["excluded"]], [1, 2], "{added}");
     assert_eq!(added["excludes"], json!(["*-old"]));
-    // Release 0.6.0 would follow everything after this statement.
-    assert!(site.test.sql.execute("UPDATE forges SET excludes = '{}'", &[]).await.is_err());
+    assert_eq!(site.test.count("SELECT count(*) FROM forges WHERE excludes = '{*-old}'").await, 1);
 
     assert_eq!(site.update(json!({ "includes": ["web"] })).await["repositories"], 1);
     site.mock.commit("acme/app", "main");

@@ -51,8 +51,8 @@ pub use self::remotes::secrets::SecretKind;
 use self::remotes::secrets::Table;
 use crate::repositories::identity::DEFAULT_PUBLIC_URL;
 
-/// Stored after the exclusions of a connection that selects repositories. See the migration `m0133_forge_selection`.
-const EXCLUDES_FOR_0_6: [&str; 2] = ["*", "../needs surehook 0.7"];
+/// Release 0.7.0 stored these after the exclusions of a connection with a selection. See `m0133_forge_selection`.
+const IGNORED_EXCLUDES: [&str; 2] = ["*", "../needs surehook 0.7"];
 
 /// A forge connection.
 #[derive(Clone, Debug)]
@@ -218,7 +218,7 @@ pub async fn insert(
         org,
         interval_s,
         includes,
-        excludes: _,
+        excludes,
         allow_private,
         ca_certificates,
         clone_url_from,
@@ -240,7 +240,7 @@ pub async fn insert(
                 &url,
                 org,
                 interval_s,
-                &stored_excludes(settings),
+                excludes,
                 allow_private,
                 ca_certificates,
                 paused,
@@ -272,7 +272,7 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
                 &id,
                 org,
                 interval_s,
-                &stored_excludes(settings),
+                &settings.excludes,
                 allow_private,
                 ca_certificates,
                 paused,
@@ -383,17 +383,9 @@ pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> R
     client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
-fn stored_excludes(settings: &ForgeSettings) -> Vec<String> {
-    let mut excludes = settings.excludes.clone();
-    if !settings.includes.is_empty() {
-        excludes.extend(EXCLUDES_FOR_0_6.map(String::from));
-    }
-    excludes
-}
-
 fn chosen_excludes(row: &Row) -> Result<Vec<String>, DatabaseError> {
     let excludes: Vec<String> = row.try_get("excludes")?;
-    Ok(excludes.strip_suffix(&EXCLUDES_FOR_0_6.map(String::from)).unwrap_or(&excludes).to_vec())
+    Ok(excludes.strip_suffix(&IGNORED_EXCLUDES.map(String::from)).unwrap_or(&excludes).to_vec())
 }
 
 /// Reads a row of [`find`], [`find_by_name`], [`list`], [`of_repository`] or [`listings::claim`].
