@@ -10,7 +10,7 @@ from harness.history import Clone
 from harness.limits import MIB, PACK_BYTES_MAX, Route, covers, packet
 
 pytestmark = pytest.mark.limits
-CONTENDED_STALL_S = 5
+CONTENDED_STALL_S = 15
 FILES = 128
 
 

@@ -13,9 +13,10 @@ use super::settings::GitHttpSettings;
 
 /// Anonymous fetches that are being received or wait for a process: a quarter of the listener's default connections.
 const ANONYMOUS_QUEUE_MAX: usize = 256;
-/// How long an anonymous client may keep its process waiting, and how long while others need one.
+/// How long an anonymous client may keep its process waiting.
 const ANONYMOUS_STALL_MAX: Duration = Duration::from_secs(60);
-const CONTENDED_STALL_MAX: Duration = Duration::from_secs(5);
+/// The same while others need one. A slow client reopens its TCP window in steps that can be several seconds apart.
+const CONTENDED_STALL_MAX: Duration = Duration::from_secs(15);
 const CONTENTION_POLL: Duration = Duration::from_millis(250);
 /// How long a fetch waits behind others that are making progress. Git does not retry after a 503.
 const FETCH_WAIT_MAX: Duration = Duration::from_secs(600);
