@@ -14,6 +14,7 @@ from harness import gitea
 from harness import woodpecker as woodpeckers
 from harness.buildbot import replace_once
 from harness.history import Clone
+from harness.network import execute
 from harness.processes import environment, run, wait_for
 from harness.surehook import Surehook, start
 from harness.team import Account
@@ -261,6 +262,7 @@ def test_the_readme_command_reports_a_lost_pull_request_and_an_endless_job(site:
     passed = open_pull_request(site.owner, "web", "passing")
     site.forge.post(f"repos/acme/web/statuses/{passing}", {"context": "ci/woodpecker/pr/test", "state": "success"})
     endless = commit_and_push(app)
+    execute(site.surehook, "UPDATE forge_comparisons SET next_run_at = now()")
     assert site.settled_builds(3) == [
         ("acme/app", "refs/heads/main", "missing"),
         ("acme/web", f"refs/pull/{lost}/head", "missing"),
