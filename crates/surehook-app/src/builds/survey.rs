@@ -11,7 +11,9 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_capture::repository::heads::{self, RefHeads};
 use surehook_capture::repository::pull_request;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
-use surehook_core::model::builds::{Update, UpdateClass, UpdateKind, is_only_documentation, short_ref_name};
+use surehook_core::model::builds::{
+    SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation, short_ref_name,
+};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
@@ -181,7 +183,9 @@ impl Survey<'_> {
             from: Some(update.earliest_at),
             until: update.target.pushed_at.checked_add(within).unwrap_or(Timestamp::MAX),
             // Some CI servers apply no path filter to a new branch.
-            is_documentation: update.is_documentation && update.kind == UpdateKind::Advance,
+            is_documentation: update.is_documentation
+                && update.kind == UpdateKind::Advance
+                && update.skip == SkipRequest::None,
         }));
         let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
         for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {

@@ -9,7 +9,7 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::precedent::Precedents;
-use super::rivals::{Rivals, SharedPush};
+use super::rivals::{PUSHED_TOGETHER_WITHIN, Rivals, SharedPush};
 use super::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
 use super::{Progress, Update, UpdateClass, UpdateKind, foreign_build, short_ref_name};
 
@@ -129,7 +129,7 @@ impl<'a> Attribution<'_, 'a> {
             None => dated.started_at >= if index < taken { update.target.pushed_at } else { update.earliest_at },
         };
         let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
-        let candidates = Vec::from_iter(own.map(|(_, dated)| *dated));
+        let candidates = Vec::from_iter(own.map(|(_, dated)| *dated).filter(|dated| !self.is_for_later_branch(dated)));
         if let Some(owner) = foreign_build::owner(self, all, &candidates) {
             return (Vec::new(), Some(owner));
         }
@@ -168,6 +168,22 @@ impl<'a> Attribution<'_, 'a> {
     pub(super) fn has_pull_request(&self) -> bool {
         let own = SightingKind::PullRequest { branch: Some(self.update.branch.clone()) };
         self.sightings.iter().any(|other| other.kind == own)
+    }
+
+    /// Whether the update is a tag, and the status names a branch's build that a later push explains. The name alone
+    /// proves nothing, because some CI servers also use it for tags.
+    fn is_for_later_branch(&self, dated: &Dated<'_>) -> bool {
+        let update = self.update;
+        let is_cause = |other: &Sighting| {
+            matches!(&other.kind, SightingKind::Pushed { ref_name } if ref_name.starts_with("refs/heads/"))
+                && other.at > update.target.pushed_at
+                && other.at.duration_since(dated.started_at).abs() <= PUSHED_TOGETHER_WITHIN
+        };
+        update.class.is_tag()
+            && !self.shares_builds
+            && dated.report.trigger() == Some(Trigger::Branch)
+            && !update.is_directly_followed_by(dated.started_at)
+            && self.others().any(is_cause)
     }
 
     fn was_in_merge_queue(&self, all: &[Dated<'_>]) -> bool {

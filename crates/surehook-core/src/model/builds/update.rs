@@ -47,7 +47,7 @@ pub struct Update {
     pub inner_heads: Vec<String>,
     /// The commit that its branch had before.
     pub previous_head: Option<String>,
-    /// It is known to change only documentation.
+    /// It is known to change only documentation, apart from pushes with a skip marker that its event may include.
     pub is_documentation: bool,
     /// If its event may end with separate pushes of documentation, the head before those.
     pub head_before_documentation: Option<String>,
@@ -74,7 +74,9 @@ impl Update {
         // The commits of a force push do not show the changes that it discards.
         let is_forced = push.forced && !push.created;
         let are_files_known = push.lists_all_files() && !is_forced;
-        let is_documentation = are_files_known && is_only_documentation(push.commits.iter().flat_map(changed_paths));
+        // A commit with a skip marker may have been a push of its own.
+        let unskipped = push.commits.iter().filter(|commit| !push.reconstructed || !has_skip_marker(&commit.message));
+        let is_documentation = are_files_known && is_only_documentation(unskipped.flat_map(changed_paths));
         let head_before_documentation = head_before_documentation(&push).filter(|_| are_files_known);
         let previous_head = (!push.created && !class.is_tag()).then_some(push.before);
         let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());

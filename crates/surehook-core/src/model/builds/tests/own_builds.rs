@@ -87,6 +87,7 @@ fn the_build_of_a_branch_that_starts_at_the_commit_does_not_hide_a_lost_push() {
             .expect(3610, Missing),
         single("a CI server that reports at once", 60, "ci/push/all").expect(300, Missing),
         single("unless both pushes can be the cause", 5, "ci/push/all").expect(300, Finished),
+        row("a lost tag").tag().also_pushed(60, "topic").status(63, "a", "ci/push/all", Success).expect(300, Missing),
         single("another CI server can have a queue", 60, "ci").expect(300, Finished),
     ]);
 }
