@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::attribution::{Attribution, Check, Dated};
-use super::rivals::{SharedPush, count_builds, has_tag_word};
+use super::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush, count_builds, has_tag_word};
 use super::sample::is_auxiliary;
 use super::{Progress, Update};
 use crate::model::builds::status::Trigger;
@@ -24,15 +24,22 @@ pub(super) fn owner<'a>(
     }
     let started_at = candidates.iter().map(|dated| dated.started_at).min()?;
     let is_named = |trigger| candidates.iter().any(|dated| dated.report.trigger() == Some(trigger));
+    // The branch had no status for a long time, and got one as soon as the other ref was pushed.
+    let has_prompted_build = |other: &Update| {
+        started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN
+            && other.is_directly_followed_by(started_at)
+    };
     let can_be_cause = |other: &&Update| {
         let is_earlier = other.target.pushed_at < update.target.pushed_at;
         other.target.ref_name != update.target.ref_name
             && other.earliest_at <= started_at
-            && (!other.class.is_tag() || is_named(Trigger::Tag))
+            && (!other.class.is_tag() || is_named(Trigger::Tag) || has_prompted_build(other))
             && (!is_earlier || precedents.is_none_or(|precedents| precedents.has(&other.precedent_class())))
     };
     let causes = Vec::from_iter(shared.iter().map(|push| &push.update).filter(can_be_cause));
-    if has_further_build(update, &causes, all) {
+    // A tag whose build has its own contexts explains no status that fits the branch.
+    let explained = causes.iter().filter(|other| !other.class.is_tag() || !is_named(Trigger::Tag)).count();
+    if has_further_build(update, &causes, explained, all) {
         return None;
     }
     // A CI server whose contexts name the event reports all its workflows as soon as it has the webhook.
@@ -42,7 +49,7 @@ pub(super) fn owner<'a>(
         return causes.last().copied();
     }
     let is_late = reports_at_once && has_own_webhook && !update.is_directly_followed_by(started_at);
-    causes.into_iter().find(|other| is_late && other.is_directly_followed_by(started_at))
+    causes.into_iter().find(|other| has_prompted_build(other) || (is_late && other.is_directly_followed_by(started_at)))
 }
 
 /// Whether the status belongs to a build that need not look like the branch's usual one.
@@ -51,14 +58,13 @@ fn is_inconclusive(dated: &Dated<'_>) -> bool {
     report.origin.branch.is_some() || report.trigger() == Some(Trigger::Manual) || report.status.awaits_approval()
 }
 
-/// Whether a check has run for more branches than those among `causes`.
-fn has_further_build(update: &Update, causes: &[&Update], all: &[Dated<'_>]) -> bool {
+/// Whether a check has run more often than the `explained` times that `causes` account for.
+fn has_further_build(update: &Update, causes: &[&Update], explained: usize, all: &[Dated<'_>]) -> bool {
     let mut checks: BTreeMap<Check<'_>, Vec<Dated<'_>>> = BTreeMap::new();
     for dated in all.iter().filter(|dated| dated.report.fits(&update.class)) {
         checks.entry(dated.report.check()).or_default().push(*dated);
     }
-    let branches = causes.iter().filter(|other| !other.class.is_tag()).count();
-    checks.values().any(|statuses| count_builds(statuses, causes, update) > branches)
+    checks.values().any(|statuses| count_builds(statuses, causes, update) > explained)
 }
 
 fn lacks_constant_context(own: &SharedPush, statuses: &[Dated<'_>]) -> bool {

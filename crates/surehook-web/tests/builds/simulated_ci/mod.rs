@@ -18,7 +18,7 @@ use surehook_testkit::rng::fresh_seed;
 use self::record::Record;
 
 /// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
-const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 40, 755, 867, 1031, 4363, 5185];
+const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 39, 40, 755, 867, 1031, 4363, 5185];
 /// A run of this many seeds must have a case of everything that the oracle counts, and so must the default seeds.
 const REPRESENTATIVE_SEEDS_MIN: usize = 300;
 const NEW_SEEDS: u64 = 50;
