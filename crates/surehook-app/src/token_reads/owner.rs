@@ -155,7 +155,7 @@ impl OwnerCaller {
     }
 }
 
-/// Like [`authenticate`], but also accepts an owner token.
+/// Like [`crate::access::authenticate`], but also accepts an owner token.
 pub async fn authenticate_log_reader(system: &App, token: &str) -> Result<LogReader, AppError> {
     let (actor, token) = find_token(system, TokenKey::Value(token)).await?;
     Ok(match actor.owner.clone() {

@@ -1,7 +1,8 @@
 //! Applies the hook records to the updates that a read of the refs found, and picks out the refs that appeared in bulk
 //! without a push. Blocking and read-only; the decision itself, [`find_unproven`], is pure.
 //!
-//! [`surehook_core::model::unproven`] compares this with the other places that decide whether a ref was pushed.
+//! [`surehook_core::model::repositories::unproven`] compares this with the other places that decide whether a ref
+//! was pushed.
 
 #[cfg(test)]
 mod tests;

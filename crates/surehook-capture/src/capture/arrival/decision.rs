@@ -2,7 +2,8 @@
 //!
 //! Only a hook record or a reflog line proves a push. A file time can prove the opposite: that a ref is older than the
 //! watch, or than the repository's arrival. Refs with neither are sent only if they have the shape of a first push.
-//! [`surehook_core::model::unproven`] compares this with the other places that decide whether a ref was pushed.
+//! [`surehook_core::model::repositories::unproven`] compares this with the other places that decide whether a ref
+//! was pushed.
 
 use gix::ObjectId;
 use surehook_core::model::repositories::unproven::UNPROVEN_REFS_MAX;

@@ -5,7 +5,7 @@
 //!
 //! | Place | Judges | Facts | The limit counts |
 //! |---|---|---|---|
-//! | [`first_fetch`](super::first_fetch) | The first refs of a repository on a forge | The forge's listings, the dates of commits, a fork's parent | Tags and old branches |
+//! | [`first_fetch`](crate::model::forges::first_fetch) | The first refs of a repository on a forge | The forge's listings, the dates of commits, a fork's parent | Tags and old branches |
 //! | `capture::arrival` | The first refs of a repository in a watch | File times, reflogs, hook records | Loose refs without a recorded push |
 //! | `capture::evidence` | Later new refs of a watched repository | The command that each hook record names | The refs of one command, of one minute, or only in packed-refs |
 //!

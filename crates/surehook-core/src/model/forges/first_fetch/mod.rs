@@ -1,6 +1,6 @@
 //! Decides which refs of a repository that a forge connection found were pushed, and which it brought along. Pure.
 //!
-//! [`unproven`](super::unproven) compares this with the other places that decide whether a ref was pushed.
+//! [`unproven`](crate::model::repositories::unproven) compares this with the other places that decide whether a ref was pushed.
 
 #[cfg(test)]
 mod tests;
