@@ -57,6 +57,12 @@ pub fn exchange_code(exchange: &Exchange) -> Option<&'static str> {
     exchange.cause_code
 }
 
+/// Declared SQL statements.
+pub mod sql {
+    pub use crate::store::planned::fetch_planned;
+    pub use crate::store::sql::{RunStatement, Statement, fragment, statement};
+}
+
 /// The correction of stored times after the database's clock was set back.
 pub mod clock {
     pub use crate::store::clock::{OUTBOX_TIMES, TimeColumns, TimeRule, correct_times};

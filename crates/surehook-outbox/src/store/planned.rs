@@ -3,6 +3,7 @@
 use tokio_postgres::Row;
 
 use super::session::Params;
+use super::sql::Statement;
 use super::{Database, DatabaseError};
 
 /// How a query is planned.
@@ -37,4 +38,15 @@ impl Plan {
             }
         }
     }
+}
+
+/// [`Plan::query`] for a declared statement.
+#[expect(clippy::disallowed_methods, reason = "the statement is declared")]
+pub async fn fetch_planned(
+    plan: Plan,
+    database: &Database,
+    statement: &Statement,
+    params: Params<'_>,
+) -> Result<Vec<Row>, DatabaseError> {
+    plan.query(database, statement.text(), params).await
 }

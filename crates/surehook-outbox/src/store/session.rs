@@ -99,6 +99,11 @@ pub(super) fn expect_large_message(client: &impl Sql) {
     sealed::Spoken::executor(client).note_large_message();
 }
 
+/// Runs several statements without parameters in one message.
+pub(super) fn batch_execute<'a>(client: &'a (impl Sql + ?Sized), sql: &'a str) -> DriverCall<'a, ()> {
+    sealed::Spoken::executor(client).batch_execute(sql)
+}
+
 mod sealed {
     use super::{Executor, MasterKeys};
 

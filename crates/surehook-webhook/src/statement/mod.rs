@@ -1,0 +1,164 @@
+//! Declares the SQL statements of all of surehook's crates. It is here because this is the lowest crate that has any.
+//! It is not part of the API, and may change in any release.
+
+pub mod text;
+
+use std::fmt::{self, Display};
+use std::sync::OnceLock;
+
+#[cfg(feature = "statement-registry")]
+pub use inventory;
+
+use self::text::expand;
+
+/// The names of a template's placeholders, in braces, with their values.
+type Values<'a> = &'a [(&'static str, &'a (dyn Display + Sync))];
+
+/// SQL that was declared with `statement!`, and that a test therefore prepares against the schema.
+#[derive(Clone)]
+pub struct Statement {
+    template: &'static str,
+    values: Values<'static>,
+    text: OnceLock<String>,
+}
+
+impl Statement {
+    /// Only for `statement!`.
+    pub const fn __with_constants(template: &'static str, values: Values<'static>) -> Self {
+        Self { template, values, text: OnceLock::new() }
+    }
+
+    /// Only for `statement!`.
+    pub fn __with_arguments(template: &'static str, values: Values<'_>) -> Self {
+        Self { template, values: &[], text: expand(template, values).into() }
+    }
+
+    /// The text that the server gets.
+    pub fn text(&self) -> &str {
+        self.text.get_or_init(|| expand(self.template, self.values))
+    }
+}
+
+impl fmt::Debug for Statement {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.text())
+    }
+}
+
+/// Declares a named statement, in a module or in a function.
+///
+/// ```text
+/// statement!(COUNT_TOKENS = "SELECT count(*) FROM tokens");
+/// statement!(LIST_TOKENS = include_str!("list_tokens.sql"), COLUMNS, ORDER = "name");
+/// ```
+///
+/// The constants after the text replace its placeholders, here `{COLUMNS}` and `{ORDER}`, in the order given. Other braces
+/// need no escaping. Comments are removed.
+///
+/// A statement that needs a value at run time, such as the name of a partition, is a function. It lists every shape that
+/// it can take, for the test. Values are not quoted.
+///
+/// ```text
+/// statement! {
+///     fn count_rows(partition: &str) = "SELECT count(*) FROM {partition}", partition;
+///     shapes = ["outbox_events", "outbox_attempts"].map(count_rows);
+/// }
+/// ```
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __statement {
+    (
+        $(#[$attribute:meta])* $visibility:vis fn $name:ident($($argument:ident: $type:ty),* $(,)?)
+            = $template:expr $(, $key:ident $(= $value:expr)?)*;
+        shapes = $shapes:expr;
+    ) => {
+        $(#[$attribute])*
+        $visibility fn $name($($argument: $type),*) -> $crate::statement::Statement {
+            $crate::statement::Statement::__with_arguments($template, &[$($crate::__placeholder!($key $(= $value)?)),*])
+        }
+        $crate::__register!($name, $template, Many(|| Vec::from_iter($shapes)));
+    };
+    ($(#[$attribute:meta])* $visibility:vis $name:ident = $template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
+        $(#[$attribute])*
+        $visibility static $name: $crate::statement::Statement =
+            $crate::statement::Statement::__with_constants($template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
+        $crate::__register!($name, $template, One(&$name));
+    };
+}
+
+/// A piece of SQL as a constant `&str`, for one that has comments or placeholders. Its arguments are those of `statement!`,
+/// except that every value must be a `&str`. A placeholder without a value is left to the user of the piece.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __fragment {
+    ($template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {{
+        use $crate::statement::text::{Buffer, substituted_length};
+        const FRAGMENT_TEMPLATE: &Buffer<{ $template.len() }> = &Buffer::without_comments($template);
+        const FRAGMENT_VALUES: &[(&str, &&str)] = &[$($crate::__placeholder!($key $(= $value)?)),*];
+        const FRAGMENT_TEXT: &Buffer<{ substituted_length(FRAGMENT_TEMPLATE.bytes(), FRAGMENT_VALUES) }> =
+            &Buffer::substituted(FRAGMENT_TEMPLATE.bytes(), FRAGMENT_VALUES);
+        FRAGMENT_TEXT.as_str()
+    }};
+}
+
+pub use {__fragment as fragment, __statement as statement};
+
+/// A placeholder and its value, which by default is the item of the same name.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __placeholder {
+    ($key:ident) => {
+        $crate::__placeholder!($key = $key)
+    };
+    ($key:ident = $value:expr) => {
+        (concat!("{", stringify!($key), "}"), &$value)
+    };
+}
+
+/// A use of `statement!`.
+pub struct Declaration {
+    /// The module that contains it.
+    pub module: &'static str,
+    /// The name of the static or the function.
+    pub name: &'static str,
+    /// The text as written, with comments and placeholders.
+    pub template: &'static str,
+    /// The statements that it can produce.
+    pub shapes: Shapes,
+}
+
+/// The statements of a [`Declaration`].
+pub enum Shapes {
+    /// The text is constant.
+    One(&'static Statement),
+    /// The text is built at run time.
+    Many(fn() -> Vec<Statement>),
+}
+
+#[cfg(feature = "statement-registry")]
+inventory::collect!(Declaration);
+
+#[cfg(feature = "statement-registry")]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __register {
+    ($name:ident, $template:expr, $kind:ident($shapes:expr)) => {
+        $crate::statement::inventory::submit!($crate::statement::Declaration {
+            module: module_path!(),
+            name: stringify!($name),
+            template: $template,
+            shapes: $crate::statement::Shapes::$kind($shapes),
+        });
+    };
+}
+
+/// Generates no code, but keeps the imports of a list of shapes in use.
+#[cfg(not(feature = "statement-registry"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __register {
+    ($name:ident, $template:expr, One($statement:expr)) => {};
+    ($name:ident, $template:expr, Many($shapes:expr)) => {
+        const _: $crate::statement::Shapes = $crate::statement::Shapes::Many($shapes);
+    };
+}
