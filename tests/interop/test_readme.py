@@ -82,8 +82,11 @@ class Trial:
         start, steps, clean_up = (self.localize(blocks(section, "sh")) for section in sections)
         script = STOP_AT_EXIT + start + before + steps + NO_EXPORTED_SECRET + after + clean_up + USABLE_SHELL
         command = ["bash", "-eu", "-c", script]
-        binaries = Path(os.environ["SUREHOOK_BINARY"]).absolute().parent
-        variables = environment(PATH=f"{binaries}:{os.environ['PATH']}", HOME=self.home, GIT_TERMINAL_PROMPT="0")
+        # The shell starts in a checkout that ./run has built, and the page itself must put the binary on the PATH.
+        built = Path(self.home, "target/debug/surehook")
+        built.parent.mkdir(parents=True)
+        built.symlink_to(Path(os.environ["SUREHOOK_BINARY"]).absolute())
+        variables = environment(HOME=self.home, GIT_TERMINAL_PROMPT="0")
         with server(command, None, self.log, cwd=self.home, env=variables) as shell:
             status = shell.wait(2 * TIMEOUT_S)
         output = self.log.read_text()
@@ -114,6 +117,7 @@ def test_the_table_offers_every_quick_start():
 
 @pytest.mark.readme
 def test_the_commands_for_a_forge_are_those_of_its_quick_start():
+    assert blocks(quick_start("On a forge"), "sh").startswith(blocks(readme_section("Use the binary"), "sh").strip())
     for command in blocks(readme_section("See what became of each push"), "sh").splitlines():
         assert command in blocks(quick_start("On a forge"), "sh").splitlines()
 
