@@ -56,8 +56,8 @@ def setting(name: str) -> str:
 
 
 def http() -> Rows:
-    idle = "The one [idle longest](edge-cases.md#too-many-connections) is closed"
-    throttled = "[429 instead of 401](edge-cases.md#authentication-failures)"
+    idle = "An idle or stalled connection is closed. If there is none, the new client waits"
+    throttled = "[429 instead of 401](../guides/access.md#failed-sign-ins)"
     return [
         ("Open connections", setting("http.connections_max"), idle),
         ("Request head", size(f"{CONNECTION}:HEAD_BYTES_MAX"), "431"),
@@ -92,7 +92,7 @@ def push_payloads() -> Rows:
     total = f"{size('capture/capture/budget.rs:PUSH_BYTES_MAX')} over all refs and formats"
     brief = "The remaining refs get [short payloads](formats.md#large-pushes)"
     return [
-        ("Commit, tag or tree object", object_size, "Not read; `incomplete`. A commit also hides its ancestors"),
+        ("Commit, tag or tree object", object_size, "Omitted, along with a commit's ancestors; `incomplete`"),
         ("Commit message", size(f"{FACTS}:message_bytes_max"), "Cut; `message_truncated`"),
         ("Author or committer field", size(f"{FACTS}:NAME_BYTES_MAX"), "Cut"),
         ("Commits", count(f"{FACTS}:commits_max"), "The oldest are omitted; `commits_truncated`"),
@@ -116,7 +116,7 @@ def watched_repositories() -> Rows:
 
 
 def api() -> Rows:
-    anonymous = f"{count('web/state.rs:ANONYMOUS_MAX')} of those"
+    anonymous = f"{count('web/state.rs:ANONYMOUS_MAX')} of the requests in flight"
     fields = f"{count('forge/outline.rs:FIELDS_MAX')}, outside arrays"
     budget, overhead = (size(f"store/forges/unselected_hooks.rs:{name}") for name in ("BYTES_MAX", "OVERHEAD_BYTES"))
     unselected = f"{budget} per connection and UTC day, counting {overhead} more for each"
@@ -131,7 +131,7 @@ def api() -> Rows:
         ("Form", size("web/dashboard/dispatch.rs:FORM_LIMIT.bytes_max"), "413"),
         ("Form fields", count("web/dashboard/dispatch.rs:FIELDS_MAX"), "413"),
         ("Inbound hook body", size("web/hooks.rs:BODY_LIMIT.bytes_max"), "413"),
-        ("Push body that is passed on", size("forge/hooks/claims.rs:BODY_BYTES_MAX"), "The body is rendered"),
+        ("Push body that is passed on", size("forge/hooks/claims.rs:BODY_BYTES_MAX"), "surehook writes its own"),
         ("Unsent push bodies of a repository", size("store/forges/reports/mod.rs:PENDING_BYTES_MAX"), SAME),
         ("Unsent push hooks of a repository", count("store/forges/reports/mod.rs:PENDING_MAX"), "Pushes are combined"),
         ("Fields that are read from a hook", fields, "The hook is relayed, but later fields are not read"),
@@ -297,14 +297,15 @@ def time() -> Rows:
 
 def memory() -> Rows:
     def share(divisor: str) -> str:
-        return f"{PROCESS_MIB // constant(divisor)} MiB of {PROCESS_MIB}"
+        return f"{PROCESS_MIB // constant(divisor)} MiB (1/{constant(divisor)} of the process's memory)"
 
     medium = constant(f"{ADMISSION}:MEDIUM_SLOTS") * constant(f"{ADMISSION}:MEDIUM_BYTES_MAX")
     bodies = f"{size(f'{MEMORY}:SMALL_DELIVERIES')}, for bodies up to {size(f'{MEMORY}:SMALL_DELIVERY_BYTES_MAX')}"
     response = seconds("web/large_bodies.rs:SEND_TIME_GUARANTEED")
-    connections = f"{PROCESS_MIB * 1024**2 // constant(f'{MEMORY}:BYTES_PER_CONNECTION')} with {PROCESS_MIB} MiB"
+    per_connection = constant(f"{MEMORY}:BYTES_PER_CONNECTION")
+    connections = f"{PROCESS_MIB * MIB // per_connection} (one per {size(per_connection)} of the process's memory)"
     small_response = size("outbox/http/traffic.rs:SMALL_RESPONSE_BYTES_MAX")
-    large_heads = f"{constant('outbox/http/pool.rs:LARGE_HEADS_MAX')} over {small_response}"
+    large_heads = f"{constant('outbox/http/pool.rs:LARGE_HEADS_MAX')} that are larger than {small_response}"
     refused = f"Others wait, and get 503 after {seconds(f'{MEMORY}:WAIT_MAX')}"
     return [
         ("Memory for inbound hooks", size(f"{MEMORY}:HOOKS"), refused),

@@ -11,8 +11,13 @@ ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 LINK = re.compile(r"\[(?P<text>[^\[\]]*)\]\((?P<path>[^():#\s]+)(?P<anchor>#[^)]*)?\)")
 IMAGES = {".png", ".svg"}
-# These only forward the links of released alerts, so they are built but not listed in the navigation.
-FORWARDING_PAGES = "\n[Links in alerts](operating.md)\n[Links in alert rules](follow.md)\n"
+# These only forward the links of earlier releases, so they are built but not listed in the navigation.
+FORWARDING_PAGES = """
+[Links in alerts](operating.md)
+[Links in alert rules](follow.md)
+[Links to builds](reference/builds.md)
+[Links to the watchdog](reference/alerts.md)
+"""
 
 
 def from_root(path: Path) -> Path:

@@ -23,6 +23,9 @@ GUIDE = (Path(__file__).parents[3] / "docs/guides/gitea-buildbot.md").read_text(
 BLOCKS = re.findall(r"```sh\n(.*?)```", GUIDE, re.DOTALL)
 SERVE, CREATE_SECRET, CONNECT, CREATE_TOKEN, PUSH_AND_WAIT, SEND_ALWAYS, SKIP_WORK = BLOCKS
 [BUILDBOT_SETTINGS] = re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL)
+# The guide links to the quick start for the token's scopes. An organization needs no read:user.
+QUICK_START = (Path(__file__).parents[3] / "docs/quick-starts/forge.md").read_text(encoding="utf-8")
+TOKEN_SCOPES = [scope for scope in re.findall(r"`(read:\w+)`", QUICK_START) if scope != "read:user"]
 CI_ENDPOINTS = ["ci", "ci-pull-requests"]
 # The guide's deadlines and the default interval, shortened.
 DEADLINE_S = 30
@@ -109,7 +112,7 @@ class Team:
 
     def write_token(self, name: str) -> None:
         """Creates a token with the scopes that the guide names."""
-        (self.directory / "token.txt").write_text(self.reader.create_token(name, re.findall(r"`(read:\w+)`", GUIDE)))
+        (self.directory / "token.txt").write_text(self.reader.create_token(name, TOKEN_SCOPES))
 
     def with_addresses(self, block: str) -> str:
         """Replaces the addresses of a block by those of the test's own servers."""
