@@ -56,7 +56,7 @@ pub enum EndpointCommand {
         Health:\n  \
         healthy    deliveries succeed\n  \
         new        nothing has been delivered yet\n  \
-        degraded   deliveries succeed, but dead letters remain\n  \
+        degraded   deliveries succeed, but there are dead letters or other problems\n  \
         delayed    a delivery has been pending for over a minute without an error\n  \
         failing    a delivery is being retried, or nothing has succeeded since the last dead letter\n  \
         blocked    a dead letter holds back later deliveries (--on-dead block)\n  \

@@ -164,7 +164,7 @@ kinds! {
         "Show the cause: surehook endpoint show {name}",
         "Correct it, then check it: surehook endpoint test {name}",
     ];
-    /// A job has failed, a backfill has held back new events for 10 minutes without advancing, or a purge waits after an hour.
+    /// A job has failed, a backfill has held back new events for 10 minutes without advancing, or a purge has waited too long.
     JobFailed = "job_failed", Some(Error), explained_by: [WorkersAway, DiskFull, DatabaseAway, DatabaseUnwritable], remedy: [
         "Show the error: surehook job show {name}",
         "Fix its cause, then continue a failed job: surehook job resume {name}",
