@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use gix::ObjectId;
 use surehook_core::model::pushes::running::NotedPush;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
@@ -39,28 +40,21 @@ pub async fn begin(
     let epoch = lease.and_then(Lease::epoch);
     let mut params: Vec<&(dyn ToSql + Sync)> =
         vec![&push.push_id, &repository_id, &push.pusher, &push.push_options, &refs, &ids];
-    let has_lost_lease = match lease {
+    const BEGIN_PUSH: &str = include_str!("sql/running_begin.sql");
+    statement!(
+        BEGIN_WITH_LEASE = BEGIN_PUSH,
+        HAS_LOST_LEASE =
+            "NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $7 AND server_id = $8 AND epoch = $9)"
+    );
+    statement!(BEGIN_WITHOUT_LEASE = BEGIN_PUSH, HAS_LOST_LEASE = "false");
+    let statement = match lease {
         Some(lease) => {
             params.extend_from_slice(&[&lease.storage_id, &lease.server_id, &epoch]);
-            "NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $7 AND server_id = $8 AND epoch = $9)"
+            &BEGIN_WITH_LEASE
         }
-        None => "false",
+        None => &BEGIN_WITHOUT_LEASE,
     };
-    let sql = format!(
-        "WITH lease AS (SELECT {has_lost_lease} AS has_lost_lease),
-         expired AS (DELETE FROM pushes WHERE repository_id = $2 AND noted_at < now() - interval '1 day'),
-         inserted AS (
-             INSERT INTO pushes (push_id, repository_id, pusher, push_options, refs, ids)
-             SELECT $1, $2, $3, $4, $5, $6 FROM lease WHERE NOT has_lost_lease
-             ON CONFLICT (push_id) DO NOTHING
-         )
-         SELECT name, state, has_lost_lease,
-                ARRAY(SELECT u.ref FROM pushes AS p, unnest(p.refs, p.ids) AS u (ref, id)
-                       WHERE p.repository_id = $2 AND p.noted_at > now() - interval '1 day'
-                         AND btrim(u.id, decode('00', 'hex')) = '') AS deletions
-           FROM repositories, lease WHERE repository_id = $2"
-    );
-    let row = session.query_one(&sql, &params).await?;
+    let row = session.fetch_one(statement, &params).await?;
     Ok(PushTarget {
         has_lost_lease: row.try_get("has_lost_lease")?,
         name: row.try_get("name")?,
@@ -71,20 +65,22 @@ pub async fn begin(
 
 /// Deletes the record of a captured push. The commit is asynchronous, because a record that reappears is harmless.
 pub async fn forget(database: &Database, push_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "DELETE FROM pushes WHERE push_id = $1 RETURNING set_config('synchronous_commit', 'off', true)";
-    database.session().await?.execute(sql, &[&push_id]).await.map(drop)
+    statement!(
+        FORGET_PUSH = "DELETE FROM pushes WHERE push_id = $1 RETURNING set_config('synchronous_commit', 'off', true)"
+    );
+    database.session().await?.run(&FORGET_PUSH, &[&push_id]).await.map(drop)
 }
 
 /// The repository's push records that are not in `known`, newest first. Records older than a day are abandoned and
 /// ignored, so that they cannot justify deletions forever.
 pub async fn noted(client: &impl Sql, repository_id: Uuid, known: &[Uuid]) -> Result<Vec<NotedPush>, DatabaseError> {
-    let rows = client
-        .query(
-            "SELECT push_id, pusher, push_options, refs, ids FROM pushes
-              WHERE repository_id = $1 AND noted_at > now() - interval '1 day' AND push_id <> ALL ($2) ORDER BY noted_at DESC",
-            &[&repository_id, &known],
-        )
-        .await?;
+    statement!(
+        LIST_NOTED_PUSHES = "
+        SELECT push_id, pusher, push_options, refs, ids FROM pushes
+         WHERE repository_id = $1 AND noted_at > now() - interval '1 day' AND push_id <> ALL ($2)
+         ORDER BY noted_at DESC"
+    );
+    let rows = client.fetch_all(&LIST_NOTED_PUSHES, &[&repository_id, &known]).await?;
     let mut pushes = Vec::new();
     for row in rows {
         let refs: Vec<Vec<u8>> = row.try_get("refs")?;
