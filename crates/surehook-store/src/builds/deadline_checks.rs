@@ -2,11 +2,15 @@
 
 use jiff::Timestamp;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 use super::expected::{IS_CHECKED_HERE, IS_OPEN};
+
+/// The start of a retention period of `$1` days.
+const RETENTION_START: &str = "now() - $1::integer * interval '1 day'";
 
 /// A longer pause between two heartbeats is an interruption.
 pub(crate) const GAP_MAX_S: u32 = 15;
@@ -32,92 +36,121 @@ pub async fn beat(
     was_interrupted: bool,
     first_cursor: &str,
 ) -> Result<BuildCheck, DatabaseError> {
-    let sql = format!(
-        "WITH previous AS (
-             SELECT feed_cursor, endpoint_ids, alive_at, checked_at FROM build_checks
-              ORDER BY storage_id = $1 DESC, checked_at DESC LIMIT 1
-         ), postponed AS (
-             UPDATE expected_builds AS b SET interruptions = b.interruptions + 1,
-                    counted_from = CASE WHEN b.interruptions < {RESTARTS_MAX} THEN now() ELSE least(now(), b.counted_from + (now() - c.alive_at)) END
-               FROM previous AS c, repositories AS r
-              WHERE {IS_CHECKED_HERE} AND ($2 OR c.alive_at < now() - interval '{GAP_MAX_S} seconds')
-                AND b.repository_id = r.repository_id AND b.state IN ('expected', 'running')
-         )
-         INSERT INTO build_checks (storage_id, feed_cursor, endpoint_ids, alive_at, checked_at)
-         VALUES ($1, coalesce((SELECT feed_cursor FROM previous), $3), coalesce((SELECT endpoint_ids FROM previous), '{{}}'),
-                 now(), coalesce((SELECT checked_at FROM previous), now()))
-             ON CONFLICT (storage_id) DO UPDATE SET alive_at = now()
-         RETURNING feed_cursor, endpoint_ids, alive_at, checked_at"
+    statement!(
+        RECORD_HEARTBEAT = include_str!("sql/deadline_checks_heartbeat.sql"),
+        RESTARTS_MAX,
+        IS_CHECKED_HERE,
+        GAP_MAX_S
     );
-    let row = database.session().await?.query_one(&sql, &[&storage_id, &was_interrupted, &first_cursor]).await?;
+    let row =
+        database.session().await?.fetch_one(&RECORD_HEARTBEAT, &[&storage_id, &was_interrupted, &first_cursor]).await?;
     Ok(read_row!(row => BuildCheck { feed_cursor, endpoint_ids, alive_at, checked_at }))
 }
 
 pub async fn save(database: &Database, storage_id: Uuid, check: &BuildCheck) -> Result<(), DatabaseError> {
-    let sql = "UPDATE build_checks SET feed_cursor = $2, endpoint_ids = $3, checked_at = $4 WHERE storage_id = $1";
+    statement!(
+        SAVE_PROGRESS = "
+        UPDATE build_checks SET feed_cursor = $2, endpoint_ids = $3, checked_at = $4 WHERE storage_id = $1"
+    );
     let params: Params<'_> = &[&storage_id, &check.feed_cursor, &check.endpoint_ids, &check.checked_at];
-    database.session().await?.execute(sql, params).await.map(drop)
+    database.session().await?.run(&SAVE_PROGRESS, params).await.map(drop)
 }
 
 /// The time before which the deliveries of all pushes have been read.
 pub async fn checked_at(database: &Database) -> Result<Option<Timestamp>, DatabaseError> {
-    let sql = "SELECT max(checked_at) FROM build_checks";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(READ_CHECKED_AT = "SELECT max(checked_at) FROM build_checks");
+    Ok(database.session().await?.fetch_one(&READ_CHECKED_AT, &[]).await?.try_get(0)?)
 }
 
 /// The storages and hosts of running servers that have completed no check for two minutes, although one was due since
 /// `enabled_at`.
 pub async fn stalled(database: &Database, enabled_at: Timestamp) -> Result<Vec<(Uuid, String)>, DatabaseError> {
-    let sql = "SELECT storage_id, s.node FROM storages AS s JOIN storage_leases AS l USING (storage_id) LEFT JOIN build_checks AS c USING (storage_id)
-                WHERE l.expires_at > now() AND coalesce(c.checked_at, $1) < now() - interval '2 minutes'";
-    let rows = database.session().await?.query(sql, &[&enabled_at]).await?;
+    statement!(
+        LIST_STALLED_CHECKS = "
+        SELECT storage_id, s.node
+          FROM storages AS s JOIN storage_leases AS l USING (storage_id) LEFT JOIN build_checks AS c USING (storage_id)
+         WHERE l.expires_at > now() AND coalesce(c.checked_at, $1) < now() - interval '2 minutes'"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_STALLED_CHECKS, &[&enabled_at]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Deletes this server's open builds whose repository is gone or whose endpoint is not listed. Without endpoints, it also
 /// ends the check.
 pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: &[Uuid]) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "WITH ended AS (DELETE FROM build_checks WHERE cardinality($2::uuid[]) = 0)
-         DELETE FROM expected_builds AS b USING repositories AS r
-          WHERE {IS_OPEN} AND r.repository_id = b.repository_id AND {IS_CHECKED_HERE}
-            AND (b.endpoint_id <> ALL ($2) OR r.state IN ('deleted', 'detached'))"
+    statement!(
+        FORGET_OTHER_BUILDS = "
+        WITH ended AS (DELETE FROM build_checks WHERE cardinality($2::uuid[]) = 0)
+        DELETE FROM expected_builds AS b USING repositories AS r
+         WHERE {IS_OPEN} AND r.repository_id = b.repository_id AND {IS_CHECKED_HERE}
+           AND (b.endpoint_id <> ALL ($2) OR r.state IN ('deleted', 'detached'))",
+        IS_OPEN,
+        IS_CHECKED_HERE
     );
-    database.session().await?.execute(&sql, &[&storage_id, &endpoint_ids]).await.map(drop)
+    database.session().await?.run(&FORGET_OTHER_BUILDS, &[&storage_id, &endpoint_ids]).await.map(drop)
 }
 
 /// Deletes a batch of the statuses, builds and their facts that are older than the retention period, and returns whether more remain.
 /// Missing builds stay, and running ones stay until any deadline has passed.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
-    let expired = "now() - $1::integer * interval '1 day'";
-    let statuses = format!(
-        "WITH batch AS MATERIALIZED (
-             SELECT status_id, repository_id FROM commit_statuses WHERE created_at < {expired} ORDER BY created_at LIMIT {PRUNED_MAX}
-         ), noted AS (
-             INSERT INTO expired_status_repositories (repository_id) SELECT DISTINCT repository_id FROM batch ORDER BY 1
-                 ON CONFLICT DO NOTHING
-         )
-         DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(SELECT status_id FROM batch))"
+    // The batch is chosen once. Its repositories are recorded, so that they still count as having had a status.
+    statement!(
+        PRUNE_STATUSES = "
+        WITH batch AS MATERIALIZED (
+            SELECT status_id, repository_id FROM commit_statuses
+             WHERE created_at < {RETENTION_START} ORDER BY created_at LIMIT {PRUNED_MAX}
+        ), noted AS (
+            INSERT INTO expired_status_repositories (repository_id) SELECT DISTINCT repository_id FROM batch ORDER BY 1
+                ON CONFLICT DO NOTHING
+        )
+        DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(SELECT status_id FROM batch))",
+        RETENTION_START,
+        PRUNED_MAX
     );
-    let builds = format!(
-        "DELETE FROM expected_builds WHERE (event_id, endpoint_id) IN (
-             SELECT event_id, endpoint_id FROM expected_builds
-              WHERE delivered_at < {expired}
-                AND (state IN ('finished', 'dismissed') OR state = 'running' AND counted_from < now() - interval '8 days')
-              ORDER BY delivered_at LIMIT {PRUNED_MAX})"
+    statement!(
+        PRUNE_BUILDS = "
+        DELETE FROM expected_builds WHERE (event_id, endpoint_id) IN (
+            SELECT event_id, endpoint_id FROM expected_builds
+             WHERE delivered_at < {RETENTION_START}
+               AND (state IN ('finished', 'dismissed')
+                    OR state = 'running' AND counted_from < now() - interval '8 days')
+             ORDER BY delivered_at LIMIT {PRUNED_MAX})",
+        RETENTION_START,
+        PRUNED_MAX
     );
-    let facts = [("pull_request_changes", "created_at"), ("poll_periods", "polled_at"), ("status_reads", "changed_at")];
-    let facts = facts.map(|(table, time)| {
-        format!("DELETE FROM {table} WHERE ctid = ANY (ARRAY(SELECT ctid FROM {table} WHERE {time} < {expired} LIMIT {PRUNED_MAX}))")
-    });
+    statement!(
+        PRUNE_PULL_REQUEST_CHANGES = "
+        DELETE FROM pull_request_changes WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM pull_request_changes WHERE created_at < {RETENTION_START} LIMIT {PRUNED_MAX}))",
+        RETENTION_START,
+        PRUNED_MAX
+    );
+    statement!(
+        PRUNE_POLL_PERIODS = "
+        DELETE FROM poll_periods WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM poll_periods WHERE polled_at < {RETENTION_START} LIMIT {PRUNED_MAX}))",
+        RETENTION_START,
+        PRUNED_MAX
+    );
+    statement!(
+        PRUNE_READS = "
+        DELETE FROM status_reads WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM status_reads WHERE changed_at < {RETENTION_START} LIMIT {PRUNED_MAX}))",
+        RETENTION_START,
+        PRUNED_MAX
+    );
+    statement!(
+        PRUNE_PRECEDENTS = "
+        DELETE FROM build_precedents
+         WHERE repository_id IN (SELECT repository_id FROM repositories
+                                  WHERE state IN ('deleted', 'detached') AND updated_at < {RETENTION_START})",
+        RETENTION_START
+    );
     let session = database.session().await?;
-    let precedents = "DELETE FROM build_precedents
-                       WHERE repository_id IN (SELECT repository_id FROM repositories
-                                                WHERE state IN ('deleted', 'detached') AND updated_at < now() - $1::integer * interval '1 day')";
-    session.execute(precedents, &[&retention_days]).await?;
+    session.run(&PRUNE_PRECEDENTS, &[&retention_days]).await?;
     let mut has_more = false;
-    for sql in [statuses, builds].iter().chain(&facts) {
-        has_more |= session.execute(sql, &[&retention_days]).await? == PRUNED_MAX;
+    for statement in [&PRUNE_STATUSES, &PRUNE_BUILDS, &PRUNE_PULL_REQUEST_CHANGES, &PRUNE_POLL_PERIODS, &PRUNE_READS] {
+        has_more |= session.run(statement, &[&retention_days]).await? == PRUNED_MAX;
     }
     Ok(has_more)
 }

@@ -6,6 +6,7 @@ use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::endpoints::filter::{BuildRules, DeliveredChange, Demand};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{BuildFilterBatch, build_filter_batches, build_filters};
+use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 
@@ -85,9 +86,14 @@ async fn batches(
     repository_id: Uuid,
     event_ids: &[Uuid],
 ) -> Result<Vec<BuildFilterBatch>, DatabaseError> {
-    let sql = "SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
-                 FROM repositories WHERE repository_id = $1";
-    let Some(row) = Plan::Indexed.query(database, sql, &[&repository_id, &event_ids]).await?.pop() else {
+    statement!(
+        READ_EXPECTING_ENDPOINTS = "
+        SELECT name, ARRAY(SELECT DISTINCT endpoint_id FROM expected_builds WHERE event_id = ANY ($2))
+          FROM repositories WHERE repository_id = $1"
+    );
+    let Some(row) =
+        fetch_planned(Plan::Indexed, database, &READ_EXPECTING_ENDPOINTS, &[&repository_id, &event_ids]).await?.pop()
+    else {
         return Ok(Vec::new());
     };
     let name: String = row.try_get(0)?;

@@ -7,6 +7,7 @@ use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::{BuildTarget, Coverage, Ending, Expectation, ExpectationState};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
@@ -15,9 +16,9 @@ use uuid::Uuid;
 use super::facts::IS_UNFOLLOWED;
 use super::statuses::read_state;
 
-/// Matches the partial index.
+/// Whether the build `b` is open. This is the condition of the index `expected_builds_open`.
 pub(crate) const IS_OPEN: &str = "b.state IN ('expected', 'running', 'missing')";
-/// See [`Ending::is_unconfirmed`].
+/// Whether the build `b` was dismissed as unconfirmed. See [`Ending::is_unconfirmed`].
 pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
     AND (SELECT reason FROM build_endings AS e WHERE e.event_id = b.event_id AND e.endpoint_id = b.endpoint_id)
         IN ('no_precedent', 'unknown_precedent', 'may_hide_push', 'awaits_approval', 'doubtful_build')";
@@ -74,20 +75,12 @@ pub struct Delivered<'a> {
 /// Expects a build, whichever server has the repository, because it may move. Idempotent.
 /// A redelivery reopens a dismissed build, unless it was withdrawn.
 pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO expected_builds AS b (endpoint_id, event_id, delivery_id, repository_id, ref, after_sha, commit_sha, sequence, pushed_at, delivered_at, is_sent)
-        SELECT $1::uuid, $2::uuid, $3::uuid, repository_id, $5::bytea, $6::text, $7::text, $8::bigint, $9::timestamptz, $10::timestamptz, $12::boolean
-          FROM repositories WHERE repository_id = $4
-            ON CONFLICT (event_id, endpoint_id) DO UPDATE
-           SET delivery_id = excluded.delivery_id, delivered_at = excluded.delivered_at,
-               state = CASE b.state WHEN 'dismissed' THEN 'expected' ELSE b.state END,
-               counted_from = CASE b.state WHEN 'missing' THEN b.counted_from ELSE excluded.counted_from END
-         WHERE b.state <> 'finished' AND b.delivered_at <= excluded.delivered_at
-           AND (b.delivery_id, b.delivered_at) <> (excluded.delivery_id, excluded.delivered_at) AND NOT $11::boolean
-           AND (excluded.is_sent OR b.delivery_id <> excluded.delivery_id)";
+    statement!(EXPECT_BUILD = include_str!("sql/expected_expect.sql"));
     // A status can finish the build before the response is recorded.
-    let mark_sent =
-        "UPDATE expected_builds SET is_sent = true WHERE event_id = $1 AND endpoint_id = $2 AND NOT is_sent";
+    statement!(
+        MARK_SENT = "
+        UPDATE expected_builds SET is_sent = true WHERE event_id = $1 AND endpoint_id = $2 AND NOT is_sent"
+    );
     let Delivered { endpoint_id, delivery_id, delivered_at, is_secondary, is_sent, push } = new;
     let BuildTarget { event_id, repository_id, ref_name, after_sha, commit_sha, sequence, pushed_at } = *push;
     let name = ref_name.as_bytes();
@@ -106,87 +99,51 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
         is_sent,
     ];
     let session = database.session().await?;
-    session.execute(sql, params).await?;
+    session.run(&EXPECT_BUILD, params).await?;
     if *is_sent {
-        session.execute(mark_sent, &[event_id, endpoint_id]).await?;
+        session.run(&MARK_SENT, &[event_id, endpoint_id]).await?;
     }
     Ok(())
 }
 
 /// Dismisses a build that has not started, because the CI server has answered that it will not build. Idempotent.
 pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "WITH declined AS (
-             UPDATE expected_builds AS b SET state = 'dismissed'
-              WHERE event_id = $1 AND endpoint_id = $2 AND {IS_OPEN} AND started_at IS NULL
-             RETURNING event_id, endpoint_id
-         )
-         INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, 'declined' FROM declined
-             ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason"
+    statement!(
+        DECLINE_BUILD = "
+        WITH declined AS (
+            UPDATE expected_builds AS b SET state = 'dismissed'
+             WHERE event_id = $1 AND endpoint_id = $2 AND {IS_OPEN} AND started_at IS NULL
+            RETURNING event_id, endpoint_id
+        )
+        INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, 'declined' FROM declined
+            ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason",
+        IS_OPEN
     );
-    database.session().await?.execute(&sql, &[&event_id, &endpoint_id]).await.map(drop)
+    database.session().await?.run(&DECLINE_BUILD, &[&event_id, &endpoint_id]).await.map(drop)
 }
 
-/// The builds, of this storage and of those without a server, that may have a new state. An open one is overdue at `now`,
-/// or its subject has ended, or it, its endpoint, its ref or the statuses of its repository changed after `since`, or a
-/// push may have brought the commits of its pull request. For a
-/// finished one, its own commit or the one that decided it was read or found pending after `since`. For an unconfirmed
-/// one, its commit was read or got a status. Ordered by endpoint, repository and ref.
+/// The builds, of this storage and of those without a server, that may have a new state because of a change after
+/// `since`, or a deadline before `now`. Ordered by endpoint, repository and ref.
 pub async fn to_examine(
     database: &Database,
     storage_id: Uuid,
     deadlines: &[BuildDeadline],
     (since, now): (Timestamp, Timestamp),
 ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-    let sql = format!(
-        "WITH pending AS (
-             SELECT sha FROM commit_statuses AS s
-              WHERE created_at >= $2 AND state = 'pending' AND NOT EXISTS (
-                    SELECT FROM commit_statuses WHERE repository_id = s.repository_id AND sha = s.sha
-                       AND status_id > s.status_id AND context = s.context OFFSET 0)
-              UNION SELECT commit_sha FROM expected_builds WHERE forge_is_running AND forge_tried_at >= $2
-              UNION SELECT sha FROM status_reads WHERE changed_at >= $2
-              -- A poll can find the push for which a status was really reported.
-              UNION SELECT f.commit_sha FROM poll_periods AS p,
-                           LATERAL (SELECT commit_sha FROM expected_builds
-                                     WHERE repository_id = p.repository_id AND endpoint_id = ANY ($4::uuid[])
-                                       AND state = 'finished' AND progressed_at >= p.unchanged_at OFFSET 0) AS f
-                     WHERE p.polled_at >= $2
-         )
-         SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
-                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
-                EXISTS (SELECT FROM remotes AS m
-                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
-           FROM expected_builds AS b
-           JOIN repositories AS r USING (repository_id)
-           JOIN unnest($4::uuid[], $5::integer[], $6::integer[], $7::timestamptz[]) AS d (endpoint_id, within_s, result_within_s, updated_at)
-                USING (endpoint_id)
-          WHERE {IS_CHECKED_HERE} AND (
-                b.state = 'finished' AND (b.commit_sha = ANY (ARRAY(SELECT sha FROM pending))
-                                          OR b.decided_by = ANY (ARRAY(SELECT sha FROM pending)))
-             OR b.commit_sha = ANY (ARRAY(SELECT sha FROM pending UNION SELECT sha FROM commit_statuses WHERE created_at >= $2))
-                AND {IS_UNCONFIRMED}
-             OR {IS_OPEN}
-            AND (greatest(b.counted_from, d.updated_at) >= $2
-                 OR b.repository_id IN (SELECT repository_id FROM commit_statuses WHERE created_at >= $2)
-                 OR b.repository_id IN (SELECT repository_id FROM expected_builds AS b WHERE {IS_OPEN} AND forge_tried_at >= $2)
-                 OR b.repository_id IN (SELECT repository_id FROM status_reads WHERE changed_at >= $2)
-                 OR b.repository_id IN (SELECT repository_id FROM pull_request_changes WHERE created_at >= $2)
-                 OR b.sequence = 0 AND r.last_pushed_at >= $2
-                 OR (SELECT updated_at >= $2 OR encode(value, 'hex') !~ '[^0]' FROM repository_refs AS f
-                      WHERE f.repository_id = b.repository_id AND f.ref = b.ref)
-                 OR (SELECT {IS_UNFOLLOWED} FROM remotes AS m WHERE m.repository_id = b.repository_id)
-                 OR b.state <> 'missing' AND b.counted_from
-                    + least(CASE WHEN b.started_at IS NULL THEN d.within_s END, d.result_within_s) * interval '1 second' <= $3))
-          ORDER BY b.endpoint_id, b.repository_id, b.ref"
+    statement!(
+        LIST_BUILDS_TO_EXAMINE = include_str!("sql/expected_to_examine.sql"),
+        BUILD_COLUMNS,
+        IS_CHECKED_HERE,
+        IS_UNCONFIRMED,
+        IS_OPEN,
+        IS_UNFOLLOWED
     );
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let first = Vec::from_iter(deadlines.iter().map(|deadline| deadline.within_s));
     let result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s));
     let updated = Vec::from_iter(deadlines.iter().map(|deadline| deadline.updated_at));
     let params: Params<'_> = &[&storage_id, &since, &now, &ids, &first, &result, &updated];
-    Plan::Custom.query(database, &sql, params).await?.iter().map(from_row).collect()
+    fetch_planned(Plan::Custom, database, &LIST_BUILDS_TO_EXAMINE, params).await?.iter().map(from_row).collect()
 }
 
 /// Stores a build's next state and what decided it, unless the state has changed meanwhile.
@@ -197,17 +154,7 @@ pub async fn save(
     coverage: Coverage<'_>,
     obstacle: Option<RescueObstacle>,
 ) -> Result<(), DatabaseError> {
-    let sql = "
-        WITH saved AS (
-            UPDATE expected_builds SET state = $4, started_at = $5, counted_from = greatest(counted_from, $6), decided_by = $7,
-                   was_missed = was_missed OR 'missing' IN (state, $4::text), rescue_obstacle = $9,
-                   survey_due_at = CASE WHEN $4::text IN ('running', 'finished') THEN now() ELSE survey_due_at END
-             WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
-        ), reopened AS (
-            DELETE FROM build_endings WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)
-        )
-        INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, $8 FROM saved WHERE $8 IS NOT NULL
-            ON CONFLICT (event_id, endpoint_id) DO UPDATE SET reason = excluded.reason";
+    statement!(SAVE_BUILD = include_str!("sql/expected_save.sql"));
     let previous: &str = build.expectation.state.into();
     let state: &str = next.state.into();
     let decided_by = coverage.status.map(|status| status.sha.as_str());
@@ -223,15 +170,19 @@ pub async fn save(
         &reason,
         &obstacle.map(<&str>::from),
     ];
-    database.session().await?.execute(sql, params).await.map(drop)
+    database.session().await?.run(&SAVE_BUILD, params).await.map(drop)
 }
 
 /// Why surehook dismissed the builds of these events, by event and endpoint.
 pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
-    let sql = "SELECT event_id, endpoint_id, e.reason FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
-                WHERE event_id = ANY ($1) AND b.state = 'dismissed'";
+    statement!(
+        LIST_ENDINGS = "
+        SELECT event_id, endpoint_id, e.reason
+          FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
+         WHERE event_id = ANY ($1) AND b.state = 'dismissed'"
+    );
     let mut endings = HashMap::new();
-    for row in database.session().await?.query(sql, &[&event_ids]).await? {
+    for row in database.session().await?.fetch_all(&LIST_ENDINGS, &[&event_ids]).await? {
         if let Ok(ending) = row.try_get::<_, &str>("reason")?.parse() {
             endings.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), ending);
         }
@@ -245,16 +196,17 @@ pub async fn of_event(database: &Database, event_id: Uuid) -> Result<Vec<Expecte
 }
 
 pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<ExpectedBuild>, DatabaseError> {
-    let sql = "
-        SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
-               b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-               b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle, r.name AS repository,
+    statement!(
+        LIST_BUILDS_OF_EVENTS = "
+        SELECT {BUILD_COLUMNS}, r.name AS repository,
                EXISTS (SELECT FROM remotes AS m
                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
           FROM expected_builds AS b
           JOIN repositories AS r USING (repository_id)
-         WHERE b.event_id = ANY ($1)";
-    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(from_row).collect()
+         WHERE b.event_id = ANY ($1)",
+        BUILD_COLUMNS
+    );
+    fetch_planned(Plan::Indexed, database, &LIST_BUILDS_OF_EVENTS, &[&event_ids]).await?.iter().map(from_row).collect()
 }
 
 /// The build that one endpoint expects of a push.
@@ -268,9 +220,12 @@ pub async fn find(
 
 /// A few of the contexts of a push's commit. A forge's statuses can be older than the poll that found the push.
 pub async fn contexts(database: &Database, push: &BuildTarget) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3";
+    statement!(
+        LIST_CONTEXTS = "
+        SELECT DISTINCT context FROM commit_statuses WHERE repository_id = $1 AND sha = $2 ORDER BY 1 LIMIT $3"
+    );
     let params: Params<'_> = &[&push.repository_id, &push.commit_sha, &OTHER_CONTEXTS_MAX];
-    database.session().await?.query(sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    database.session().await?.fetch_all(&LIST_CONTEXTS, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Dismisses an endpoint's missing builds, or that of one push. Returns how many were dismissed, and how many remain.
@@ -279,25 +234,35 @@ pub async fn dismiss(
     endpoint_id: Uuid,
     event_id: Option<Uuid>,
 ) -> Result<(i64, i64), DatabaseError> {
-    let sql = "
+    statement!(
+        DISMISS_MISSING = "
         WITH dismissed AS (
             UPDATE expected_builds SET state = 'dismissed', was_missed = true
              WHERE endpoint_id = $1 AND state = 'missing' AND ($2::uuid IS NULL OR event_id = $2) RETURNING event_id
         )
         SELECT (SELECT count(*) FROM dismissed), count(*) FROM expected_builds
-         WHERE endpoint_id = $1 AND state = 'missing' AND event_id NOT IN (SELECT event_id FROM dismissed)";
-    let row = database.session().await?.query_one(sql, &[&endpoint_id, &event_id]).await?;
+         WHERE endpoint_id = $1 AND state = 'missing' AND event_id NOT IN (SELECT event_id FROM dismissed)"
+    );
+    let row = database.session().await?.fetch_one(&DISMISS_MISSING, &[&endpoint_id, &event_id]).await?;
     Ok((row.try_get(0)?, row.try_get(1)?))
 }
 
 /// The number of endpoints at which the build of each event is missing. Events without any are left out.
 pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<Uuid, i64>, DatabaseError> {
-    let sql = "
+    statement!(
+        COUNT_MISSING = "
         SELECT event_id, count(*) FROM expected_builds
-         WHERE event_id = ANY($1) AND state = 'missing' GROUP BY event_id";
-    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+         WHERE event_id = ANY($1) AND state = 'missing' GROUP BY event_id"
+    );
+    let rows = database.session().await?.fetch_all(&COUNT_MISSING, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
+
+/// The columns of the build `b` that [`from_row`] needs. Each statement adds `repository` and `is_on_forge`.
+pub(super) const BUILD_COLUMNS: &str = "
+    b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha, b.sequence,
+    b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions, b.forge_read_at,
+    b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle";
 
 pub(crate) fn from_row(row: &Row) -> Result<ExpectedBuild, DatabaseError> {
     let ref_name = String::from_utf8_lossy(row.try_get("ref")?).into_owned();

@@ -10,6 +10,7 @@ use surehook_core::model::endpoints::filter::Demand;
 use surehook_core::model::pushes::payload::{EVENT_TYPE, PushEvent};
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -20,10 +21,11 @@ use crate::forges::remotes::poll_periods;
 /// Whether surehook has stopped following the repository of the remote `m` for good.
 pub(crate) const IS_UNFOLLOWED: &str =
     "(m.stopped IN ('gone', 'excluded') OR m.connection_id IS NULL AND m.upstream_id IS NOT NULL AND m.paused)";
-/// The pushes to the ref `$3` of the repository `$1`, from the time `$2` on.
+/// Whether a row of `surehook_push_events` is a push to the ref `$3` of the repository `$1`, from the time `$2` on.
+/// It is a range of the index `outbox_events_by_repository_ref`.
 pub(crate) const IS_PUSH_TO_REF: &str = "event_type = 'RepositoryPushed' AND created_at >= $2
     AND repository_ref = $1::uuid::text || ' ' || left(convert_from($3::bytea, getdatabaseencoding()), 500)";
-/// Of the status `s` and its origin `o`.
+/// The columns that [`report`] needs, of the status `s` and its origin `o`.
 const REPORT_COLUMNS: &str =
     "s.status_id, s.sha, s.state, s.context, s.description, s.target_url, s.creator, s.created_at,
     s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at";
@@ -71,9 +73,14 @@ pub async fn own_reports(database: &Database, pushes: &[&BuildTarget]) -> Result
 
 /// Those of these repositories that have any status.
 pub async fn reporting_repositories(database: &Database, ids: &[Uuid]) -> Result<Vec<Uuid>, DatabaseError> {
-    let sql = "SELECT id FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS r,
-                      LATERAL (SELECT FROM commit_statuses WHERE repository_id = id LIMIT 1) AS s";
-    Plan::Indexed.query(database, sql, &[&ids]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    // `LIMIT 1` makes this one lookup for each repository, however many statuses it has.
+    statement!(
+        LIST_REPORTING_REPOSITORIES = "
+        SELECT id FROM (SELECT DISTINCT unnest($1::uuid[]) AS id) AS r,
+               LATERAL (SELECT FROM commit_statuses WHERE repository_id = id LIMIT 1) AS s"
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_REPORTING_REPOSITORIES, &[&ids]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Adds the updates, their statuses, and the facts that attribute those.
@@ -132,9 +139,18 @@ fn undo_clock_error(pushes: &[&BuildTarget], updates: &mut Vec<Update>, reports:
 
 /// The history that the pushes to the same ref show, from this one up to the time `until`.
 pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) -> Result<History, DatabaseError> {
-    let sql = format!("SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4");
+    statement!(
+        LIST_PUSHES_TO_REF = "SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at <= $4",
+        IS_PUSH_TO_REF
+    );
     let name = push.ref_name.as_bytes();
-    let rows = Plan::Indexed.query(database, &sql, &[&push.repository_id, &push.pushed_at, &name, &until]).await?;
+    let rows = fetch_planned(
+        Plan::Indexed,
+        database,
+        &LIST_PUSHES_TO_REF,
+        &[&push.repository_id, &push.pushed_at, &name, &until],
+    )
+    .await?;
     let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
     let mut history = History::default();
     inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
@@ -164,19 +180,15 @@ async fn pushes_with_statuses(
     first: &BuildTarget,
     limit: Option<i64>,
 ) -> Result<Vec<Uuid>, DatabaseError> {
-    let sql = format!(
-        "SELECT e.event_id
-           FROM (SELECT event_id, created_at, payload FROM surehook_push_events
-                  WHERE {IS_PUSH_TO_REF} AND EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
-                  ORDER BY created_at OFFSET 0) AS e,
-                LATERAL (SELECT FROM unnest(surehook_push_commits(e.payload, 64)) AS c (sha),
-                                     LATERAL (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha LIMIT 1) AS s
-                          LIMIT 1) AS reported
-          ORDER BY e.created_at
-          LIMIT $4"
-    );
+    statement!(LIST_PUSHES_WITH_STATUSES = include_str!("sql/facts_pushes_with_statuses.sql"), IS_PUSH_TO_REF);
     let name = first.ref_name.as_bytes();
-    let rows = Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name, &limit]).await?;
+    let rows = fetch_planned(
+        Plan::Indexed,
+        database,
+        &LIST_PUSHES_WITH_STATUSES,
+        &[&first.repository_id, &first.pushed_at, &name, &limit],
+    )
+    .await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
@@ -184,17 +196,22 @@ async fn pushes_with_statuses(
 /// skipped or has expired.
 async fn add_endings(database: &Database, first: &BuildTarget, reports: &mut Reports) -> Result<(), DatabaseError> {
     // In a JSON string the quotes would be escaped, so the text can only be the field.
-    let sql = format!(
-        r#"SELECT created_at, padded_sequence, false AS is_unfollowed FROM surehook_push_events
-            WHERE {IS_PUSH_TO_REF} AND position('"deleted":true'::bytea IN payload) > 0
-           UNION ALL
-           SELECT NULL, NULL, false FROM repository_refs
-            WHERE repository_id = $1 AND ref = $3 AND encode(value, 'hex') !~ '[^0]' AND seq > 0
-           UNION ALL
-           SELECT NULL, NULL, true FROM remotes AS m WHERE m.repository_id = $1 AND {IS_UNFOLLOWED}"#
+    statement!(
+        LIST_ENDINGS = r#"
+        SELECT created_at, padded_sequence, false AS is_unfollowed FROM surehook_push_events
+         WHERE {IS_PUSH_TO_REF} AND position('"deleted":true'::bytea IN payload) > 0
+        UNION ALL
+        SELECT NULL, NULL, false FROM repository_refs
+         WHERE repository_id = $1 AND ref = $3 AND encode(value, 'hex') !~ '[^0]' AND seq > 0
+        UNION ALL
+        SELECT NULL, NULL, true FROM remotes AS m WHERE m.repository_id = $1 AND {IS_UNFOLLOWED}"#,
+        IS_PUSH_TO_REF,
+        IS_UNFOLLOWED
     );
     let name = first.ref_name.as_bytes();
-    for row in Plan::Indexed.query(database, &sql, &[&first.repository_id, &first.pushed_at, &name]).await? {
+    for row in
+        fetch_planned(Plan::Indexed, database, &LIST_ENDINGS, &[&first.repository_id, &first.pushed_at, &name]).await?
+    {
         let at = row.try_get::<_, Option<Timestamp>>("created_at")?.unwrap_or(Timestamp::MAX);
         let sequence = row.try_get::<_, Option<&str>>("padded_sequence")?.and_then(|text| text.parse().ok());
         let ending = if row.try_get("is_unfollowed")? { Ending::Unfollowed } else { Ending::RefDeleted };
@@ -215,16 +232,19 @@ pub async fn statuses_of(
 }
 
 /// The latest statuses of a repository.
-///
-/// With `repository_id = $1`, the index on the time alone would also give this order. The planner chooses that one if
-/// a few repositories have most statuses, and then reads all of them for a quiet repository.
 pub async fn latest_statuses(database: &Database, repository_id: Uuid) -> Result<Vec<Report>, DatabaseError> {
-    let sql = format!(
-        "SELECT {REPORT_COLUMNS} FROM commit_statuses AS s LEFT JOIN status_origins AS o ON o.status_id = s.status_id
-          WHERE s.repository_id BETWEEN $1 AND $1
-          ORDER BY s.repository_id DESC, s.created_at DESC LIMIT {LATEST_STATUSES_MAX}"
+    // `BETWEEN` selects the index `commit_statuses_by_repository`. With `=`, the index on the time alone would also
+    // give this order. The planner chooses that one if a few repositories have most statuses, and then reads all of
+    // them for a quiet repository.
+    statement!(
+        LIST_LATEST_STATUSES = "
+        SELECT {REPORT_COLUMNS} FROM commit_statuses AS s LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+         WHERE s.repository_id BETWEEN $1 AND $1
+         ORDER BY s.repository_id DESC, s.created_at DESC LIMIT {LATEST_STATUSES_MAX}",
+        REPORT_COLUMNS,
+        LATEST_STATUSES_MAX
     );
-    Plan::Indexed.query(database, &sql, &[&repository_id]).await?.iter().map(report).collect()
+    fetch_planned(Plan::Indexed, database, &LIST_LATEST_STATUSES, &[&repository_id]).await?.iter().map(report).collect()
 }
 
 async fn add_statuses(
@@ -233,15 +253,19 @@ async fn add_statuses(
     commits: &[&str],
     reports: &mut Reports,
 ) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "SELECT {REPORT_COLUMNS}, s.forge_key IS NOT NULL AS is_from_forge
-           FROM unnest($2::text[]) AS c (sha)
-          CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at, forge_key, is_skipped
-                                FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
-           LEFT JOIN status_origins AS o ON o.status_id = s.status_id
-          ORDER BY s.status_id"
+    // `OFFSET 0` keeps the subquery one lookup in `commit_statuses_by_commit` for each commit.
+    statement!(
+        LIST_STATUSES_OF_COMMITS = "
+        SELECT {REPORT_COLUMNS}, s.forge_key IS NOT NULL AS is_from_forge
+          FROM unnest($2::text[]) AS c (sha)
+         CROSS JOIN LATERAL (SELECT status_id, sha, state, context, description, target_url, creator, created_at,
+                                    forge_key, is_skipped
+                               FROM commit_statuses WHERE repository_id = $1 AND sha = c.sha OFFSET 0) AS s
+          LEFT JOIN status_origins AS o ON o.status_id = s.status_id
+         ORDER BY s.status_id",
+        REPORT_COLUMNS
     );
-    for row in Plan::Indexed.query(database, &sql, &[&repository_id, &commits]).await? {
+    for row in fetch_planned(Plan::Indexed, database, &LIST_STATUSES_OF_COMMITS, &[&repository_id, &commits]).await? {
         if row.try_get("is_from_forge")? {
             reports.time_error = FORGE_TIME_ERROR;
         }
@@ -263,32 +287,13 @@ pub(crate) async fn sightings(
     repository_id: Uuid,
     commits: &[&str],
 ) -> Result<HashMap<String, Vec<Sighting>>, DatabaseError> {
-    let sql = "
-        WITH pushed AS MATERIALIZED (
-            SELECT event_id, event_type, aggregate_id, created_at, ref, surehook_push_commits(payload, 64) AS ids
-              FROM surehook_push_events WHERE short_commits && $3::text[]
-        ), seen AS (
-            SELECT c.sha, e.event_id, e.created_at, CASE WHEN c.sha = ANY (e.ids[1:2]) THEN e.ref END AS ref_name,
-                   false AS is_pull_request, NULL AS branch
-              FROM pushed AS e, LATERAL (SELECT DISTINCT unnest(e.ids) AS sha) AS c
-             WHERE e.event_type = 'RepositoryPushed' AND e.aggregate_id = $1::uuid::text AND c.sha = ANY ($2::text[])
-            UNION ALL
-            SELECT head_sha, event_id, created_at, NULL, true, CASE WHEN NOT is_from_fork THEN branch END
-              FROM (SELECT head_sha, event_id, created_at, is_from_fork, branch, repository_id
-                      FROM pull_request_changes WHERE head_sha = ANY ($2) OFFSET 0) AS heads
-             WHERE repository_id = $1
-            UNION ALL
-            SELECT encode(value, 'hex'), NULL, to_timestamp(0), NULL, false, NULL
-              FROM repository_refs
-             WHERE repository_id = $1 AND ref BETWEEN 'refs/heads/' AND 'refs/heads0' AND seq = 0
-               AND encode(value, 'hex') = ANY ($2)
-        )
-        SELECT sha, event_id, created_at, ref_name, is_pull_request, branch,
-               ARRAY(SELECT endpoint_id FROM expected_builds AS b WHERE b.event_id = seen.event_id) AS expected_by
-          FROM seen ORDER BY created_at LIMIT $4";
+    statement!(LIST_SIGHTINGS = include_str!("sql/facts_sightings.sql"));
     let prefixes = Vec::from_iter(commits.iter().map(|sha| sha.get(..7).unwrap_or(sha)));
     let mut found: HashMap<String, Vec<Sighting>> = HashMap::new();
-    for row in Plan::Custom.query(database, sql, &[&repository_id, &commits, &prefixes, &SIGHTINGS_MAX]).await? {
+    for row in
+        fetch_planned(Plan::Custom, database, &LIST_SIGHTINGS, &[&repository_id, &commits, &prefixes, &SIGHTINGS_MAX])
+            .await?
+    {
         let kind = match row.try_get("ref_name")? {
             Some(ref_name) => SightingKind::Pushed { ref_name },
             None if row.try_get("is_pull_request")? => SightingKind::PullRequest { branch: row.try_get("branch")? },

@@ -2,13 +2,15 @@
 
 use jiff::Timestamp;
 use surehook_core::model::builds::ExpectationState;
+use surehook_outbox::internal::sql::{fetch_planned, fragment, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 
-use super::expected::{ExpectedBuild, from_row};
+use super::expected::{BUILD_COLUMNS, ExpectedBuild, from_row};
 use super::rescues::IS_RESCUED;
 
+/// Whether a row of `expected_builds` is or was missing.
 const WAS_MISSED: &str = "(was_missed OR state = 'missing')";
 
 /// Selects builds. All conditions that are set must match.
@@ -40,6 +42,30 @@ pub enum BuildSubset {
     Rescued,
 }
 
+impl BuildSubset {
+    /// One subset of each variant.
+    const VARIANTS: [Self; 6] = [
+        Self::All,
+        Self::InState(ExpectationState::Expected),
+        Self::MayHaveFailed,
+        Self::Unbuilt,
+        Self::Missed,
+        Self::Rescued,
+    ];
+
+    /// The condition on a row of `expected_builds`.
+    fn condition(self) -> String {
+        match self {
+            Self::All => "true".to_owned(),
+            Self::InState(state) => format!("state = '{state}'"),
+            Self::MayHaveFailed => "may_have_failed".to_owned(),
+            Self::Unbuilt => "(state = 'dismissed' OR decided_by <> commit_sha)".to_owned(),
+            Self::Missed => WAS_MISSED.to_owned(),
+            Self::Rescued => fragment!("{IS_RESCUED} AND started_at IS NOT NULL", IS_RESCUED).to_owned(),
+        }
+    }
+}
+
 /// Lists builds, most recently delivered first.
 pub async fn page(
     database: &Database,
@@ -48,33 +74,13 @@ pub async fn page(
 ) -> Result<Vec<ExpectedBuild>, DatabaseError> {
     let BuildSelection { endpoint_ids, only_endpoint_id, repository_id, ref_name, event_ids, subset, since, after } =
         selection;
-    // With the condition on `after_sha`, each of these matches a partial index.
-    let is_in_subset = match subset {
-        BuildSubset::All => "true".to_owned(),
-        BuildSubset::InState(state) => format!("state = '{state}'"),
-        BuildSubset::MayHaveFailed => "may_have_failed".to_owned(),
-        BuildSubset::Unbuilt => "(state = 'dismissed' OR decided_by <> commit_sha)".to_owned(),
-        BuildSubset::Missed => WAS_MISSED.to_owned(),
-        BuildSubset::Rescued => format!("{IS_RESCUED} AND started_at IS NOT NULL"),
-    };
-    let sql = format!(
-        "SELECT b.endpoint_id, b.event_id, b.delivery_id, b.repository_id, b.ref, b.after_sha, b.commit_sha,
-                b.sequence, b.pushed_at, b.delivered_at, b.state, b.started_at, b.counted_from, b.interruptions,
-                b.forge_read_at, b.forge_error, b.is_sent, b.rescued_at, b.rescue_obstacle,
-                (SELECT name FROM repositories AS r WHERE r.repository_id = b.repository_id) AS repository,
-                EXISTS (SELECT FROM remotes AS m
-                         WHERE m.repository_id = b.repository_id AND m.connection_id IS NOT NULL) AS is_on_forge
-           FROM expected_builds AS b
-          WHERE (endpoint_id = ANY ($1)) IS TRUE AND after_sha <> '' AND {is_in_subset}
-            AND ($2::timestamptz IS NULL OR delivered_at >= $2)
-            AND ($3::timestamptz IS NULL OR delivered_at <= $3 AND (delivered_at, event_id, endpoint_id) < ($3, $4, $5))
-            AND ($7::uuid IS NULL OR endpoint_id = $7)
-            AND ($8::uuid IS NULL OR repository_id = $8)
-            AND ($9::bytea IS NULL OR substr(ref, 1, 500) = substr($9, 1, 500))
-            AND ($10::uuid[] IS NULL OR event_id = ANY ($10))
-          ORDER BY delivered_at DESC, event_id DESC, endpoint_id DESC
-          LIMIT $6"
-    );
+    statement! {
+        fn list_builds(subset: BuildSubset) = include_str!("sql/list.sql"),
+            BUILD_COLUMNS,
+            IS_IN_SUBSET = subset.condition();
+        shapes = BuildSubset::VARIANTS.map(list_builds);
+    }
+    let statement = list_builds(*subset);
     let at = after.map(|key| key.0);
     let event_id = after.map(|key| key.1);
     let endpoint_id = after.map(|key| key.2);
@@ -98,7 +104,7 @@ pub async fn page(
             &name,
             event_ids,
         ];
-        for row in Plan::Custom.query(database, &sql, params).await? {
+        for row in fetch_planned(Plan::Custom, database, &statement, params).await? {
             builds.push(from_row(&row)?);
         }
     }
@@ -109,7 +115,10 @@ pub async fn page(
 
 /// The event and endpoint of each build of these events that is or was missing.
 pub async fn missed(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Uuid)>, DatabaseError> {
-    let sql = format!("SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {WAS_MISSED}");
-    let rows = Plan::Indexed.query(database, &sql, &[&event_ids]).await?;
+    statement!(
+        LIST_MISSED = "SELECT event_id, endpoint_id FROM expected_builds WHERE event_id = ANY ($1) AND {WAS_MISSED}",
+        WAS_MISSED
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_MISSED, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -35,9 +36,9 @@ pub struct DueSurvey {
 }
 
 pub async fn of_repository(database: &Database, repository_id: Uuid) -> Result<Precedents, DatabaseError> {
-    let sql = "SELECT kind, family, context FROM build_precedents WHERE repository_id = $1";
+    statement!(LIST_PRECEDENTS = "SELECT kind, family, context FROM build_precedents WHERE repository_id = $1");
     let mut precedents = Precedents::default();
-    for row in database.session().await?.query(sql, &[&repository_id]).await? {
+    for row in database.session().await?.fetch_all(&LIST_PRECEDENTS, &[&repository_id]).await? {
         if let Some(class) = UpdateClass::from_stored(row.try_get("kind")?, row.try_get("family")?) {
             precedents.0.insert((class, row.try_get("context")?));
         }
@@ -52,14 +53,18 @@ pub async fn insert(
     class: &UpdateClass,
     context: &str,
 ) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "INSERT INTO build_precedents (repository_id, kind, family, context)
-         SELECT $1::uuid, $2::text, $3::text, $4::text FROM build_precedents WHERE repository_id = $1
-         HAVING count(*) < {PRECEDENTS_MAX} AND count(*) FILTER (WHERE kind = $2 AND family = $3) < {CONTEXTS_PER_CLASS_MAX}
-             ON CONFLICT DO NOTHING"
+    statement!(
+        INSERT_PRECEDENT = "
+        INSERT INTO build_precedents (repository_id, kind, family, context)
+        SELECT $1::uuid, $2::text, $3::text, $4::text FROM build_precedents WHERE repository_id = $1
+        HAVING count(*) < {PRECEDENTS_MAX}
+           AND count(*) FILTER (WHERE kind = $2 AND family = $3) < {CONTEXTS_PER_CLASS_MAX}
+            ON CONFLICT DO NOTHING",
+        PRECEDENTS_MAX,
+        CONTEXTS_PER_CLASS_MAX
     );
     let (kind, family) = class.to_stored();
-    database.session().await?.execute(&sql, &[&repository_id, &kind, &family, &context]).await.map(drop)
+    database.session().await?.run(&INSERT_PRECEDENT, &[&repository_id, &kind, &family, &context]).await.map(drop)
 }
 
 /// The surveys that are due for these endpoints on this storage's server, oldest first.
@@ -68,43 +73,36 @@ pub async fn due(
     storage_id: Uuid,
     endpoint_ids: &[Uuid],
 ) -> Result<Vec<DueSurvey>, DatabaseError> {
-    let sql = format!(
-        "SELECT repository_id, endpoint_id, array_agg(event_id) AS event_ids,
-                coalesce(min(last_success_at), now()) AS captured_until, now() AS as_of
-           FROM (SELECT repository_id, b.endpoint_id, b.event_id, b.survey_due_at, m.last_success_at
-                   FROM expected_builds AS b
-                   JOIN repositories AS r USING (repository_id)
-                   LEFT JOIN remotes AS m USING (repository_id)
-                  WHERE b.endpoint_id = ANY ($2) AND b.survey_due_at <= now() AND {IS_POLLED_SINCE} AND {IS_CHECKED_HERE}
-                    AND r.state NOT IN ('deleted', 'detached')
-                  ORDER BY b.survey_due_at LIMIT {DUE_MAX}) AS due
-          GROUP BY repository_id, endpoint_id
-          ORDER BY min(survey_due_at)"
-    );
+    statement!(LIST_DUE_SURVEYS = include_str!("sql/precedents_due.sql"), IS_POLLED_SINCE, IS_CHECKED_HERE, DUE_MAX);
     let read = |row: &Row| -> Result<DueSurvey, DatabaseError> {
         Ok(read_row!(row => DueSurvey { repository_id, endpoint_id, event_ids, captured_until, as_of }))
     };
-    Plan::Custom.query(database, &sql, &[&storage_id, &endpoint_ids]).await?.iter().map(read).collect()
+    let rows = fetch_planned(Plan::Custom, database, &LIST_DUE_SURVEYS, &[&storage_id, &endpoint_ids]).await?;
+    rows.iter().map(read).collect()
 }
 
 /// Ends a survey, or repeats it after a minute. A build that has reported meanwhile stays due.
 pub async fn finish(database: &Database, survey: &DueSurvey, is_complete: bool) -> Result<(), DatabaseError> {
-    let sql =
-        "UPDATE expected_builds SET survey_due_at = CASE WHEN NOT $4::boolean THEN now() + interval '1 minute' END
-                WHERE event_id = ANY ($1) AND endpoint_id = $2 AND survey_due_at <= $3";
+    statement!(
+        FINISH_SURVEY = "
+        UPDATE expected_builds SET survey_due_at = CASE WHEN NOT $4::boolean THEN now() + interval '1 minute' END
+         WHERE event_id = ANY ($1) AND endpoint_id = $2 AND survey_due_at <= $3"
+    );
     let DueSurvey { event_ids, endpoint_id, as_of, .. } = survey;
-    database.session().await?.execute(sql, &[event_ids, endpoint_id, as_of, &is_complete]).await.map(drop)
+    database.session().await?.run(&FINISH_SURVEY, &[event_ids, endpoint_id, as_of, &is_complete]).await.map(drop)
 }
 
 /// Whether a survey of the build's repository may still find its precedent.
 pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
-    let sql = format!(
-        "SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
-                         WHERE repository_id = $1 AND b.endpoint_id = $2 AND b.survey_due_at IS NOT NULL
-                           AND {IS_POLLED_SINCE})"
+    statement!(
+        CHECK_PENDING_SURVEY = "
+        SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
+                        WHERE repository_id = $1 AND b.endpoint_id = $2 AND b.survey_due_at IS NOT NULL
+                          AND {IS_POLLED_SINCE})",
+        IS_POLLED_SINCE
     );
     let session = database.session().await?;
-    Ok(session.query_one(&sql, &[&build.push.repository_id, &build.endpoint_id]).await?.try_get(0)?)
+    Ok(session.fetch_one(&CHECK_PENDING_SURVEY, &[&build.push.repository_id, &build.endpoint_id]).await?.try_get(0)?)
 }
 
 /// The pushes and pull requests that name these commits.

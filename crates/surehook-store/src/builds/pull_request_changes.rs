@@ -7,6 +7,7 @@ use surehook_core::model::builds::{
 };
 use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
@@ -30,11 +31,14 @@ pub async fn insert(
     repository_id: Uuid,
     event: &PullRequestEvent,
 ) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at,
-                                          base_branch, has_skip_marker)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp(), nullif($9::text, ''), $10)
-            ON CONFLICT (event_id) DO NOTHING";
+    statement!(
+        INSERT_CHANGE = "
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork,
+                                          updated_at, created_at, base_branch, has_skip_marker)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, coalesce($8::timestamptz, clock_timestamp()), clock_timestamp(),
+                nullif($9::text, ''), $10)
+            ON CONFLICT (event_id) DO NOTHING"
+    );
     let PullRequestEvent { ref_name, change, head_sha, branch, base_branch, is_from_fork, has_skip_marker, updated_at } =
         event;
     let change: &str = (*change).into();
@@ -50,7 +54,7 @@ pub async fn insert(
         base_branch,
         has_skip_marker,
     ];
-    client.execute(sql, params).await.map(drop)
+    client.run(&INSERT_CHANGE, params).await.map(drop)
 }
 
 /// Records that the pull request of a build was found closed or as a draft, although no event has said so.
@@ -61,11 +65,15 @@ pub async fn insert_ending(
     change: PullRequestChange,
     updated_at: Timestamp,
 ) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork, updated_at, created_at)
-        SELECT gen_random_uuid(), repository_id, ref, $2::text, head_sha, branch, is_from_fork, $3::timestamptz, clock_timestamp()
-          FROM pull_request_changes WHERE event_id = $1";
-    client.execute(sql, &[&build_event_id, &<&str>::from(change), &updated_at]).await.map(drop)
+    statement!(
+        INSERT_ENDING = "
+        INSERT INTO pull_request_changes (event_id, repository_id, ref, change, head_sha, branch, is_from_fork,
+                                          updated_at, created_at)
+        SELECT gen_random_uuid(), repository_id, ref, $2::text, head_sha, branch, is_from_fork, $3::timestamptz,
+               clock_timestamp()
+          FROM pull_request_changes WHERE event_id = $1"
+    );
+    client.run(&INSERT_ENDING, &[&build_event_id, &<&str>::from(change), &updated_at]).await.map(drop)
 }
 
 /// Records the target branch of an open pull request. If no event has reported that branch, the builds that filters
@@ -76,24 +84,11 @@ pub async fn retarget(
     number: i64,
     base_branch: &str,
 ) -> Result<(), DatabaseError> {
-    let sql = "
-        WITH moved AS (
-            UPDATE pull_request_changes SET base_branch = $3, is_retargeted = true, is_head_read = false, paths = NULL
-             WHERE event_id = (SELECT event_id FROM pull_request_changes WHERE repository_id = $1 AND ref = ANY ($2)
-                                ORDER BY updated_at DESC, created_at DESC LIMIT 1)
-               AND base_branch <> $3
-            RETURNING event_id
-        ), reopened AS (
-            DELETE FROM build_endings
-             WHERE event_id = (SELECT event_id FROM moved) AND (reason = 'filtered' OR reason = 'declined' AND $4::boolean)
-            RETURNING event_id, endpoint_id
-        )
-        UPDATE expected_builds AS b SET state = 'expected', counted_from = clock_timestamp()
-          FROM reopened AS r WHERE b.event_id = r.event_id AND b.endpoint_id = r.endpoint_id AND b.state = 'dismissed'";
+    statement!(RETARGET_PULL_REQUEST = include_str!("sql/pull_request_changes_retarget.sql"));
     let refs = vec![format!("refs/pull/{number}/head"), format!("refs/merge-requests/{number}/head")];
     // The endpoint's filters are applied again. Those of the CI server are unknown, and seldom accept other branches.
     let is_special = UpdateClass::of(&format!("refs/heads/{base_branch}"), None).is_special_branch();
-    client.execute(sql, &[&repository_id, &refs, &base_branch, &is_special]).await.map(drop)
+    client.run(&RETARGET_PULL_REQUEST, &[&repository_id, &refs, &base_branch, &is_special]).await.map(drop)
 }
 
 /// For each pull request whose head has this id or prefix, the last event that asked for its build. Newest first.
@@ -103,26 +98,34 @@ pub async fn of_commit(
     aggregate_ids: Option<&[String]>,
     limit: i64,
 ) -> Result<Vec<BuildTarget>, DatabaseError> {
-    let sql = "
-        SELECT event_id, repository_id, ref, head_sha, created_at
-          FROM (SELECT DISTINCT ON (repository_id, ref) event_id, repository_id, ref, head_sha, created_at
+    // `g` follows every hexadecimal digit, so the prefix is a range of the index `pull_request_changes_by_commit`.
+    statement!(
+        LIST_HEADS_OF_COMMIT = "
+        SELECT {TARGET_COLUMNS}
+          FROM (SELECT DISTINCT ON (repository_id, ref) {TARGET_COLUMNS}
                   FROM pull_request_changes
                  WHERE head_sha BETWEEN $1::text AND $1::text || 'g' AND change IN ('updated', 'resumed')
                    AND ($2::text[] IS NULL OR repository_id::text = ANY ($2))
                  ORDER BY repository_id, ref, created_at DESC) AS last
          ORDER BY created_at DESC
-         LIMIT $3";
-    database.session().await?.query(sql, &[&commit, &aggregate_ids, &limit]).await?.iter().map(target).collect()
+         LIMIT $3",
+        TARGET_COLUMNS
+    );
+    let rows = database.session().await?.fetch_all(&LIST_HEADS_OF_COMMIT, &[&commit, &aggregate_ids, &limit]).await?;
+    rows.iter().map(target).collect()
 }
 
 /// Those of these events whose heads have not been read.
 pub async fn unread_heads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<UnreadHead>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_UNREAD_HEADS = "
         SELECT event_id, head_sha,
                (SELECT encode(f.value, 'hex') FROM repository_refs AS f
-                 WHERE f.repository_id = c.repository_id AND f.ref = convert_to('refs/heads/' || c.base_branch, 'UTF8')) AS base_sha
-          FROM pull_request_changes AS c WHERE event_id = ANY ($1) AND NOT is_head_read";
-    let rows = database.session().await?.query(sql, &[&event_ids]).await?;
+                 WHERE f.repository_id = c.repository_id
+                   AND f.ref = convert_to('refs/heads/' || c.base_branch, 'UTF8')) AS base_sha
+          FROM pull_request_changes AS c WHERE event_id = ANY ($1) AND NOT is_head_read"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_UNREAD_HEADS, &[&event_ids]).await?;
     rows.iter().map(|row| Ok(read_row!(row => UnreadHead { event_id, head_sha, base_sha }))).collect()
 }
 
@@ -133,9 +136,12 @@ pub async fn save_head(
     has_skip_marker: bool,
     paths: Option<&[String]>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE pull_request_changes SET is_head_read = true, has_skip_marker = has_skip_marker OR $2, paths = $3
-                WHERE event_id = $1";
-    database.session().await?.execute(sql, &[&event_id, &has_skip_marker, &paths]).await.map(drop)
+    statement!(
+        SAVE_HEAD = "
+        UPDATE pull_request_changes SET is_head_read = true, has_skip_marker = has_skip_marker OR $2, paths = $3
+         WHERE event_id = $1"
+    );
+    database.session().await?.run(&SAVE_HEAD, &[&event_id, &has_skip_marker, &paths]).await.map(drop)
 }
 
 /// The facts that filters apply to, each with its event.
@@ -143,22 +149,28 @@ pub(crate) async fn facts(
     database: &Database,
     event_ids: &[Uuid],
 ) -> Result<Vec<(Uuid, PullRequestFacts)>, DatabaseError> {
-    let sql = "SELECT event_id, is_from_fork, base_branch, has_skip_marker, paths FROM pull_request_changes
-                WHERE event_id = ANY ($1)";
+    statement!(
+        READ_FACTS = "
+        SELECT event_id, is_from_fork, base_branch, has_skip_marker, paths FROM pull_request_changes
+         WHERE event_id = ANY ($1)"
+    );
     let read = |row: &Row| -> Result<(Uuid, PullRequestFacts), DatabaseError> {
         let facts = read_row!(row => PullRequestFacts { is_from_fork, base_branch, has_skip_marker, paths });
         Ok((row.try_get("event_id")?, facts))
     };
-    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
+    fetch_planned(Plan::Indexed, database, &READ_FACTS, &[&event_ids]).await?.iter().map(read).collect()
 }
 
 /// Those of these events that ask for a build.
 pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Update>, DatabaseError> {
-    let sql = "
-        SELECT event_id, repository_id, ref, head_sha, created_at, branch, is_from_fork, change = 'resumed' AS is_resumed,
+    statement!(
+        LIST_UPDATES = "
+        SELECT {TARGET_COLUMNS}, branch, is_from_fork, change = 'resumed' AS is_resumed,
                least(updated_at, created_at) AS earliest_at, has_skip_marker, paths, is_retargeted
           FROM pull_request_changes
-         WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')";
+         WHERE event_id = ANY ($1) AND change IN ('updated', 'resumed')",
+        TARGET_COLUMNS
+    );
     let read = |row: &Row| -> Result<Update, DatabaseError> {
         let kind = if row.try_get("is_resumed")? { UpdateKind::Reset } else { UpdateKind::Advance };
         Ok(Update {
@@ -172,7 +184,7 @@ pub async fn updates(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Upda
             ..Update::of_target(target(row)?)
         })
     };
-    Plan::Indexed.query(database, sql, &[&event_ids]).await?.iter().map(read).collect()
+    fetch_planned(Plan::Indexed, database, &LIST_UPDATES, &[&event_ids]).await?.iter().map(read).collect()
 }
 
 /// Adds the endings of a pull request, and returns its events that ask for a build, from `first` on.
@@ -181,9 +193,16 @@ pub(crate) async fn add_history(
     first: &BuildTarget,
     reports: &mut Reports,
 ) -> Result<Vec<Uuid>, DatabaseError> {
-    let sql = "SELECT event_id, change, created_at FROM pull_request_changes WHERE repository_id = $1 AND ref = $2
-                ORDER BY updated_at DESC, created_at DESC LIMIT $3";
-    let rows = database.session().await?.query(sql, &[&first.repository_id, &first.ref_name, &HISTORY_MAX]).await?;
+    statement!(
+        LIST_HISTORY = "
+        SELECT event_id, change, created_at FROM pull_request_changes WHERE repository_id = $1 AND ref = $2
+         ORDER BY updated_at DESC, created_at DESC LIMIT $3"
+    );
+    let rows = database
+        .session()
+        .await?
+        .fetch_all(&LIST_HISTORY, &[&first.repository_id, &first.ref_name, &HISTORY_MAX])
+        .await?;
     let mut event_ids = Vec::new();
     // When the first of the events arrived that are newer, by the forge's clock, and ask for a build.
     let mut restarted_at = None;
@@ -215,12 +234,19 @@ pub(crate) async fn later_heads(
     push: &BuildTarget,
     limit: i64,
 ) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT head_sha FROM pull_request_changes
-                WHERE repository_id = $1 AND ref = $2 AND created_at > $3 AND change IN ('updated', 'resumed')
-                ORDER BY created_at DESC LIMIT $4";
+    statement!(
+        LIST_LATER_HEADS = "
+        SELECT head_sha FROM pull_request_changes
+         WHERE repository_id = $1 AND ref = $2 AND created_at > $3 AND change IN ('updated', 'resumed')
+         ORDER BY created_at DESC LIMIT $4"
+    );
     let params: Params<'_> = &[&push.repository_id, &push.ref_name, &push.pushed_at, &limit];
-    database.session().await?.query(sql, params).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    let rows = database.session().await?.fetch_all(&LIST_LATER_HEADS, params).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
+
+/// The columns of `pull_request_changes` that [`target`] needs.
+const TARGET_COLUMNS: &str = "event_id, repository_id, ref, head_sha, created_at";
 
 fn target(row: &Row) -> Result<BuildTarget, DatabaseError> {
     Ok(read_row!(row => BuildTarget {

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -27,24 +28,9 @@ pub async fn repositories(
     endpoint: &StoredEndpoint,
     limit: i64,
 ) -> Result<(Vec<SampledRepository>, i64), DatabaseError> {
-    // A mirror is current as of its last poll, or as of the last listing if that would have shown a later push.
-    let sql = format!(
-        "WITH {MATCHES}
-         SELECT repository_id, r.name, m.url IS NOT NULL AS is_followed, coalesce(m.paused, false) AS is_paused,
-                m.connection_id,
-                coalesce(NOT m.is_cloned OR greatest(m.last_success_at, f.last_success_at) < now() - interval '5 minutes',
-                         false) AS is_outdated,
-                greatest(r.last_pushed_at, h.activity_at) AS active_at, count(*) OVER () AS total
-           FROM repositories AS r
-           LEFT JOIN remotes AS m USING (repository_id)
-           LEFT JOIN remote_hints AS h USING (repository_id)
-           LEFT JOIN forges AS f
-             ON f.connection_id = m.connection_id AND h.changed_at IS NULL AND h.blind_until < m.last_success_at
-          WHERE repository_id IN (SELECT repository_id FROM matches) AND m.stopped IS NULL
-          ORDER BY active_at DESC NULLS LAST, r.name LIMIT $2"
-    );
+    statement!(SAMPLE_REPOSITORIES = include_str!("sql/samples.sql"), MATCHES);
     let (_, scopes) = distinct_scopes(&[endpoint]);
-    let rows = database.session().await?.query(&sql, &[&scopes, &limit]).await?;
+    let rows = database.session().await?.fetch_all(&SAMPLE_REPOSITORIES, &[&scopes, &limit]).await?;
     let mut found = Vec::new();
     let mut total: i64 = 0;
     for row in &rows {

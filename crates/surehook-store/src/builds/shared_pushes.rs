@@ -2,6 +2,7 @@
 
 use surehook_core::model::builds::{BuildTarget, PUSHED_TOGETHER_WITHIN, SharedPush, Sighting, SightingKind, Update};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{fetch_planned, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 
@@ -42,38 +43,13 @@ pub(super) async fn read(
 }
 
 async fn with_history(database: &Database, update: Update) -> Result<Option<SharedPush>, DatabaseError> {
-    let other_ref_was_built = "o.state = 'finished' AND o.commit_sha = h.commit_sha AND o.ref <> $3::bytea";
-    let sql = format!(
-        "WITH history AS MATERIALIZED (
-             SELECT endpoint_id, commit_sha FROM expected_builds
-              WHERE repository_id = $1::uuid AND started_at IS NOT NULL AND state = 'finished' AND ref = $3::bytea
-                AND decided_by = commit_sha AND pushed_at < $2::timestamptz
-              ORDER BY pushed_at DESC LIMIT {HISTORY_MAX}
-         ), passed AS MATERIALIZED (
-             -- The contexts of each of those commits without a failure. The previous head replaces an empty history.
-             SELECT s.contexts
-               FROM (SELECT commit_sha FROM history UNION SELECT $5::text WHERE NOT EXISTS (SELECT FROM history)) AS h,
-                    LATERAL (SELECT array_agg(DISTINCT context) AS contexts FROM commit_statuses
-                              WHERE repository_id = $1 AND sha = h.commit_sha
-                             HAVING bool_and(state IN ('pending', 'success'))) AS s
-         )
-         SELECT ARRAY(SELECT endpoint_id FROM expected_builds
-                       WHERE event_id = $4 AND state <> 'dismissed' AND coalesce(decided_by = commit_sha, true)) AS expected_by,
-                (SELECT min(created_at) FROM surehook_push_events WHERE {IS_PUSH_TO_REF} AND created_at > $2) AS replaced_at,
-                ARRAY(SELECT DISTINCT s.context FROM history AS h
-                        JOIN commit_statuses AS s ON s.repository_id = $1 AND s.sha = h.commit_sha
-                       WHERE NOT EXISTS (SELECT FROM expected_builds AS o
-                                          WHERE {other_ref_was_built} AND o.ref BETWEEN 'refs/tags/' AND 'refs/tags0')) AS contexts,
-                ARRAY(SELECT context FROM passed, unnest(passed.contexts) AS context
-                       GROUP BY context HAVING count(*) = (SELECT count(*) FROM passed)) AS constant_contexts,
-                ARRAY(SELECT DISTINCT h.endpoint_id FROM history AS h
-                       WHERE NOT EXISTS (SELECT FROM expected_builds AS o
-                                          WHERE {other_ref_was_built} AND o.endpoint_id = h.endpoint_id AND o.sequence > 0)) AS built_alone_by"
-    );
+    statement!(READ_REF_HISTORY = include_str!("sql/shared_pushes_history.sql"), HISTORY_MAX, IS_PUSH_TO_REF);
     let BuildTarget { repository_id, pushed_at, ref_name, event_id, .. } = &update.target;
     let name = ref_name.as_bytes();
     let params: Params<'_> = &[repository_id, pushed_at, &name, event_id, &update.previous_head];
-    let Some(row) = Plan::Indexed.query(database, &sql, params).await?.pop() else { return Ok(None) };
+    let Some(row) = fetch_planned(Plan::Indexed, database, &READ_REF_HISTORY, params).await?.pop() else {
+        return Ok(None);
+    };
     let contexts: Vec<String> = row.try_get("contexts")?;
     let usual_contexts = contexts.iter().map(|context| context.to_lowercase()).collect();
     Ok(Some(

@@ -1,6 +1,8 @@
 //! Measures the time from a push to the first status of its build.
 
 use serde::{Deserialize, Serialize};
+use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -21,11 +23,15 @@ pub struct BuildStarts {
 
 /// Measures the builds whose webhooks were delivered in the last `period_s` seconds.
 pub async fn read(client: &impl Sql, period_s: i32, endpoint_id: Option<Uuid>) -> Result<BuildStarts, DatabaseError> {
-    let sql = "SELECT count(*), percentile_disc(0.5) WITHIN GROUP (ORDER BY ms), percentile_disc(0.95) WITHIN GROUP (ORDER BY ms)
-                 FROM (SELECT (extract(epoch FROM started_at - pushed_at) * 1000)::bigint AS ms FROM expected_builds
-                        WHERE delivered_at > now() - $1::integer * interval '1 second' AND started_at >= pushed_at
-                          AND ($2::uuid IS NULL OR endpoint_id = $2)
-                        ORDER BY delivered_at DESC LIMIT $3) AS started";
-    let row = client.query_one(sql, &[&period_s, &endpoint_id, &BUILDS_MAX]).await?;
-    Ok(BuildStarts { builds: row.try_get(0)?, p50_ms: row.try_get(1)?, p95_ms: row.try_get(2)? })
+    statement!(
+        MEASURE_START_TIMES = "
+        SELECT count(*) AS builds, percentile_disc(0.5) WITHIN GROUP (ORDER BY ms) AS p50_ms,
+               percentile_disc(0.95) WITHIN GROUP (ORDER BY ms) AS p95_ms
+          FROM (SELECT (extract(epoch FROM started_at - pushed_at) * 1000)::bigint AS ms FROM expected_builds
+                 WHERE delivered_at > now() - $1::integer * interval '1 second' AND started_at >= pushed_at
+                   AND ($2::uuid IS NULL OR endpoint_id = $2)
+                 ORDER BY delivered_at DESC LIMIT $3) AS started"
+    );
+    let row = client.fetch_one(&MEASURE_START_TIMES, &[&period_s, &endpoint_id, &BUILDS_MAX]).await?;
+    Ok(read_row!(row => BuildStarts { builds, p50_ms, p95_ms }))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -42,50 +43,52 @@ pub enum ReadPermit {
 /// Asks for a read. It is made once a build of the commit is expected, which may be after this call. The request
 /// remains until a read that started after it has been stored.
 pub async fn request(client: &impl Sql, repository_id: Uuid, sha: &str) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        REQUEST_READ = "
         INSERT INTO status_reads (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
             ON CONFLICT (repository_id, sha) DO UPDATE
-           SET requested_at = excluded.requested_at, changed_at = excluded.changed_at";
-    client.execute(sql, &[&repository_id, &sha]).await.map(drop)
+           SET requested_at = excluded.requested_at, changed_at = excluded.changed_at"
+    );
+    client.run(&REQUEST_READ, &[&repository_id, &sha]).await.map(drop)
 }
 
 /// Like [`request`], unless a read of the commit is known to have succeeded. Returns whether one is needed.
 pub async fn request_first(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
-    let sql = "
+    // The update changes nothing. It makes a request that is still open count as an affected row.
+    statement!(
+        REQUEST_FIRST_READ = "
         INSERT INTO status_reads AS q (repository_id, sha, requested_at) VALUES ($1, $2, clock_timestamp())
-            ON CONFLICT (repository_id, sha) DO UPDATE SET requested_at = q.requested_at WHERE q.requested_at IS NOT NULL";
-    Ok(database.session().await?.execute(sql, &[&repository_id, &sha]).await? == 1)
+            ON CONFLICT (repository_id, sha) DO UPDATE SET requested_at = q.requested_at
+         WHERE q.requested_at IS NOT NULL"
+    );
+    Ok(database.session().await?.run(&REQUEST_FIRST_READ, &[&repository_id, &sha]).await? == 1)
 }
 
 /// The repositories and commits with a recent request and a build, on this storage's server. New requests come
 /// before repeated ones, so that a failing forge delays no other.
 pub async fn requested(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
-    // A read that has stored nothing after this long has failed, or its process has ended.
-    let retry_after_s = Work::StatusRead.rules().backoff_max.as_secs();
-    let is_tried = "coalesce(q.started_at >= q.requested_at, false)";
-    let sql = format!(
-        "SELECT q.repository_id, q.sha FROM status_reads AS q JOIN repositories AS r USING (repository_id)
-          WHERE q.changed_at > now() - interval '{REQUEST_AGE_MAX_S} seconds' AND {IS_CHECKED_HERE}
-            AND q.requested_at > now() - interval '{REQUEST_AGE_MAX_S} seconds'
-            AND (NOT {is_tried} OR q.started_at < now() - interval '{retry_after_s} seconds')
-            AND (EXISTS (SELECT FROM expected_builds AS b
-                          WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha)
-                 OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha)
-                 OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha))
-          ORDER BY {is_tried}, greatest(q.requested_at, q.started_at) LIMIT {REQUESTED_MAX}"
-    );
-    let rows = database.session().await?.query(&sql, &[&storage_id]).await?;
+    statement! {
+        fn list_requested_reads() = include_str!("sql/status_reads_requested.sql"),
+            REQUEST_AGE_MAX_S, IS_CHECKED_HERE, IS_OPEN, IS_UNCONFIRMED, REQUESTED_MAX,
+            RETRY_AFTER_S = Work::StatusRead.rules().backoff_max.as_secs();
+        shapes = [list_requested_reads()];
+    }
+    let rows = database.session().await?.fetch_all(&list_requested_reads(), &[&storage_id]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// `None` unless a connection follows the repository.
 pub async fn source(database: &Database, repository_id: Uuid) -> Result<Option<ForgeSource>, DatabaseError> {
-    let sql = "SELECT repository_id, r.name, m.connection_id, m.upstream_id FROM remotes AS m JOIN repositories AS r USING (repository_id)
-                WHERE repository_id = $1 AND m.connection_id IS NOT NULL AND m.stopped IS NULL";
+    statement!(
+        FIND_SOURCE = "
+        SELECT repository_id, r.name, m.connection_id, m.upstream_id
+          FROM remotes AS m JOIN repositories AS r USING (repository_id)
+         WHERE repository_id = $1 AND m.connection_id IS NOT NULL AND m.stopped IS NULL"
+    );
     let read = |row: &Row| -> Result<ForgeSource, DatabaseError> {
         Ok(read_row!(row => ForgeSource { repository_id, name, connection_id, upstream_id }))
     };
-    database.session().await?.query_opt(sql, &[&repository_id]).await?.as_ref().map(read).transpose()
+    database.session().await?.fetch_optional(&FIND_SOURCE, &[&repository_id]).await?.as_ref().map(read).transpose()
 }
 
 /// Takes one read from the connection's budget, unless a read of the commit started within `interval`.
@@ -95,26 +98,9 @@ pub async fn start(
     sha: &str,
     interval: Duration,
 ) -> Result<ReadPermit, DatabaseError> {
-    let sql = format!(
-        "WITH recent AS (
-             SELECT FROM status_reads WHERE repository_id = $1 AND sha = $2 AND started_at > now() - make_interval(secs => $4)
-         ), paid AS (
-             INSERT INTO status_read_budgets AS f (connection_id, spent_until)
-             SELECT connection_id, now() + interval '{READ_COST_S} seconds' FROM forges
-              WHERE connection_id = $3 AND NOT EXISTS (SELECT FROM recent)
-                 ON CONFLICT (connection_id) DO UPDATE
-                SET spent_until = greatest(f.spent_until, now()) + interval '{READ_COST_S} seconds'
-              WHERE f.spent_until < now() + {SAVED_READS_MAX} * interval '{READ_COST_S} seconds'
-             RETURNING connection_id
-         ), started AS (
-             INSERT INTO status_reads (repository_id, sha, started_at) SELECT $1, $2, now() FROM paid
-                 ON CONFLICT (repository_id, sha) DO UPDATE SET started_at = now(), changed_at = now()
-             RETURNING started_at
-         )
-         SELECT (SELECT started_at FROM started), EXISTS (SELECT FROM recent) AS is_too_soon"
-    );
+    statement!(START_READ = include_str!("sql/status_reads_start.sql"), READ_COST_S, SAVED_READS_MAX);
     let params: Params<'_> = &[&source.repository_id, &sha, &source.connection_id, &interval.as_secs_f64()];
-    let row = database.session().await?.query_one(&sql, params).await?;
+    let row = database.session().await?.fetch_one(&START_READ, params).await?;
     Ok(match row.try_get::<_, Option<Timestamp>>("started_at")? {
         Some(started_at) => ReadPermit::Granted(started_at),
         None if row.try_get("is_too_soon")? => ReadPermit::TooSoon,
@@ -130,7 +116,11 @@ pub async fn finish(
     sha: &str,
     started_at: Timestamp,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE status_reads SET changed_at = clock_timestamp(), requested_at = CASE WHEN requested_at > $3 THEN requested_at END
-                WHERE repository_id = $1 AND sha = $2";
-    database.session().await?.execute(sql, &[&repository_id, &sha, &started_at]).await.map(drop)
+    statement!(
+        FINISH_READ = "
+        UPDATE status_reads
+           SET changed_at = clock_timestamp(), requested_at = CASE WHEN requested_at > $3 THEN requested_at END
+         WHERE repository_id = $1 AND sha = $2"
+    );
+    database.session().await?.run(&FINISH_READ, &[&repository_id, &sha, &started_at]).await.map(drop)
 }

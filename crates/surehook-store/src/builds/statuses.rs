@@ -5,13 +5,14 @@ use std::str::FromStr;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::access::tokens::GRANT_COVERS_REPOSITORY;
-use crate::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity};
+use crate::repositories::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity, SELECT_IDENTITY};
 
 /// As at GitHub.
 pub const PER_CONTEXT_MAX: i64 = 1_000;
@@ -45,25 +46,16 @@ pub async fn repositories_named(
     token_id: Uuid,
     name: &str,
 ) -> Result<Vec<StatusRepository>, DatabaseError> {
-    let is_granted = |table| {
-        format!("EXISTS (SELECT FROM {table} AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})")
-    };
-    let sql = format!(
-        "WITH named AS MATERIALIZED (
-             SELECT r.repository_id, r.storage_id, t.is_admin OR {} AS can_report, t.is_admin OR {} AS can_read
-               FROM repositories AS r, tokens AS t
-              WHERE t.token_id = $1 AND r.state NOT IN ('deleted', 'detached')
-                AND lower(right('/' || r.name, length($3::text) + 1) COLLATE \"C\") = '/' || $3
-         )
-         SELECT c.repository_id, c.can_report, c.can_read, i.name, i.web_url, i.clone_url, i.ssh_url, i.forge_id, i.created_at,
-                coalesce((SELECT public_url FROM storages WHERE storage_id = c.storage_id), $2) AS server_url
-           FROM named AS c, LATERAL ({}) AS i WHERE c.can_report OR c.can_read ORDER BY i.name",
-        is_granted("token_status_grants"),
-        is_granted("token_grants"),
-        identity::SELECT.replace("$1", "c.repository_id"),
+    statement!(
+        LIST_NAMED_REPOSITORIES = include_str!("sql/statuses_repositories_named.sql"),
+        GRANT_COVERS_REPOSITORY,
+        SELECT_IDENTITY,
+        REPOSITORY_ID = "c.repository_id"
     );
     let session = database.session().await?;
-    let rows = session.query(&sql, &[&token_id, &DEFAULT_PUBLIC_URL, &name.to_ascii_lowercase()]).await?;
+    let rows = session
+        .fetch_all(&LIST_NAMED_REPOSITORIES, &[&token_id, &DEFAULT_PUBLIC_URL, &name.to_ascii_lowercase()])
+        .await?;
     let read = |row: &Row| -> Result<StatusRepository, DatabaseError> {
         let identity = identity::from_row(row)?;
         Ok(read_row!(row => StatusRepository { repository_id, can_report, can_read, server_url; identity }))
@@ -77,19 +69,22 @@ pub async fn insert(
     repository_id: Uuid,
     status: &NewStatus<'_>,
 ) -> Result<Option<CommitStatus>, DatabaseError> {
-    let sql = "
+    statement!(
+        INSERT_STATUS = "
         INSERT INTO commit_statuses (repository_id, sha, state, context, description, target_url, creator)
         SELECT $1::uuid, $2::text, $3::text, $4::text, $5::text, $6::text, $7::text
           FROM (SELECT count(*) FILTER (WHERE lower(context) = lower($4)) AS same,
                        count(DISTINCT lower(context)) AS contexts
                   FROM commit_statuses WHERE repository_id = $1 AND sha = $2) AS stored
          WHERE same < $8 AND (same > 0 OR contexts < $9)
-        RETURNING status_id, sha, state, context, description, target_url, creator, created_at";
+        RETURNING {STATUS_COLUMNS}",
+        STATUS_COLUMNS
+    );
     let NewStatus { sha, state, context, description, target_url, creator } = status;
     let state: &str = (*state).into();
     let params: Params<'_> =
         &[&repository_id, sha, &state, context, description, target_url, creator, &PER_CONTEXT_MAX, &CONTEXTS_MAX];
-    let row = database.session().await?.query_opt(sql, params).await?;
+    let row = database.session().await?.fetch_optional(&INSERT_STATUS, params).await?;
     row.as_ref().map(from_row).transpose()
 }
 
@@ -100,24 +95,32 @@ pub async fn page(
     sha: &str,
     (offset, limit): (i64, i64),
 ) -> Result<Vec<CommitStatus>, DatabaseError> {
-    let sql = "
-        SELECT status_id, sha, state, context, description, target_url, creator, created_at
+    statement!(
+        PAGE_STATUSES = "
+        SELECT {STATUS_COLUMNS}
           FROM commit_statuses
          WHERE repository_id = $1 AND sha = $2
          ORDER BY status_id DESC
-        OFFSET $3 LIMIT $4";
-    database.session().await?.query(sql, &[&repository_id, &sha, &offset, &limit]).await?.iter().map(from_row).collect()
+        OFFSET $3 LIMIT $4",
+        STATUS_COLUMNS
+    );
+    let rows = database.session().await?.fetch_all(&PAGE_STATUSES, &[&repository_id, &sha, &offset, &limit]).await?;
+    rows.iter().map(from_row).collect()
 }
 
 /// The newest status of each of a commit's contexts, by context.
 pub async fn latest(database: &Database, repository_id: Uuid, sha: &str) -> Result<Vec<CommitStatus>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_LATEST_STATUSES = "
         SELECT DISTINCT ON (lower(context))
-               status_id, sha, state, context, description, target_url, creator, created_at
+               {STATUS_COLUMNS}
           FROM commit_statuses
          WHERE repository_id = $1 AND sha = $2
-         ORDER BY lower(context), status_id DESC";
-    database.session().await?.query(sql, &[&repository_id, &sha]).await?.iter().map(from_row).collect()
+         ORDER BY lower(context), status_id DESC",
+        STATUS_COLUMNS
+    );
+    let rows = database.session().await?.fetch_all(&LIST_LATEST_STATUSES, &[&repository_id, &sha]).await?;
+    rows.iter().map(from_row).collect()
 }
 
 /// The commit that a branch or tag names, or else the only commit with statuses whose id begins with `name`.
@@ -126,35 +129,35 @@ pub async fn resolve_commit(
     repository_id: Uuid,
     name: &str,
 ) -> Result<Option<String>, DatabaseError> {
-    // The last push of an annotated tag names its commit.
-    let sql = format!(
-        "SELECT coalesce(CASE WHEN pushed.ids[1] = r.sha THEN pushed.ids[2] END, r.sha)
-           FROM (SELECT encode(r.value, 'hex') AS sha, n.name
-                   FROM unnest($2::text[]) WITH ORDINALITY AS n (name, rank)
-                   JOIN repository_refs AS r ON r.repository_id = $1 AND r.ref = convert_to(n.name, 'UTF8')
-                  WHERE encode(r.value, 'hex') ~ '[^0]' ORDER BY n.rank LIMIT 1) AS r
-           LEFT JOIN LATERAL (
-                SELECT surehook_push_commits(e.payload, 64) AS ids FROM surehook_push_events AS e
-                 WHERE e.event_type = '{EVENT_TYPE}' AND e.repository_ref = $1::uuid::text || ' ' || left(r.name, 500)
-                 ORDER BY e.created_at DESC LIMIT 1) AS pushed ON true"
-    );
+    statement!(RESOLVE_REF = include_str!("sql/statuses_resolve_ref.sql"), EVENT_TYPE);
     let names = ["", "refs/", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{name}")).to_vec();
-    if let Some(row) = Plan::Indexed.query(database, &sql, &[&repository_id, &names]).await?.first() {
+    if let Some(row) = fetch_planned(Plan::Indexed, database, &RESOLVE_REF, &[&repository_id, &names]).await?.first() {
         return Ok(row.try_get(0)?);
     }
-    let sql = "SELECT min(sha) FROM commit_statuses
-                WHERE repository_id = $1 AND $2::text ~ '^[0-9a-f]{7,}$' AND sha BETWEEN $2 AND $2 || 'g' HAVING min(sha) = max(sha)";
-    let row = database.session().await?.query_opt(sql, &[&repository_id, &name]).await?;
+    // `g` follows every hexadecimal digit, so the prefix is a range of the index `commit_statuses_by_commit`.
+    statement!(
+        RESOLVE_PREFIX = "
+        SELECT min(sha) FROM commit_statuses
+         WHERE repository_id = $1 AND $2::text ~ '^[0-9a-f]{7,}$' AND sha BETWEEN $2 AND $2 || 'g'
+        HAVING min(sha) = max(sha)"
+    );
+    let row = database.session().await?.fetch_optional(&RESOLVE_PREFIX, &[&repository_id, &name]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Whether a commit can exist although the repository on disk lacks it: it has a status, or the repository belongs to a
 /// forge connection, whose mirror lacks the commits of pull requests from forks.
 pub async fn may_exist_elsewhere(database: &Database, repository_id: Uuid, sha: &str) -> Result<bool, DatabaseError> {
-    let sql = "SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
-                   OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)";
-    Ok(database.session().await?.query_one(sql, &[&repository_id, &sha]).await?.try_get(0)?)
+    statement!(
+        CHECK_COMMIT_ELSEWHERE = "
+        SELECT EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1 AND sha = $2)
+            OR EXISTS (SELECT FROM remotes WHERE repository_id = $1 AND connection_id IS NOT NULL)"
+    );
+    Ok(database.session().await?.fetch_one(&CHECK_COMMIT_ELSEWHERE, &[&repository_id, &sha]).await?.try_get(0)?)
 }
+
+/// The columns of `commit_statuses` that [`from_row`] needs. `facts::REPORT_COLUMNS` must include them.
+const STATUS_COLUMNS: &str = "status_id, sha, state, context, description, target_url, creator, created_at";
 
 pub(crate) fn from_row(row: &Row) -> Result<CommitStatus, DatabaseError> {
     let state = read_state(row)?;
@@ -169,7 +172,10 @@ pub(crate) fn read_state<T: FromStr>(row: &Row) -> Result<T, DatabaseError> {
 
 /// Whether any status of a repository was ever stored.
 pub async fn has_had_any(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT WHERE EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
-                         OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)";
-    Ok(!Plan::Indexed.query(database, sql, &[&repository_id]).await?.is_empty())
+    statement!(
+        CHECK_ANY_STATUS = "
+        SELECT WHERE EXISTS (SELECT FROM commit_statuses WHERE repository_id = $1)
+                  OR EXISTS (SELECT FROM expired_status_repositories WHERE repository_id = $1)"
+    );
+    Ok(!fetch_planned(Plan::Indexed, database, &CHECK_ANY_STATUS, &[&repository_id]).await?.is_empty())
 }

@@ -4,6 +4,7 @@
 //! Old ones are deleted rather than new ones rejected, so that a flood cannot keep a real status out.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
 use surehook_outbox::store::history::EventSelection;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
@@ -17,22 +18,30 @@ const EXAMINED: i64 = 16;
 
 /// Makes room for one more status of a repository. May be repeated.
 pub async fn make_room(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
-    let beyond = "
+    statement!(
+        LIST_COMMITS_BEYOND_LIMIT = "
         SELECT sha, max(created_at) AS newest_at
           FROM (SELECT sha, created_at FROM commit_statuses
                  WHERE repository_id = $1
                    AND created_at <= (SELECT created_at FROM commit_statuses WHERE repository_id = $1
                                        ORDER BY created_at DESC OFFSET $2::bigint - 1 LIMIT 1)
                  ORDER BY created_at DESC LIMIT $3::bigint) AS s
-         GROUP BY sha";
+         GROUP BY sha"
+    );
     let pushes = EventSelection::new(Some(vec![repository_id.to_string()]), 1);
-    for row in Plan::Indexed.query(database, beyond, &[&repository_id, &NEWEST_MAX, &EXAMINED]).await? {
+    for row in
+        fetch_planned(Plan::Indexed, database, &LIST_COMMITS_BEYOND_LIMIT, &[&repository_id, &NEWEST_MAX, &EXAMINED])
+            .await?
+    {
         let sha: String = row.try_get("sha")?;
         let newest_at: Timestamp = row.try_get("newest_at")?;
         let filter = PushFilter { commit: Some(sha.clone()), ..PushFilter::default() };
         if search::keys(database, &filter, &pushes).await?.is_empty() {
-            let delete = "DELETE FROM commit_statuses WHERE repository_id = $1 AND sha = $2 AND created_at <= $3";
-            database.session().await?.execute(delete, &[&repository_id, &sha, &newest_at]).await?;
+            statement!(
+                DELETE_STATUSES = "
+                DELETE FROM commit_statuses WHERE repository_id = $1 AND sha = $2 AND created_at <= $3"
+            );
+            database.session().await?.run(&DELETE_STATUSES, &[&repository_id, &sha, &newest_at]).await?;
         }
     }
     Ok(())
