@@ -1,11 +1,12 @@
 //! Reads what the health of endpoints and repositories depends on. Each function is one statement for any number of them.
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::alerts::{Alert, read_alert};
+use super::alerts::{ALERT_COLUMNS, Alert, read_alert};
 
 /// The number of missing builds of one repository at one endpoint.
 #[derive(Clone, Debug)]
@@ -33,37 +34,44 @@ pub struct RepositorySource {
 
 /// The open alerts whose subjects are one of these, or begin with one that is an id. Oldest first.
 pub async fn open_alerts(client: &impl Sql, subjects: &[String]) -> Result<Vec<Alert>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+    statement!(
+        LIST_OPEN_ALERTS = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
          WHERE resolved_at IS NULL AND left(subject, 36) IN (SELECT unnest($1::text[]))
-         ORDER BY opened_at, kind, subject";
-    client.query(sql, &[&subjects]).await?.iter().map(read_alert).collect()
+         ORDER BY opened_at, kind, subject",
+        ALERT_COLUMNS
+    );
+    client.fetch_all(&LIST_OPEN_ALERTS, &[&subjects]).await?.iter().map(read_alert).collect()
 }
 
 /// The missing builds of the endpoints or repositories with these ids.
 pub async fn missing_builds(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<MissingBuilds>, DatabaseError> {
-    let sql = "
+    statement!(
+        COUNT_MISSING_BUILDS = "
         SELECT endpoint_id, repository_id, count(*) AS builds
           FROM expected_builds
          WHERE state = 'missing' AND (endpoint_id = ANY ($1) OR repository_id = ANY ($1))
          GROUP BY 1, 2
-         ORDER BY 1, 2";
+         ORDER BY 1, 2"
+    );
     let read = |row: &Row| Ok(read_row!(row => MissingBuilds { endpoint_id, repository_id, builds }));
-    client.query(sql, &[&ids]).await?.iter().map(read).collect()
+    client.fetch_all(&COUNT_MISSING_BUILDS, &[&ids]).await?.iter().map(read).collect()
 }
 
 pub async fn repository_sources(client: &impl Sql, ids: &[Uuid]) -> Result<Vec<RepositorySource>, DatabaseError> {
-    let sql = "
+    statement!(
+        READ_REPOSITORY_SOURCES = "
         SELECT repository_id, array_remove(ARRAY[r.storage_id, r.watch_id, m.connection_id], NULL) AS depends_on,
                m.paused IS TRUE AS is_paused, (m.stopped = 'hidden') IS TRUE AS is_hidden, m.problem AS poll_problem,
                coalesce(extract(epoch FROM now() - m.next_poll_at), 0)::bigint AS poll_lag_s
           FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
-         WHERE repository_id = ANY ($1)";
+         WHERE repository_id = ANY ($1)"
+    );
     let read = |row: &Row| {
         Ok(read_row!(row => RepositorySource {
             repository_id, depends_on, is_paused, is_hidden, poll_problem, poll_lag_s,
         }))
     };
-    client.query(sql, &[&ids]).await?.iter().map(read).collect()
+    client.fetch_all(&READ_REPOSITORY_SOURCES, &[&ids]).await?.iter().map(read).collect()
 }

@@ -4,41 +4,49 @@ use std::path::PathBuf;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::message::Message;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::{Database, DatabaseError};
 
 /// The cluster's directory, if the connection is local and the role may see that setting.
 pub async fn local_directory(database: &Database) -> Result<Option<PathBuf>, DatabaseError> {
-    let sql = "SELECT setting FROM pg_settings
-                WHERE name = 'data_directory' AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)";
-    let row = database.session().await?.query_opt(sql, &[]).await?;
+    statement!(
+        FIND_DATA_DIRECTORY = "
+        SELECT setting FROM pg_settings
+         WHERE name = 'data_directory'
+           AND coalesce(inet_server_addr() << '127.0.0.0/8' OR inet_server_addr() = '::1', true)"
+    );
+    let row = database.session().await?.fetch_optional(&FIND_DATA_DIRECTORY, &[]).await?;
     Ok(row.map(|row| row.try_get::<_, String>(0)).transpose()?.map(PathBuf::from))
 }
 
 /// The lower `CONNECTION LIMIT` of the role and the database, if one applies.
 pub async fn connection_limit(database: &Database) -> Result<Option<i32>, DatabaseError> {
-    let sql = "SELECT min(least(nullif(r.rolconnlimit, -1), nullif(d.datconnlimit, -1)))
-                 FROM pg_roles AS r, pg_database AS d
-                WHERE r.rolname = session_user AND NOT r.rolsuper AND d.datname = current_database()";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(
+        READ_CONNECTION_LIMIT = "
+        SELECT min(least(nullif(r.rolconnlimit, -1), nullif(d.datconnlimit, -1)))
+          FROM pg_roles AS r, pg_database AS d
+         WHERE r.rolname = session_user AND NOT r.rolsuper AND d.datname = current_database()"
+    );
+    Ok(database.session().await?.fetch_one(&READ_CONNECTION_LIMIT, &[]).await?.try_get(0)?)
 }
 
 /// Whether the database is a replica, or set to be read-only.
 pub async fn is_read_only(database: &Database) -> Result<bool, DatabaseError> {
-    let sql = "SELECT current_setting('transaction_read_only')::boolean";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(CHECK_READ_ONLY = "SELECT current_setting('transaction_read_only')::boolean");
+    Ok(database.session().await?.fetch_one(&CHECK_READ_ONLY, &[]).await?.try_get(0)?)
 }
 
 /// Why the database accepts no writes, if it does not. Changes nothing.
 pub async fn probe(database: &Database) -> Result<Option<Message>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let sql = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean";
-    let row = transaction.query_one(sql, &[]).await?;
+    statement!(READ_WRITE_MODE = "SELECT pg_is_in_recovery(), current_setting('transaction_read_only')::boolean");
+    let row = transaction.fetch_one(&READ_WRITE_MODE, &[]).await?;
     let found = match (row.try_get(0)?, row.try_get(1)?) {
         (true, _) => Some(("the database is a read-only replica", Cause::ReadOnly)),
         (_, true) => Some((READ_ONLY, Cause::ReadOnly)),
         (false, false) => {
-            let written = transaction.batch_execute(WRITE_TEMPORARY_FILE).await;
+            let written = transaction.run_batch(&WRITE_TEMPORARY_FILE).await;
             written.err().and_then(|error| Some((rejection(&error)?, Cause::of_error(&error))))
         }
     };
@@ -46,9 +54,12 @@ pub async fn probe(database: &Database) -> Result<Option<Message>, DatabaseError
     Ok(found.map(|(text, cause)| Message::from(text).because(cause)))
 }
 
-/// Updates of existing pages still succeed on a full disk, so this writes a new file: the rows exceed `work_mem`. A
-/// temporary table would also write the catalog and the WAL, and discard the connection's plans.
-const WRITE_TEMPORARY_FILE: &str = "SET LOCAL work_mem = '64kB'; SELECT count(*) FROM generate_series(1, 3000)";
+statement!(
+    /// Updates of existing pages still succeed on a full disk, so this writes a new file: the rows exceed `work_mem`. A
+    /// temporary table would also write the catalog and the WAL, and discard the connection's plans.
+    WRITE_TEMPORARY_FILE = "SET LOCAL work_mem = '64kB'; SELECT count(*) FROM generate_series(1, 3000)"
+);
+
 const READ_ONLY: &str = "the database is read-only";
 
 /// The cause of an error, if it is that the database accepts no writes.
@@ -61,6 +72,7 @@ pub fn rejection(error: &DatabaseError) -> Option<&'static str> {
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "the tests have their own SQL")]
 mod tests {
     use super::*;
 
@@ -68,8 +80,9 @@ mod tests {
     async fn the_probe_writes_a_file_but_no_row() {
         let database = surehook_testkit::postgres::database("capacity", async |_| {}).await;
         let client = database.client().await;
-        client.batch_execute(&format!("BEGIN READ ONLY; {WRITE_TEMPORARY_FILE}")).await.unwrap();
-        let limited = client.batch_execute(&format!("SET LOCAL temp_file_limit = 0; {WRITE_TEMPORARY_FILE}")).await;
+        let write = WRITE_TEMPORARY_FILE.text();
+        client.batch_execute(&format!("BEGIN READ ONLY; {write}")).await.unwrap();
+        let limited = client.batch_execute(&format!("SET LOCAL temp_file_limit = 0; {write}")).await;
         assert_eq!(limited.unwrap_err().code().unwrap().code(), "53400");
     }
 }

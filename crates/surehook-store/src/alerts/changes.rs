@@ -3,10 +3,11 @@
 use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
+use surehook_outbox::internal::sql::{RunStatement as _, Statement, fragment, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 
-use super::{members_json, partial_marker, read_alert};
+use super::{ALERT_COLUMNS, members_json, partial_marker, read_alert};
 
 /// Sources with this prefix are processes, which renew their alerts for as long as they run.
 pub const PROCESS_SOURCE: &str = "process:";
@@ -40,70 +41,69 @@ pub async fn reconcile(client: &impl Sql, scope: Scope<'_>, problems: &[Problem]
     };
     let causes = Vec::from_iter(alerting.iter().map(cause));
     let members = Vec::from_iter(alerting.iter().copied().map(members_json));
-    let open = "
-        INSERT INTO alerts AS a (kind, subject, details, name, is_tentative, cause, members, source)
-        SELECT DISTINCT ON (kind, subject) kind, subject, details, name, is_tentative, cause, members::jsonb, $8::text
-          FROM unnest($1::text[], $2::text[], $3::text[], $4::text[], $5::boolean[], $6::text[], $7::text[])
-               AS p (kind, subject, details, name, is_tentative, cause, members)
-         WHERE NOT is_tentative OR (kind, subject) IN (SELECT o.kind, o.subject FROM alerts AS o WHERE o.resolved_at IS NULL)
-         ORDER BY kind, subject, is_tentative
-            ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
-            DO UPDATE SET details = excluded.details, name = excluded.name, source = excluded.source, seen_at = now(),
-                          is_tentative = excluded.is_tentative, cause = coalesce(excluded.cause, a.cause),
-                          members = CASE WHEN excluded.cause IS NULL THEN a.members ELSE excluded.members END
-                WHERE (a.details, a.source, a.is_tentative) IS DISTINCT FROM (excluded.details, excluded.source, excluded.is_tentative)
-                   OR excluded.cause IS NOT NULL AND (a.cause, a.members) IS DISTINCT FROM (excluded.cause, excluded.members)
-                   OR starts_with(a.source, $9)";
+    statement!(OPEN_ALERTS = include_str!("sql/changes_open.sql"));
     if !alerting.is_empty() {
         let params: Params<'_> =
             &[&kinds, &subjects, &details, &names, &tentative, &causes, &members, &source, &PROCESS_SOURCE];
-        client.execute(open, params).await?;
+        client.run(&OPEN_ALERTS, params).await?;
     }
-    let resolve = "
+    statement!(
+        RESOLVE_OTHER_ALERTS = "
         UPDATE alerts SET resolved_at = greatest(now(), opened_at)
          WHERE resolved_at IS NULL AND (kind = ANY ($1) OR source = $4)
-           AND (kind, subject) NOT IN (SELECT p.kind, p.subject FROM unnest($2::text[], $3::text[]) AS p (kind, subject))";
-    client.execute(resolve, &[&owned, &kinds, &subjects, &source]).await.map(drop)
+           AND (kind, subject) NOT IN (SELECT p.kind, p.subject
+                                         FROM unnest($2::text[], $3::text[]) AS p (kind, subject))"
+    );
+    client.run(&RESOLVE_OTHER_ALERTS, &[&owned, &kinds, &subjects, &source]).await.map(drop)
 }
 
 /// Resolves the drift alerts that no scan has renewed for `drift_quiet_s`, and the alerts of processes that have ended.
 pub async fn expire(client: &impl Sql, drift_quiet_s: u32) -> Result<(), DatabaseError> {
-    let sql = "UPDATE alerts SET resolved_at = greatest(now(), opened_at)
-                WHERE resolved_at IS NULL
-                  AND (kind = 'drift' AND seen_at < clock_timestamp() - $1 * interval '1 second'
-                       OR starts_with(source, $2) AND seen_at < clock_timestamp() - interval '3 minutes')";
-    client.execute(sql, &[&f64::from(drift_quiet_s), &PROCESS_SOURCE]).await.map(drop)
+    statement!(
+        EXPIRE_ALERTS = "
+        UPDATE alerts SET resolved_at = greatest(now(), opened_at)
+         WHERE resolved_at IS NULL
+           AND (kind = 'drift' AND seen_at < clock_timestamp() - $1 * interval '1 second'
+                OR starts_with(source, $2) AND seen_at < clock_timestamp() - interval '3 minutes')"
+    );
+    client.run(&EXPIRE_ALERTS, &[&f64::from(drift_quiet_s), &PROCESS_SOURCE]).await.map(drop)
 }
 
 /// The sources that have an open alert.
 pub async fn open_sources(client: &impl Sql) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT DISTINCT source FROM alerts WHERE resolved_at IS NULL AND source IS NOT NULL";
-    client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    statement!(
+        LIST_OPEN_SOURCES = "SELECT DISTINCT source FROM alerts WHERE resolved_at IS NULL AND source IS NOT NULL"
+    );
+    client.fetch_all(&LIST_OPEN_SOURCES, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The open alerts as problems, oldest first. Omits the kinds of a later release.
 pub async fn list_open(client: &impl Sql) -> Result<Vec<OpenProblem>, DatabaseError> {
-    read_open(client, "true", &[]).await
+    statement!(LIST_OPEN = OPEN_PROBLEMS, CONDITION = "true");
+    read_open(client, &LIST_OPEN, &[]).await
 }
 
 /// The open alerts of these kinds, as problems.
 pub async fn open_of_kinds(client: &impl Sql, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
     let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
-    let open = read_open(client, "kind = ANY ($1)", &[&names]).await?;
+    statement!(LIST_OPEN_OF_KINDS = OPEN_PROBLEMS, CONDITION = "kind = ANY ($1)");
+    let open = read_open(client, &LIST_OPEN_OF_KINDS, &[&names]).await?;
     Ok(open.into_iter().map(|open| open.problem).collect())
 }
 
 /// The open alerts of these kinds from `source`, as problems.
 pub async fn open_problems(client: &impl Sql, source: &str, kinds: &[Kind]) -> Result<Vec<Problem>, DatabaseError> {
     let names = Vec::from_iter(kinds.iter().map(|kind| kind.name()));
-    let open = read_open(client, "source = $1 AND kind = ANY ($2)", &[&source, &names]).await?;
+    statement!(LIST_OPEN_OF_SOURCE = OPEN_PROBLEMS, CONDITION = "source = $1 AND kind = ANY ($2)");
+    let open = read_open(client, &LIST_OPEN_OF_SOURCE, &[&source, &names]).await?;
     Ok(open.into_iter().map(|open| open.problem).collect())
 }
 
 /// The open `circuit_open` alerts of endpoints that have pending deliveries and have not accepted one since. A circuit
 /// ends with its worker, which is no evidence that the endpoint has recovered.
 pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, DatabaseError> {
-    let alerts = read_open(client, "kind = 'circuit_open'", &[]).await?;
+    statement!(LIST_OPEN_CIRCUITS = OPEN_PROBLEMS, CONDITION = "kind = 'circuit_open'");
+    let alerts = read_open(client, &LIST_OPEN_CIRCUITS, &[]).await?;
     if alerts.is_empty() {
         return Ok(Vec::new());
     }
@@ -116,14 +116,21 @@ pub async fn unrecovered_endpoints(client: &impl Sql) -> Result<Vec<Problem>, Da
     Ok(alerts.into_iter().filter(is_unrecovered).map(|alert| alert.problem).collect())
 }
 
-async fn read_open(client: &impl Sql, condition: &str, params: Params<'_>) -> Result<Vec<OpenProblem>, DatabaseError> {
-    let sql = format!(
-        "SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, cause, members::text AS members, is_tentative,
-                EXISTS (SELECT FROM alert_pages WHERE page_id = a.alert_id) AS has_page
-           FROM alerts AS a WHERE resolved_at IS NULL AND {condition} ORDER BY opened_at, name, subject, kind"
-    );
+/// The open alerts that meet `{CONDITION}`, with the columns that [`read_open`] needs.
+const OPEN_PROBLEMS: &str = fragment!(
+    "SELECT {ALERT_COLUMNS}, cause, members::text AS members, is_tentative,
+            EXISTS (SELECT FROM alert_pages WHERE page_id = a.alert_id) AS has_page
+       FROM alerts AS a WHERE resolved_at IS NULL AND {CONDITION} ORDER BY opened_at, name, subject, kind",
+    ALERT_COLUMNS
+);
+
+async fn read_open(
+    client: &impl Sql,
+    statement: &Statement,
+    params: Params<'_>,
+) -> Result<Vec<OpenProblem>, DatabaseError> {
     let mut open = Vec::new();
-    for row in client.query(&sql, params).await? {
+    for row in client.fetch_all(statement, params).await? {
         let Alert { alert_id, kind, subject, name, details, opened_at, .. } = read_alert(&row)?;
         let Some(kind) = Kind::parse(&kind) else { continue };
         let cause: Option<&str> = row.try_get("cause")?;

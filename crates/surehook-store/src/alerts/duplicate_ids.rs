@@ -1,6 +1,7 @@
 //! Finds the ids that a lagging sequence has assigned twice, before the database enforced their uniqueness.
 
 use surehook_outbox::internal::endpoints_with_shared_lanes;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// The names of the affected objects, in order.
@@ -12,12 +13,14 @@ pub struct DuplicateIds {
 }
 
 pub async fn find(database: &Database) -> Result<DuplicateIds, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_DUPLICATE_REPOSITORIES = "
         SELECT ARRAY(SELECT r.name FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
                       WHERE r.duplicate_rank > 0 AND r.state NOT IN ('deleted', 'detached')
                         AND coalesce(r.forge_id, m.upstream_id, r.detected_forge_id) IS NULL
-                      ORDER BY 1)";
+                      ORDER BY 1)"
+    );
     let session = database.session().await?;
-    let repositories = session.query_one(sql, &[]).await?.try_get(0)?;
+    let repositories = session.fetch_one(&LIST_DUPLICATE_REPOSITORIES, &[]).await?.try_get(0)?;
     Ok(DuplicateIds { endpoints: endpoints_with_shared_lanes(&session).await?, repositories })
 }

@@ -22,6 +22,7 @@ use jiff::Timestamp;
 use surehook_core::model::alerts::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;
 
@@ -36,6 +37,9 @@ pub enum AlertChange {
     Unchanged,
 }
 
+/// The columns of `alerts` that [`read_alert`] needs.
+pub(super) const ALERT_COLUMNS: &str = "alert_id, kind, subject, name, details, opened_at, resolved_at";
+
 pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
     Ok(read_row!(row => Alert { alert_id, kind, subject, name, details, opened_at, resolved_at }))
 }
@@ -48,15 +52,15 @@ pub async fn open(
     name: &str,
     details: &str,
 ) -> Result<AlertChange, DatabaseError> {
-    let row = client
-        .query_one(
-            "INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
-             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
-             DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
-             RETURNING xmax = 0",
-            &[&kind.as_str(), &subject, &name, &details],
-        )
-        .await?;
+    // `xmax` is 0 in a row that was inserted rather than updated.
+    statement!(
+        OPEN_ALERT = "
+        INSERT INTO alerts (kind, subject, name, details) VALUES ($1, $2, $3, $4)
+        ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
+        DO UPDATE SET name = excluded.name, details = excluded.details, seen_at = now()
+        RETURNING xmax = 0"
+    );
+    let row = client.fetch_one(&OPEN_ALERT, &[&kind.as_str(), &subject, &name, &details]).await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
 }
 
@@ -72,26 +76,29 @@ pub(super) async fn resolve_named(
     kinds: &[&str],
     subject: &str,
 ) -> Result<AlertChange, DatabaseError> {
-    let resolved = client
-        .execute(
-            "UPDATE alerts SET resolved_at = greatest(now(), opened_at) WHERE kind = ANY ($1) AND subject = $2 AND resolved_at IS NULL",
-            &[&kinds, &subject],
-        )
-        .await?;
+    statement!(
+        RESOLVE_ALERTS = "
+        UPDATE alerts SET resolved_at = greatest(now(), opened_at)
+         WHERE kind = ANY ($1) AND subject = $2 AND resolved_at IS NULL"
+    );
+    let resolved = client.run(&RESOLVE_ALERTS, &[&kinds, &subject]).await?;
     Ok(if resolved == 0 { AlertChange::Unchanged } else { AlertChange::Resolved })
 }
 
 /// Opens the alert of a problem that no health check detects, or updates its details. Idempotent.
 pub async fn raise(client: &impl Sql, problem: &Problem) -> Result<AlertChange, DatabaseError> {
-    let sql = "
+    // `xmax` is 0 in a row that was inserted rather than updated.
+    statement!(
+        RAISE_PROBLEM = "
         INSERT INTO alerts (kind, subject, name, details, cause, members) VALUES ($1, $2, $3, $4, $5, $6::text::jsonb)
             ON CONFLICT (kind, subject) WHERE resolved_at IS NULL
-            DO UPDATE SET name = excluded.name, details = excluded.details, cause = excluded.cause, members = excluded.members,
-                          seen_at = now()
-        RETURNING xmax = 0";
+            DO UPDATE SET name = excluded.name, details = excluded.details, cause = excluded.cause,
+                          members = excluded.members, seen_at = now()
+        RETURNING xmax = 0"
+    );
     let Problem { kind, subject, name, details, cause, .. } = problem;
     let row = client
-        .query_one(sql, &[&kind.name(), subject, name, details, &cause.to_string(), &members_json(problem)])
+        .fetch_one(&RAISE_PROBLEM, &[&kind.name(), subject, name, details, &cause.to_string(), &members_json(problem)])
         .await?;
     Ok(if row.try_get(0)? { AlertChange::Opened } else { AlertChange::Unchanged })
 }
@@ -127,28 +134,35 @@ pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError>
 
 /// Like [`list_open`], without the alerts that these health checks opened.
 pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<Alert>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+    statement!(
+        LIST_OPEN_ALERTS = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
          WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
          ORDER BY opened_at, kind, subject
-         LIMIT 1000";
-    database.session().await?.query(sql, &[&sources]).await?.iter().map(read_alert).collect()
+         LIMIT 1000",
+        ALERT_COLUMNS
+    );
+    database.session().await?.fetch_all(&LIST_OPEN_ALERTS, &[&sources]).await?.iter().map(read_alert).collect()
 }
 
 /// Open and resolved alerts, newest first.
 pub async fn list_all(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+    statement!(
+        LIST_ALL_ALERTS = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
          ORDER BY opened_at DESC, kind, subject
-         LIMIT 1000";
-    database.session().await?.query(sql, &[]).await?.iter().map(read_alert).collect()
+         LIMIT 1000",
+        ALERT_COLUMNS
+    );
+    database.session().await?.fetch_all(&LIST_ALL_ALERTS, &[]).await?.iter().map(read_alert).collect()
 }
 
 /// The number of open alerts of every kind.
 pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, DatabaseError> {
-    let rows = client.query("SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind", &[]).await?;
+    statement!(COUNT_OPEN_ALERTS = "SELECT kind, count(*) FROM alerts WHERE resolved_at IS NULL GROUP BY kind");
+    let rows = client.fetch_all(&COUNT_OPEN_ALERTS, &[]).await?;
     let mut counts: Vec<(&'static str, i64)> = kind_names().map(|name| (name, 0)).collect();
     for row in rows {
         let kind: &str = row.try_get(0)?;
@@ -161,13 +175,17 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
 
 /// The alert with this id or with a page that has it, or else the oldest open alert of this kind.
 pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
-    let sql = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+    statement!(
+        FIND_ALERT = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
-         WHERE alert_id = coalesce((SELECT alert_id FROM alert_pages WHERE page_id = $1), $1) OR (kind = $2 AND resolved_at IS NULL)
+         WHERE alert_id = coalesce((SELECT alert_id FROM alert_pages WHERE page_id = $1), $1)
+            OR (kind = $2 AND resolved_at IS NULL)
          ORDER BY opened_at, subject
-         LIMIT 1";
-    client.query_opt(sql, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
+         LIMIT 1",
+        ALERT_COLUMNS
+    );
+    client.fetch_optional(&FIND_ALERT, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
 }
 
 /// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of
@@ -179,24 +197,31 @@ pub async fn page(
     after: Option<(Timestamp, String, String)>,
     limit: i64,
 ) -> Result<Vec<Alert>, DatabaseError> {
-    let all = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+    statement!(
+        PAGE_ALL_ALERTS = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
          WHERE ($1::timestamptz IS NULL OR opened_at < $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
          ORDER BY opened_at DESC, kind, subject
-         LIMIT $4";
-    let open = "
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at
+         LIMIT $4",
+        ALERT_COLUMNS
+    );
+    statement!(
+        PAGE_OPEN_ALERTS = "
+        SELECT {ALERT_COLUMNS}
           FROM alerts
          WHERE resolved_at IS NULL
            AND ($1::timestamptz IS NULL OR opened_at > $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
          ORDER BY opened_at, kind, subject
-         LIMIT $4";
-    let sql = if include_resolved { all } else { open };
+         LIMIT $4",
+        ALERT_COLUMNS
+    );
+    let statement = if include_resolved { &PAGE_ALL_ALERTS } else { &PAGE_OPEN_ALERTS };
     let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
-    client.query(sql, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?.iter().map(read_alert).collect()
+    let rows = client.fetch_all(statement, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?;
+    rows.iter().map(read_alert).collect()
 }
 
 /// Like [`monitor::problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes
@@ -206,9 +231,11 @@ pub async fn outbox_problems(
     pending_max: Duration,
     lost_max: Duration,
 ) -> Result<Vec<monitor::Problem>, DatabaseError> {
-    transaction.batch_execute("SET LOCAL plan_cache_mode = force_generic_plan").await?;
+    statement!(FORCE_GENERIC_PLAN = "SET LOCAL plan_cache_mode = force_generic_plan");
+    transaction.run_batch(&FORCE_GENERIC_PLAN).await?;
     let problems = monitor::problems(transaction, pending_max, lost_max).await?;
-    transaction.batch_execute("SET LOCAL plan_cache_mode TO DEFAULT").await?;
+    statement!(RESET_PLAN_CACHE_MODE = "SET LOCAL plan_cache_mode TO DEFAULT");
+    transaction.run_batch(&RESET_PLAN_CACHE_MODE).await?;
     Ok(problems)
 }
 
@@ -216,8 +243,13 @@ pub async fn outbox_problems(
 /// release takes it too during a rolling upgrade.
 pub async fn try_lock(transaction: &Transaction<'_>) -> Result<bool, DatabaseError> {
     // A process that freezes with the lock must not stop the alerts of the others, including the one about itself.
-    transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;
-    let sql = "SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts', nullif(relnamespace, to_regnamespace('public')::oid))))
-                 FROM pg_class WHERE oid = 'alerts'::regclass";
-    Ok(transaction.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(LIMIT_IDLE_TIME = "SET LOCAL idle_in_transaction_session_timeout = '30s'");
+    transaction.run_batch(&LIMIT_IDLE_TIME).await?;
+    statement!(
+        TRY_MONITOR_LOCK = "
+        SELECT pg_try_advisory_xact_lock(hashtext(concat('surehook.alerts',
+                                                         nullif(relnamespace, to_regnamespace('public')::oid))))
+          FROM pg_class WHERE oid = 'alerts'::regclass"
+    );
+    Ok(transaction.fetch_one(&TRY_MONITOR_LOCK, &[]).await?.try_get(0)?)
 }

@@ -3,6 +3,7 @@
 //! Releases with different rules would resolve and reopen each other's alerts. The oldest one decides, because it
 //! cannot know about the later ones.
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 
 use super::outages::LATE_MAX_S;
@@ -19,10 +20,12 @@ pub(crate) const RELEASE: &str = concat!(
 /// Whether a process of an earlier release still checks for alerts. A check from the future does not count, so a clock
 /// that was set back cannot silence the alerts.
 pub async fn is_earlier_release_deciding(client: &impl Sql) -> Result<bool, DatabaseError> {
-    let sql = "
+    statement!(
+        CHECK_EARLIER_RELEASE = "
         SELECT EXISTS (
             SELECT FROM alert_monitors
              WHERE string_to_array(release, '.')::integer[] < string_to_array($1, '.')::integer[]
-               AND clock_timestamp() BETWEEN checked_at AND due_at + make_interval(secs => $2))";
-    Ok(client.query_one(sql, &[&RELEASE, &LATE_MAX_S]).await?.try_get(0)?)
+               AND clock_timestamp() BETWEEN checked_at AND due_at + make_interval(secs => $2))"
+    );
+    Ok(client.fetch_one(&CHECK_EARLIER_RELEASE, &[&RELEASE, &LATE_MAX_S]).await?.try_get(0)?)
 }

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -27,34 +28,42 @@ pub enum Continuity {
 /// Records a check for alerts. An outage that begins while catching up gets no further time, so that a process that
 /// keeps crashing still alerts.
 pub async fn record_check(client: &impl Sql, next_in: Duration) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RECORD_CHECK = "
         INSERT INTO alert_checks AS c (due_at, release) VALUES (now() + make_interval(secs => $1), $4)
             ON CONFLICT (singleton) DO UPDATE SET due_at = excluded.due_at, caught_up_at = CASE
                WHEN c.due_at < now() - make_interval(secs => $2) AND c.due_at > coalesce(c.caught_up_at, '-infinity')
                THEN now() + least(now() - c.due_at, make_interval(secs => $3))
                WHEN c.caught_up_at <= now() + make_interval(secs => $3) THEN c.caught_up_at END
-         WHERE abs(extract(epoch FROM excluded.due_at - c.due_at)) > 5";
-    client.execute(sql, &[&next_in.as_secs_f64(), &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
+         WHERE abs(extract(epoch FROM excluded.due_at - c.due_at)) > 5"
+    );
+    client.run(&RECORD_CHECK, &[&next_in.as_secs_f64(), &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
 }
 
 /// The end of a storage's last lease, or its creation if it has had none. Read it before taking the lease.
 pub async fn served_until(client: &impl Sql, storage_id: Uuid) -> Result<Option<Timestamp>, DatabaseError> {
-    let sql = "SELECT coalesce(l.expires_at, s.created_at) FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                WHERE storage_id = $1";
-    Ok(client.query_opt(sql, &[&storage_id]).await?.map(|row| row.try_get(0)).transpose()?)
+    statement!(
+        READ_SERVED_UNTIL = "
+        SELECT coalesce(l.expires_at, s.created_at) FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
+         WHERE storage_id = $1"
+    );
+    Ok(client.fetch_optional(&READ_SERVED_UNTIL, &[&storage_id]).await?.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Records that a server has taken over a storage that had none since `served_until`. [`record_check`] misses such an
 /// outage if a worker was running, or if an older release was. Here too, an outage that began while catching up gets no
 /// further time.
 pub async fn record_server_start(client: &impl Sql, served_until: Timestamp) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RECORD_SERVER_START = "
         INSERT INTO alert_checks AS c (due_at, caught_up_at, release)
         SELECT now(), now() + least(now() - $1::timestamptz, make_interval(secs => $3)), $4::text
          WHERE $1 < now() - make_interval(secs => $2)
-            ON CONFLICT (singleton) DO UPDATE SET due_at = greatest(c.due_at, now()), caught_up_at = excluded.caught_up_at
-         WHERE ($1 BETWEEN c.caught_up_at - make_interval(secs => $3) AND c.caught_up_at) IS NOT TRUE";
-    client.execute(sql, &[&served_until, &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
+            ON CONFLICT (singleton) DO UPDATE
+           SET due_at = greatest(c.due_at, now()), caught_up_at = excluded.caught_up_at
+         WHERE ($1 BETWEEN c.caught_up_at - make_interval(secs => $3) AND c.caught_up_at) IS NOT TRUE"
+    );
+    client.run(&RECORD_SERVER_START, &[&served_until, &LATE_MAX_S, &CATCH_UP_MAX_S, &RELEASE]).await.map(drop)
 }
 
 /// Whether a server is running, and has not yet had the time to do the work that an outage left.
@@ -62,16 +71,19 @@ pub async fn is_server_catching_up(client: &impl Sql) -> Result<bool, DatabaseEr
     if continuity(client).await? != Continuity::CatchingUp {
         return Ok(false);
     }
-    let sql = "SELECT EXISTS (SELECT FROM storage_leases WHERE expires_at > now())";
-    Ok(client.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(CHECK_RUNNING_SERVER = "SELECT EXISTS (SELECT FROM storage_leases WHERE expires_at > now())");
+    Ok(client.fetch_one(&CHECK_RUNNING_SERVER, &[]).await?.try_get(0)?)
 }
 
 pub async fn continuity(client: &impl Sql) -> Result<Continuity, DatabaseError> {
-    let sql = "
+    statement!(
+        READ_CONTINUITY = "
         SELECT due_at < clock_timestamp() - make_interval(secs => $1) AS is_interrupted,
-               coalesce(caught_up_at - clock_timestamp() BETWEEN interval '0' AND make_interval(secs => $2), false) AS is_catching_up
-          FROM alert_checks";
-    let Some(row) = client.query_opt(sql, &[&LATE_MAX_S, &CATCH_UP_MAX_S]).await? else {
+               coalesce(caught_up_at - clock_timestamp() BETWEEN interval '0' AND make_interval(secs => $2),
+                        false) AS is_catching_up
+          FROM alert_checks"
+    );
+    let Some(row) = client.fetch_optional(&READ_CONTINUITY, &[&LATE_MAX_S, &CATCH_UP_MAX_S]).await? else {
         return Ok(Continuity::Steady);
     };
     Ok(if row.try_get("is_interrupted")? {

@@ -4,29 +4,34 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::model::alerts::{Alert, kind_names};
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::{read_alert, scopes};
+use super::{ALERT_COLUMNS, read_alert, scopes};
 
 const PRUNED_MAX: i64 = 1_000;
 
 pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
-    Ok(client.query_one("SELECT clock_timestamp()", &[]).await?.try_get(0)?)
+    statement!(READ_CLOCK = "SELECT clock_timestamp()");
+    Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
 }
 
 /// The open pages and those that resolved within `history`, oldest first. Omits the kinds of a later release.
 pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<Vec<Page>, DatabaseError> {
-    let sql = "
+    // The `coalesce` is the expression of the index `alert_pages_by_end`.
+    statement!(
+        LIST_RECENT_PAGES = "
         SELECT page_id AS alert_id, alert_id AS source_id, kind, subject, name, details, opened_at, resolved_at, number,
                dedup_key, cause, scope, members, subjects, named::text AS named, failed_at
           FROM alert_pages
          WHERE coalesce(resolved_at, 'infinity') > now() - $1 * interval '1 second'
-         ORDER BY opened_at, number";
+         ORDER BY opened_at, number"
+    );
     let mut pages = Vec::new();
-    for row in client.query(sql, &[&history.as_secs_f64()]).await? {
+    for row in client.fetch_all(&LIST_RECENT_PAGES, &[&history.as_secs_f64()]).await? {
         pages.extend(read_page(&row)?);
     }
     Ok(pages)
@@ -34,8 +39,9 @@ pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<V
 
 pub async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
     let mut numbers = PageNumbers::default();
-    for row in client.query("SELECT kind, subject, number FROM alert_page_numbers", &[]).await? {
-        numbers.record(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+    statement!(LIST_NUMBERS = "SELECT kind, subject, number FROM alert_page_numbers");
+    for row in client.fetch_all(&LIST_NUMBERS, &[]).await? {
+        numbers.record(row.try_get("kind")?, row.try_get("subject")?, row.try_get("number")?);
     }
     Ok(numbers)
 }
@@ -45,8 +51,15 @@ pub async fn numbers(client: &impl Sql) -> Result<PageNumbers, DatabaseError> {
 ///
 /// Returns false while an alert from that time is open, because its page must get the same key.
 pub async fn retire_number(client: &impl Sql, alert: &Alert, number: i32) -> Result<bool, DatabaseError> {
-    let sql = "SELECT FROM alerts WHERE kind = $1 AND subject = $2 AND resolved_at IS NULL AND opened_at <= $3";
-    if client.query_opt(sql, &[&alert.kind, &alert.subject, &alert.resolved_at]).await?.is_some() {
+    statement!(
+        FIND_EARLIER_OPEN_ALERT = "
+        SELECT FROM alerts WHERE kind = $1 AND subject = $2 AND resolved_at IS NULL AND opened_at <= $3"
+    );
+    if client
+        .fetch_optional(&FIND_EARLIER_OPEN_ALERT, &[&alert.kind, &alert.subject, &alert.resolved_at])
+        .await?
+        .is_some()
+    {
         return Ok(false);
     }
     raise_number(client, alert, number).await.map(|()| true)
@@ -54,21 +67,29 @@ pub async fn retire_number(client: &impl Sql, alert: &Alert, number: i32) -> Res
 
 /// Deletes a batch of the pages and alerts that resolved before the retention period. Returns whether more remain.
 pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, DatabaseError> {
+    statement!(
+        PRUNE_PAGES = "
+        DELETE FROM alert_pages WHERE page_id = ANY (ARRAY(
+            SELECT page_id FROM alert_pages
+             WHERE coalesce(resolved_at, 'infinity') < now() - $1::integer * interval '1 day' LIMIT $2))"
+    );
+    statement!(
+        PRUNE_ALERTS = "
+        DELETE FROM alerts WHERE alert_id = ANY (ARRAY(
+            SELECT alert_id FROM alerts AS a
+             WHERE resolved_at < now() - $1::integer * interval '1 day' AND NOT is_permanent
+               AND NOT EXISTS (SELECT FROM alert_pages AS p WHERE p.alert_id = a.alert_id) LIMIT $2))"
+    );
+    statement!(
+        PRUNE_NUMBERS = "
+        DELETE FROM alert_page_numbers WHERE (kind, subject) IN (
+            SELECT kind, subject FROM alert_page_numbers AS n
+             WHERE used_at < now() - $1::integer * interval '1 day'
+               AND NOT EXISTS (SELECT FROM alert_pages AS p WHERE p.kind = n.kind AND p.subject = n.subject) LIMIT $2)"
+    );
     let mut has_more = false;
-    for sql in [
-        "DELETE FROM alert_pages WHERE page_id = ANY (ARRAY(
-             SELECT page_id FROM alert_pages
-              WHERE coalesce(resolved_at, 'infinity') < now() - $1::integer * interval '1 day' LIMIT $2))",
-        "DELETE FROM alerts WHERE alert_id = ANY (ARRAY(
-             SELECT alert_id FROM alerts AS a
-              WHERE resolved_at < now() - $1::integer * interval '1 day' AND NOT is_permanent
-                AND NOT EXISTS (SELECT FROM alert_pages AS p WHERE p.alert_id = a.alert_id) LIMIT $2))",
-        "DELETE FROM alert_page_numbers WHERE (kind, subject) IN (
-             SELECT kind, subject FROM alert_page_numbers AS n
-              WHERE used_at < now() - $1::integer * interval '1 day'
-                AND NOT EXISTS (SELECT FROM alert_pages AS p WHERE p.kind = n.kind AND p.subject = n.subject) LIMIT $2)",
-    ] {
-        has_more |= client.execute(sql, &[&retention_days, &PRUNED_MAX]).await? == PRUNED_MAX.unsigned_abs();
+    for statement in [&PRUNE_PAGES, &PRUNE_ALERTS, &PRUNE_NUMBERS] {
+        has_more |= client.run(statement, &[&retention_days, &PRUNED_MAX]).await? == PRUNED_MAX.unsigned_abs();
     }
     Ok(has_more)
 }
@@ -76,20 +97,8 @@ pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, Datab
 /// Stores a page for each trigger that a release before 0.5.0 left unresolved. It also stands for the alerts of its kind
 /// and scope that were withheld.
 pub async fn take_over(transaction: &impl Sql) -> Result<(), DatabaseError> {
-    let sql = "
-        WITH unfinished AS (
-            SELECT alert_id, told IS NOT NULL AS is_sent FROM alerts
-             -- Each alternative has an index.
-             WHERE ((told IS NULL OR (told = 'open' AND resolved_at IS NOT NULL)) OR (told = 'open' AND resolved_at IS NULL))
-               AND kind = ANY ($1)
-               FOR NO KEY UPDATE
-        ), taken AS (
-            UPDATE alerts AS a SET told = 'muted' FROM unfinished AS u WHERE u.alert_id = a.alert_id
-            RETURNING a.alert_id, kind, subject, name, details, opened_at, resolved_at, is_sent
-        )
-        SELECT alert_id, kind, subject, name, details, opened_at, resolved_at, is_sent
-          FROM taken WHERE is_sent OR resolved_at IS NULL ORDER BY opened_at";
-    let rows = transaction.query(sql, &[&Vec::from_iter(kind_names())]).await?;
+    statement!(TAKE_OVER_ALERTS = include_str!("sql/pages_take_over.sql"), ALERT_COLUMNS);
+    let rows = transaction.fetch_all(&TAKE_OVER_ALERTS, &[&Vec::from_iter(kind_names())]).await?;
     let read = |row: &Row| Ok((read_alert(row)?, row.try_get("is_sent")?));
     let earlier: Vec<(Alert, bool)> = rows.iter().map(read).collect::<Result<_, DatabaseError>>()?;
     let subjects = Vec::from_iter(earlier.iter().map(|(alert, _)| alert.subject.as_str()));
@@ -111,15 +120,17 @@ pub async fn take_over(transaction: &impl Sql) -> Result<(), DatabaseError> {
 
 /// Stores the state of a page and its members.
 pub async fn update(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
-    let sql = "UPDATE alert_pages SET named = $2::text::jsonb, resolved_at = $3 WHERE page_id = $1";
-    transaction.execute(sql, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
+    statement!(UPDATE_PAGE = "UPDATE alert_pages SET named = $2::text::jsonb, resolved_at = $3 WHERE page_id = $1");
+    transaction.run(&UPDATE_PAGE, &[&page.id(), &named_json(page), &page.message.alert.resolved_at]).await.map(drop)
 }
 
 pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope, members,
-                                 subjects, named, failed_at, opened_at)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15)";
+    statement!(
+        INSERT_PAGE = "
+        INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope,
+                                 members, subjects, named, failed_at, opened_at)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15)"
+    );
     let PageMessage { alert, dedup_key, cause, members, subjects } = &page.message;
     let cause = cause.to_string();
     let named = named_json(page);
@@ -140,15 +151,18 @@ pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
         &page.failed_at,
         &alert.opened_at,
     ];
-    transaction.execute(sql, params).await?;
+    transaction.run(&INSERT_PAGE, params).await?;
     raise_number(transaction, alert, page.number).await
 }
 
 async fn raise_number(client: &impl Sql, alert: &Alert, number: i32) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RAISE_NUMBER = "
         INSERT INTO alert_page_numbers AS n (kind, subject, number) VALUES ($1, $2, $3)
-            ON CONFLICT (kind, subject) DO UPDATE SET number = excluded.number, used_at = now() WHERE n.number < excluded.number";
-    client.execute(sql, &[&alert.kind, &alert.subject, &number]).await.map(drop)
+            ON CONFLICT (kind, subject) DO UPDATE SET number = excluded.number, used_at = now()
+         WHERE n.number < excluded.number"
+    );
+    client.run(&RAISE_NUMBER, &[&alert.kind, &alert.subject, &number]).await.map(drop)
 }
 
 fn named_json(page: &Page) -> String {
