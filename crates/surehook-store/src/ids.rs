@@ -1,5 +1,6 @@
 //! Finds ids by prefix. A prefix is a range of UUIDs, so each lookup uses the index on the id.
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::operate::{IdKind, ids_between};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
@@ -40,16 +41,24 @@ pub enum Kind {
 
 /// Returns up to `limit` distinct ids that begin with `prefix`, in order.
 pub async fn find(database: &Database, kind: Kind, prefix: Prefix, limit: i64) -> Result<Vec<Uuid>, DatabaseError> {
+    statement!(
+        FIND_ALERT_IDS = "
+        SELECT DISTINCT alert_id FROM (SELECT alert_id FROM alerts UNION ALL SELECT page_id FROM alert_pages) AS a
+         WHERE alert_id BETWEEN $1 AND $2 ORDER BY alert_id LIMIT $3"
+    );
+    statement!(
+        FIND_TOKEN_IDS = "
+        SELECT DISTINCT token_id FROM tokens WHERE token_id BETWEEN $1 AND $2 ORDER BY token_id LIMIT $3"
+    );
     let in_outbox = |kind| ids_between(database, kind, prefix.first, prefix.last, limit);
-    let (table, id) = match kind {
-        Kind::Alert => ("(SELECT alert_id FROM alerts UNION ALL SELECT page_id FROM alert_pages) AS a", "alert_id"),
-        Kind::Token => ("tokens", "token_id"),
+    let statement = match kind {
+        Kind::Alert => &FIND_ALERT_IDS,
+        Kind::Token => &FIND_TOKEN_IDS,
         Kind::DeadLetter => return in_outbox(IdKind::DeadLetter).await,
         Kind::Delivery => return in_outbox(IdKind::Delivery).await,
         Kind::Event => return in_outbox(IdKind::Event).await,
         Kind::Job => return in_outbox(IdKind::Job).await,
     };
-    let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {id} BETWEEN $1 AND $2 ORDER BY {id} LIMIT $3");
-    let rows = database.session().await?.query(&sql, &[&prefix.first, &prefix.last, &limit]).await?;
+    let rows = database.session().await?.fetch_all(statement, &[&prefix.first, &prefix.last, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

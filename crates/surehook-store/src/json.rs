@@ -1,10 +1,12 @@
 //! Compares JSON documents as PostgreSQL stores them.
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// Ignores whitespace, key order and the notation of numbers. Text that is not JSON equals nothing.
 pub async fn is_equal(database: &Database, left: &str, right: &str) -> Result<bool, DatabaseError> {
-    match database.session().await?.query_one("SELECT $1::text::jsonb = $2::text::jsonb", &[&left, &right]).await {
+    statement!(COMPARE_JSON = "SELECT $1::text::jsonb = $2::text::jsonb");
+    match database.session().await?.fetch_one(&COMPARE_JSON, &[&left, &right]).await {
         Err(error) if error.is_data_error() => Ok(false),
         row => Ok(row?.try_get(0)?),
     }

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
 use utoipa::ToSchema;
@@ -56,14 +57,18 @@ pub struct Filter {
 pub async fn start(database: &Database, entry: NewEntry<'_>) -> Result<Uuid, DatabaseError> {
     let NewEntry { actor, token_id, channel, action, target, details } = entry;
     let session = database.session().await?;
+    statement!(
+        START_ENTRY = "
+        WITH pruned AS (
+            DELETE FROM audit_log WHERE audit_id = ANY (ARRAY(
+                SELECT audit_id FROM audit_log WHERE occurred_at < now() - make_interval(days => $7)
+                 ORDER BY occurred_at LIMIT $8 FOR UPDATE SKIP LOCKED)))
+        INSERT INTO audit_log (actor, token_id, channel, action, target, details)
+        VALUES ($1, $2, $3, $4, $5, jsonb_strip_nulls($6::text::jsonb)) RETURNING audit_id"
+    );
     let row = session
-        .query_one(
-            "WITH pruned AS (
-                 DELETE FROM audit_log WHERE audit_id = ANY (ARRAY(
-                     SELECT audit_id FROM audit_log WHERE occurred_at < now() - make_interval(days => $7)
-                      ORDER BY occurred_at LIMIT $8 FOR UPDATE SKIP LOCKED)))
-             INSERT INTO audit_log (actor, token_id, channel, action, target, details)
-             VALUES ($1, $2, $3, $4, $5, jsonb_strip_nulls($6::text::jsonb)) RETURNING audit_id",
+        .fetch_one(
+            &START_ENTRY,
             &[&actor, &token_id, &channel, &action, &target, &details.to_string(), &RETENTION_DAYS, &PRUNED_MAX],
         )
         .await?;
@@ -77,8 +82,8 @@ pub async fn finish(
     outcome: &str,
     target: Option<String>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE audit_log SET outcome = $2, target = coalesce($3, target) WHERE audit_id = $1";
-    database.session().await?.execute(sql, &[&audit_id, &outcome, &target]).await.map(drop)
+    statement!(FINISH_ENTRY = "UPDATE audit_log SET outcome = $2, target = coalesce($3, target) WHERE audit_id = $1");
+    database.session().await?.run(&FINISH_ENTRY, &[&audit_id, &outcome, &target]).await.map(drop)
 }
 
 /// Removes the host of an endpoint's URL and the reasons for its pauses from its entries. Those have only its name, which
@@ -88,36 +93,48 @@ pub async fn erase_endpoint_details(
     name: &str,
     created_at: Timestamp,
 ) -> Result<(), DatabaseError> {
-    let sql = "
+    // `left(target, 255)` is the expression of the index `audit_log_by_target`.
+    statement!(
+        ERASE_ENDPOINT_DETAILS = "
         WITH lifetime AS (
-            SELECT max(occurred_at) FILTER (WHERE occurred_at < $2) AS since, min(occurred_at) FILTER (WHERE occurred_at > $2) AS until
+            SELECT max(occurred_at) FILTER (WHERE occurred_at < $2) AS since,
+                   min(occurred_at) FILTER (WHERE occurred_at > $2) AS until
               FROM audit_log WHERE action = 'endpoint.remove' AND left(target, 255) = $1 AND outcome = 'succeeded'
         )
         UPDATE audit_log AS a SET details = a.details - 'host' - 'reason' FROM lifetime AS l
          WHERE a.action IN ('endpoint.create', 'endpoint.update', 'endpoint.pause') AND left(a.target, 255) = $1
-           AND a.occurred_at BETWEEN coalesce(l.since, '-infinity') AND coalesce(l.until, 'infinity')";
-    database.session().await?.execute(sql, &[&name, &created_at]).await.map(drop)
+           AND a.occurred_at BETWEEN coalesce(l.since, '-infinity') AND coalesce(l.until, 'infinity')"
+    );
+    database.session().await?.run(&ERASE_ENDPOINT_DETAILS, &[&name, &created_at]).await.map(drop)
 }
 
 /// Removes hosts and notes from the entries that name an owner, including those of rejected requests.
 pub async fn erase_owner_details(database: &Database, owner: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE audit_log SET details = details - 'host' - 'note'
-                WHERE details ? 'owner' AND left(details ->> 'owner', 255) = $1
-                  AND action IN ('endpoint.create', 'endpoint.update', 'token.create')";
-    database.session().await?.execute(sql, &[&owner]).await.map(drop)
+    // The two conditions on `details` select the index `audit_log_by_owner`.
+    statement!(
+        ERASE_OWNER_DETAILS = "
+        UPDATE audit_log SET details = details - 'host' - 'note'
+         WHERE details ? 'owner' AND left(details ->> 'owner', 255) = $1
+           AND action IN ('endpoint.create', 'endpoint.update', 'token.create')"
+    );
+    database.session().await?.run(&ERASE_OWNER_DETAILS, &[&owner]).await.map(drop)
 }
 
 /// Lists entries, newest first.
 pub async fn list(database: &Database, filter: Filter) -> Result<Vec<AuditEntry>, DatabaseError> {
     let (after_time, after_id) = filter.after.unzip();
     let session = database.session().await?;
+    statement!(
+        LIST_ENTRIES = "
+        SELECT audit_id, occurred_at, actor, token_id, channel, action, target, details::text, outcome FROM audit_log
+         WHERE ($1::text IS NULL OR $1 IN (action, split_part(action, '.', 1))) AND ($2::text IS NULL OR target = $2)
+           AND occurred_at >= coalesce($3::timestamptz, '-infinity')
+           AND (occurred_at, audit_id) < (coalesce($4::timestamptz, 'infinity'), $5)
+         ORDER BY occurred_at DESC, audit_id DESC LIMIT $6"
+    );
     let rows = session
-        .query(
-            "SELECT audit_id, occurred_at, actor, token_id, channel, action, target, details::text, outcome FROM audit_log
-              WHERE ($1::text IS NULL OR $1 IN (action, split_part(action, '.', 1))) AND ($2::text IS NULL OR target = $2)
-                AND occurred_at >= coalesce($3::timestamptz, '-infinity')
-                AND (occurred_at, audit_id) < (coalesce($4::timestamptz, 'infinity'), $5)
-              ORDER BY occurred_at DESC, audit_id DESC LIMIT $6",
+        .fetch_all(
+            &LIST_ENTRIES,
             &[&filter.action, &filter.target, &filter.since, &after_time, &after_id.unwrap_or_default(), &filter.limit],
         )
         .await?;

@@ -1,31 +1,11 @@
 //! Finds the database roles that have privileges on surehook's tables without needing them.
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
-
-/// A producer may have been granted the outbox's tables on purpose. So a role counts only if default privileges name
-/// it, if it is PUBLIC, or if it can reach the tokens.
-const EXPOSED: &str = "
-    WITH home AS (SELECT relnamespace, relowner FROM pg_class WHERE oid = 'tokens'::regclass),
-    granted AS (
-        SELECT DISTINCT c.oid::regclass::text AS name, c.relname, a.grantee
-          FROM home JOIN pg_class AS c USING (relnamespace, relowner), aclexplode(c.relacl) AS a
-         WHERE (SELECT relname FROM pg_class WHERE oid = coalesce(pg_partition_root(c.oid), c.oid)) = ANY ($1::text[])
-           AND (a.grantee = 0 OR NOT pg_has_role(a.grantee, c.relowner, 'MEMBER') AND a.grantee <> to_regrole(quote_ident(current_user)))
-    ), defaults AS (
-        SELECT DISTINCT a.grantee, format('ALTER DEFAULT PRIVILEGES FOR ROLE %s%s REVOKE ALL ON TABLES', relowner::regrole,
-                                          ' IN SCHEMA ' || nullif(defaclnamespace, 0)::regnamespace::text) AS statement
-          FROM home JOIN pg_default_acl ON defaclrole = relowner AND defaclnamespace IN (0, relnamespace) AND defaclobjtype = 'r',
-               aclexplode(defaclacl) AS a
-    )
-    SELECT role, concat((SELECT string_agg(format('%s FROM %s; ', statement, role), '') FROM defaults AS d WHERE d.grantee = g.grantee),
-                        format('REVOKE ALL ON %s FROM %s;', string_agg(name, ', ' ORDER BY name), role))
-      FROM granted AS g, LATERAL (SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role) AS r
-     GROUP BY grantee, role
-    HAVING grantee = 0 OR grantee IN (SELECT grantee FROM defaults) OR bool_or(relname = 'tokens')
-     ORDER BY role";
 
 /// Each such role, with the statements that revoke its privileges.
 pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
-    let rows = database.session().await?.query(EXPOSED, &[&crate::table_names()]).await?;
+    statement!(LIST_EXPOSED_ROLES = include_str!("sql/database_roles_exposed.sql"));
+    let rows = database.session().await?.fetch_all(&LIST_EXPOSED_ROLES, &[&crate::table_names()]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

@@ -10,6 +10,7 @@ pub mod sessions;
 pub mod token_expiry;
 pub mod tokens;
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -46,25 +47,13 @@ pub async fn find(database: &Database, key: TokenKey<'_>) -> Result<Option<Token
         TokenKey::Value(text) => (Some(hash(text)), None),
         TokenKey::Id(id) => (None, Some(id)),
     };
-    let sql = format!(
-        "SELECT t.token_id, t.note, t.is_admin, t.owner, {IS_USE_OUTDATED} AS is_use_outdated, readable.ids, readable.names,
-                NOT t.is_admin AND NOT EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id)
-                    AND EXISTS (SELECT FROM token_status_grants AS g WHERE g.token_id = t.token_id) AS is_status_only
-           FROM tokens AS t, LATERAL (
-                SELECT coalesce(array_agg(r.repository_id::text ORDER BY r.name), '{{}}') AS ids,
-                       coalesce(array_agg(r.name ORDER BY r.name), '{{}}') AS names
-                  FROM repositories AS r
-                 WHERE NOT t.is_admin AND r.state NOT IN ('deleted', 'detached')
-                   AND EXISTS (SELECT FROM token_grants AS g WHERE g.token_id = t.token_id AND {GRANT_COVERS_REPOSITORY})
-                ) AS readable
-          WHERE (t.token_hash = $1 OR t.token_id = $2) AND {IS_VALID}"
-    );
+    statement!(FIND_TOKEN = include_str!("sql/find_token.sql"), IS_USE_OUTDATED, GRANT_COVERS_REPOSITORY, IS_VALID);
     let session = database.session().await?;
-    let Some(row) = session.query_opt(&sql, &[&token_hash, &token_id]).await? else { return Ok(None) };
+    let Some(row) = session.fetch_optional(&FIND_TOKEN, &[&token_hash, &token_id]).await? else { return Ok(None) };
     let token_id: Uuid = row.try_get("token_id")?;
     let is_admin: bool = row.try_get("is_admin")?;
     if row.try_get("is_use_outdated")? {
-        session.execute(RECORD_USE, &[&token_id]).await?;
+        session.run(&RECORD_USE, &[&token_id]).await?;
     }
     let readable = Readable { ids: row.try_get("ids")?, names: row.try_get("names")? };
     let note = row.try_get("note")?;

@@ -1,6 +1,8 @@
 //! The `dashboard_sessions` and `dashboard_links` tables. Only hashes of their secrets are stored.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -23,64 +25,84 @@ pub async fn create(
     token_id: Option<Uuid>,
     lifetime_h: i32,
 ) -> Result<(), DatabaseError> {
-    let sql = "WITH pruned AS (
-                   DELETE FROM dashboard_sessions
-                    WHERE expires_at <= now() OR secret_hash = ANY (ARRAY(
-                          SELECT secret_hash FROM dashboard_sessions WHERE token_id = $2 ORDER BY expires_at DESC OFFSET $4))
-               )
-               INSERT INTO dashboard_sessions (secret_hash, token_id, expires_at)
-               VALUES ($1, $2, now() + make_interval(hours => $3))";
+    statement!(
+        CREATE_SESSION = "
+        WITH pruned AS (
+            DELETE FROM dashboard_sessions
+             WHERE expires_at <= now() OR secret_hash = ANY (ARRAY(
+                   SELECT secret_hash FROM dashboard_sessions WHERE token_id = $2 ORDER BY expires_at DESC OFFSET $4))
+        )
+        INSERT INTO dashboard_sessions (secret_hash, token_id, expires_at)
+        VALUES ($1, $2, now() + make_interval(hours => $3))"
+    );
     let others_kept = SESSIONS_PER_TOKEN_MAX - 1;
-    database.session().await?.execute(sql, &[&hash(secret), &token_id, &lifetime_h, &others_kept]).await?;
+    database.session().await?.run(&CREATE_SESSION, &[&hash(secret), &token_id, &lifetime_h, &others_kept]).await?;
     Ok(())
 }
 
 pub async fn find(database: &Database, secret: &str) -> Result<Option<StoredSession>, DatabaseError> {
-    let sql = "SELECT token_id, notices, now() FROM dashboard_sessions WHERE secret_hash = $1 AND expires_at > now()";
-    let Some(row) = database.session().await?.query_opt(sql, &[&hash(secret)]).await? else { return Ok(None) };
-    Ok(Some(StoredSession { token_id: row.try_get(0)?, notices: row.try_get(1)?, now: row.try_get(2)? }))
+    statement!(
+        FIND_SESSION = "
+        SELECT token_id, notices, now() AS now FROM dashboard_sessions WHERE secret_hash = $1 AND expires_at > now()"
+    );
+    let Some(row) = database.session().await?.fetch_optional(&FIND_SESSION, &[&hash(secret)]).await? else {
+        return Ok(None);
+    };
+    Ok(Some(read_row!(row => StoredSession { token_id, notices, now })))
 }
 
 pub async fn set_notices(database: &Database, secret: &str, notices: &[String]) -> Result<(), DatabaseError> {
-    let sql = "UPDATE dashboard_sessions SET notices = $2 WHERE secret_hash = $1";
-    database.session().await?.execute(sql, &[&hash(secret), &notices]).await?;
+    statement!(SET_NOTICES = "UPDATE dashboard_sessions SET notices = $2 WHERE secret_hash = $1");
+    database.session().await?.run(&SET_NOTICES, &[&hash(secret), &notices]).await?;
     Ok(())
 }
 
 pub async fn delete(database: &Database, secret: &str) -> Result<(), DatabaseError> {
-    let sql = "DELETE FROM dashboard_sessions WHERE secret_hash = $1";
-    database.session().await?.execute(sql, &[&hash(secret)]).await?;
+    statement!(DELETE_SESSION = "DELETE FROM dashboard_sessions WHERE secret_hash = $1");
+    database.session().await?.run(&DELETE_SESSION, &[&hash(secret)]).await?;
     Ok(())
 }
 
 /// Deletes all links and unexpired sessions, and returns the number of sessions.
 pub async fn delete_all(database: &Database) -> Result<u64, DatabaseError> {
-    let sql = "WITH links AS (DELETE FROM dashboard_links) DELETE FROM dashboard_sessions WHERE expires_at > now()";
-    database.session().await?.execute(sql, &[]).await
+    statement!(
+        DELETE_ALL_SESSIONS = "
+        WITH links AS (DELETE FROM dashboard_links) DELETE FROM dashboard_sessions WHERE expires_at > now()"
+    );
+    database.session().await?.run(&DELETE_ALL_SESSIONS, &[]).await
 }
 
 /// Stores a link, deletes expired ones, and returns the time at which it expires.
 pub async fn create_link(database: &Database, code: &str, lifetime_min: i32) -> Result<Timestamp, DatabaseError> {
-    let sql = "WITH pruned AS (DELETE FROM dashboard_links WHERE expires_at <= now())
-               INSERT INTO dashboard_links (code_hash, expires_at) VALUES ($1, now() + make_interval(mins => $2))
-               RETURNING expires_at";
-    Ok(database.session().await?.query_one(sql, &[&hash(code), &lifetime_min]).await?.try_get(0)?)
+    statement!(
+        CREATE_LINK = "
+        WITH pruned AS (DELETE FROM dashboard_links WHERE expires_at <= now())
+        INSERT INTO dashboard_links (code_hash, expires_at) VALUES ($1, now() + make_interval(mins => $2))
+        RETURNING expires_at"
+    );
+    Ok(database.session().await?.fetch_one(&CREATE_LINK, &[&hash(code), &lifetime_min]).await?.try_get(0)?)
 }
 
 /// Returns whether the link was valid. Of several concurrent calls, at most one returns true.
 pub async fn consume_link(database: &Database, code: &str) -> Result<bool, DatabaseError> {
-    let sql = "DELETE FROM dashboard_links WHERE code_hash = $1 AND expires_at > now()";
-    Ok(database.session().await?.execute(sql, &[&hash(code)]).await? == 1)
+    statement!(CONSUME_LINK = "DELETE FROM dashboard_links WHERE code_hash = $1 AND expires_at > now()");
+    Ok(database.session().await?.run(&CONSUME_LINK, &[&hash(code)]).await? == 1)
 }
 
 /// The base URL of the server that was started last.
 pub async fn server_url(database: &Database) -> Result<Option<String>, DatabaseError> {
-    let sql = "SELECT (SELECT public_url FROM storages WHERE public_url IS NOT NULL ORDER BY updated_at DESC LIMIT 1)";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(
+        READ_SERVER_URL = "
+        SELECT (SELECT public_url FROM storages WHERE public_url IS NOT NULL ORDER BY updated_at DESC LIMIT 1)"
+    );
+    Ok(database.session().await?.fetch_one(&READ_SERVER_URL, &[]).await?.try_get(0)?)
 }
 
 /// A short digest that differs between installations and is the same on all nodes of one.
 pub async fn installation_tag(database: &Database) -> Result<String, DatabaseError> {
-    let sql = "SELECT left(encode(sha256(textsend(outbox_database_identity() || current_database())), 'hex'), 12)";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(
+        READ_INSTALLATION_TAG = "
+        SELECT left(encode(sha256(textsend(outbox_database_identity() || current_database())), 'hex'), 12)"
+    );
+    Ok(database.session().await?.fetch_one(&READ_INSTALLATION_TAG, &[]).await?.try_get(0)?)
 }

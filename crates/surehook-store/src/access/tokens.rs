@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -136,25 +137,27 @@ pub async fn create_with(
     let text = new_text(if owner.is_some() { OWNER_PREFIX } else { PREFIX })?;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let row = transaction
-        .query_one(
-            "INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner) VALUES ($1, $2, $3, $4, $5)
-             RETURNING token_id, created_at",
-            &[&hash(&text), &new.note, &new.is_admin, &expires_at, &owner],
-        )
-        .await?;
+    statement!(
+        INSERT_TOKEN = "
+        INSERT INTO tokens (token_hash, note, is_admin, expires_at, owner) VALUES ($1, $2, $3, $4, $5)
+        RETURNING token_id, created_at"
+    );
+    let row =
+        transaction.fetch_one(&INSERT_TOKEN, &[&hash(&text), &new.note, &new.is_admin, &expires_at, &owner]).await?;
     let token_id: Uuid = row.try_get(0)?;
     let created_at: Timestamp = row.try_get(1)?;
     for (access, patterns) in [("push", &push), ("read", &read)] {
-        transaction
-            .execute(
-                "INSERT INTO token_grants (token_id, access, repository) SELECT $1, $2, unnest($3::text[]) ON CONFLICT DO NOTHING",
-                &[&token_id, &access, patterns],
-            )
-            .await?;
+        statement!(
+            INSERT_GRANTS = "
+            INSERT INTO token_grants (token_id, access, repository)
+            SELECT $1, $2, unnest($3::text[]) ON CONFLICT DO NOTHING"
+        );
+        transaction.run(&INSERT_GRANTS, &[&token_id, &access, patterns]).await?;
     }
-    let grant_status = "INSERT INTO token_status_grants (token_id, repository) SELECT $1, unnest($2::text[])";
-    transaction.execute(grant_status, &[&token_id, &status]).await?;
+    statement!(
+        INSERT_STATUS_GRANTS = "INSERT INTO token_status_grants (token_id, repository) SELECT $1, unnest($2::text[])"
+    );
+    transaction.run(&INSERT_STATUS_GRANTS, &[&token_id, &status]).await?;
     transaction.commit().await?;
     let note = new.note;
     let is_admin = new.is_admin;
@@ -172,16 +175,18 @@ pub async fn list_with_extras(
     with_revoked: bool,
 ) -> Result<Vec<(Token, TokenExtras)>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at, t.owner,
-                    ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
-                    ARRAY(SELECT g.repository FROM token_grants AS g WHERE g.token_id = t.token_id AND g.access = 'read' ORDER BY 1) AS read,
-                    ARRAY(SELECT g.repository FROM token_status_grants AS g WHERE g.token_id = t.token_id ORDER BY 1) AS status
-               FROM tokens AS t WHERE $1 OR t.revoked_at IS NULL ORDER BY t.created_at DESC, t.token_id LIMIT 10000",
-            &[&with_revoked],
-        )
-        .await?;
+    statement!(
+        LIST_TOKENS = "
+        SELECT t.token_id, t.note, t.is_admin, t.created_at, t.last_used_at, t.revoked_at, t.expires_at, t.owner,
+               ARRAY(SELECT g.repository FROM token_grants AS g
+                      WHERE g.token_id = t.token_id AND g.access = 'push' ORDER BY 1) AS push,
+               ARRAY(SELECT g.repository FROM token_grants AS g
+                      WHERE g.token_id = t.token_id AND g.access = 'read' ORDER BY 1) AS read,
+               ARRAY(SELECT g.repository FROM token_status_grants AS g
+                      WHERE g.token_id = t.token_id ORDER BY 1) AS status
+          FROM tokens AS t WHERE $1 OR t.revoked_at IS NULL ORDER BY t.created_at DESC, t.token_id LIMIT 10000"
+    );
+    let rows = session.fetch_all(&LIST_TOKENS, &[&with_revoked]).await?;
     rows.iter()
         .map(|row| {
             let token = read_row!(row => Token {
@@ -199,28 +204,29 @@ pub async fn grants_for_name(
     name: &str,
     inherited_by: Option<Uuid>,
 ) -> Result<Vec<String>, DatabaseError> {
-    let sql = format!(
-        "SELECT 'the ' || g.access || ' grant of token ' || token_id
-           FROM (SELECT token_id, access, repository, inherited_by FROM token_grants
-                 UNION ALL SELECT token_id, 'status', repository, inherited_by FROM token_status_grants) AS g
-           JOIN tokens AS t USING (token_id)
-          WHERE g.repository = $1 AND ($2::uuid IS NULL OR g.inherited_by = $2) AND NOT t.is_admin AND {IS_VALID}
-          ORDER BY 1"
+    statement!(
+        DESCRIBE_GRANTS = "
+        SELECT 'the ' || g.access || ' grant of token ' || token_id
+          FROM (SELECT token_id, access, repository, inherited_by FROM token_grants
+                UNION ALL SELECT token_id, 'status', repository, inherited_by FROM token_status_grants) AS g
+          JOIN tokens AS t USING (token_id)
+         WHERE g.repository = $1 AND ($2::uuid IS NULL OR g.inherited_by = $2) AND NOT t.is_admin AND {IS_VALID}
+         ORDER BY 1",
+        IS_VALID
     );
-    client.query(&sql, &[&name, &inherited_by]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_all(&DESCRIBE_GRANTS, &[&name, &inherited_by]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Revokes a token. Idempotent.
 pub async fn revoke(database: &Database, token_id: Uuid) -> Result<Revoked, DatabaseError> {
     let session = database.session().await?;
-    let row = session
-        .query_opt(
-            "UPDATE tokens AS t SET revoked_at = coalesce(t.revoked_at, clock_timestamp())
-               FROM (SELECT token_id, revoked_at FROM tokens WHERE token_id = $1 FOR UPDATE) AS before
-              WHERE t.token_id = before.token_id RETURNING before.revoked_at IS NULL",
-            &[&token_id],
-        )
-        .await?;
+    statement!(
+        REVOKE_TOKEN = "
+        UPDATE tokens AS t SET revoked_at = coalesce(t.revoked_at, clock_timestamp())
+          FROM (SELECT token_id, revoked_at FROM tokens WHERE token_id = $1 FOR UPDATE) AS before
+         WHERE t.token_id = before.token_id RETURNING before.revoked_at IS NULL"
+    );
+    let row = session.fetch_optional(&REVOKE_TOKEN, &[&token_id]).await?;
     match row {
         None => Ok(Revoked::Unknown),
         Some(row) if row.try_get(0)? => Ok(Revoked::Now),
@@ -230,8 +236,11 @@ pub async fn revoke(database: &Database, token_id: Uuid) -> Result<Revoked, Data
 
 /// Revokes all tokens of an owner, erases their notes, and returns their number. May be repeated.
 pub async fn erase_of_owner(database: &Database, owner: &str) -> Result<u64, DatabaseError> {
-    let sql = "UPDATE tokens SET revoked_at = coalesce(revoked_at, clock_timestamp()), note = NULL WHERE owner = $1";
-    database.session().await?.execute(sql, &[&owner]).await
+    statement!(
+        ERASE_OWNER_TOKENS = "
+        UPDATE tokens SET revoked_at = coalesce(revoked_at, clock_timestamp()), note = NULL WHERE owner = $1"
+    );
+    database.session().await?.run(&ERASE_OWNER_TOKENS, &[&owner]).await
 }
 
 /// Checks a token's access to a repository, named without `.git`. Updates `last_used_at` at most once a minute.
@@ -247,31 +256,36 @@ pub async fn authorize(
         return Ok(Verdict::Unknown);
     }
     let session = database.session().await?;
-    match session.query_opt(&access_query(), &[&hash(text), &repository, &access.as_str()]).await? {
+    statement!(CHECK_ACCESS = ACCESS_QUERY);
+    match session.fetch_optional(&CHECK_ACCESS, &[&hash(text), &repository, &access.as_str()]).await? {
         Some(row) => judge_and_record_use(&session, &row).await,
         None => Ok(Verdict::Unknown),
     }
 }
 
 /// Reads whether the token with the hash `$1` has the access `$3` to the repository named `$2`.
-pub(crate) fn access_query() -> String {
-    format!(
-        "SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use, {IS_VALID} AS is_valid,
-                $3 = 'push' AND {IS_PUSH_OUTDATED} AS note_push,
-                t.is_admin OR EXISTS (
-                    SELECT FROM token_grants AS g, (SELECT $2::text AS name) AS r
-                     WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
-                       AND {GRANT_COVERS_REPOSITORY}) AS granted
-           FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL"
-    )
-}
+pub(crate) const ACCESS_QUERY: &str = fragment!(
+    "
+    SELECT t.token_id, t.note, t.is_admin, {IS_USE_OUTDATED} AS note_use, {IS_VALID} AS is_valid,
+           $3 = 'push' AND {IS_PUSH_OUTDATED} AS note_push,
+           t.is_admin OR EXISTS (
+               SELECT FROM token_grants AS g, (SELECT $2::text AS name) AS r
+                WHERE g.token_id = t.token_id AND (g.access = $3 OR g.access = 'push')
+                  AND {GRANT_COVERS_REPOSITORY}) AS granted
+      FROM tokens AS t WHERE t.token_hash = $1 AND t.revoked_at IS NULL",
+    IS_USE_OUTDATED,
+    IS_VALID,
+    IS_PUSH_OUTDATED,
+    GRANT_COVERS_REPOSITORY
+);
 
-/// Judges a row of [`access_query`].
+/// Judges a row of [`ACCESS_QUERY`].
 pub(crate) async fn judge_and_record_use(session: &impl Sql, row: &Row) -> Result<Verdict, DatabaseError> {
     let token_id: Uuid = row.try_get("token_id")?;
     let is_granted: bool = row.try_get("granted")?;
     if is_granted && row.try_get("note_push")? {
-        session.execute("UPDATE tokens SET last_push_at = clock_timestamp() WHERE token_id = $1", &[&token_id]).await?;
+        statement!(RECORD_PUSH = "UPDATE tokens SET last_push_at = clock_timestamp() WHERE token_id = $1");
+        session.run(&RECORD_PUSH, &[&token_id]).await?;
     }
     if !row.try_get::<_, bool>("is_valid")? {
         return Ok(Verdict::Unknown);
@@ -280,13 +294,14 @@ pub(crate) async fn judge_and_record_use(session: &impl Sql, row: &Row) -> Resul
         return Ok(Verdict::Forbidden);
     }
     if row.try_get("note_use")? {
-        session.execute(RECORD_USE, &[&token_id]).await?;
+        session.run(&RECORD_USE, &[&token_id]).await?;
     }
     Ok(Verdict::Granted { token_id, note: row.try_get("note")?, is_admin: row.try_get("is_admin")? })
 }
 
 /// A condition on a grant `g` and a repository `r`.
-pub(crate) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name) OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
+pub(crate) const GRANT_COVERS_REPOSITORY: &str = "(g.repository IN ('*', r.name)
+    OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1))))";
 /// A condition on a token `t`.
 pub(crate) const IS_VALID: &str =
     "(t.revoked_at IS NULL AND (t.expires_at IS NULL OR t.expires_at > clock_timestamp()))";
@@ -297,7 +312,7 @@ pub(crate) const IS_USE_OUTDATED: &str =
 const IS_PUSH_OUTDATED: &str = "(t.expires_at IS NOT NULL AND (t.last_push_at IS NULL
     OR t.last_push_at < clock_timestamp() - interval '1 minute'
     OR t.last_push_at < t.expires_at AND t.expires_at <= clock_timestamp()))";
-pub(crate) const RECORD_USE: &str = "UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1";
+statement!(pub(crate) RECORD_USE = "UPDATE tokens SET last_used_at = clock_timestamp() WHERE token_id = $1");
 
 /// Lets secret scanners recognize a leaked token.
 const PREFIX: &str = "sh_";

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use surehook_outbox::Sql;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, EndpointColumns, Selector, StoredEndpoint, recent_aggregates};
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::Row;
@@ -15,26 +16,8 @@ use uuid::Uuid;
 /// The event types that select ref updates, in all formats. No other glob does.
 pub(crate) const PUSH_EVENT_TYPES: [&str; 6] = ["RepositoryPushed", "push", "tag_push", "create", "delete", "*"];
 
-/// The CTE `matches`: the repositories in each scope of `$1`, which [`distinct_scopes`] builds. Globs are joined by
-/// their prefix, so the cost does not grow with scopes times repositories.
-pub(crate) const MATCHES: &str = "
-    live AS MATERIALIZED (SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')),
-    scopes AS MATERIALIZED (SELECT nth - 1 AS scope_id, scope, scope ->> 'prefix' AS prefix
-                              FROM jsonb_array_elements($1::text::jsonb -> 'scopes') WITH ORDINALITY AS s (scope, nth)),
-    exclusions AS MATERIALIZED (SELECT $1::text::jsonb -> 'exclusions' AS lists),
-    keys AS (SELECT repository_id, name, key, n
-               FROM live, (SELECT DISTINCT coalesce(length(prefix), -1) AS n FROM scopes) AS lengths,
-                    LATERAL (SELECT CASE WHEN n < 0 THEN repository_id::text ELSE lower(left(name, n)) END AS key) AS k
-              WHERE n <= length(name)),
-    matches AS MATERIALIZED (
-        SELECT s.scope_id, k.repository_id
-          FROM keys AS k JOIN scopes AS s ON coalesce(lower(s.prefix), s.scope ->> 'aggregate_id') = k.key
-         WHERE (outbox_scope_matches(s.scope, k.repository_id::text, k.name)
-                OR (outbox_scope_matches_any_case(s.scope, k.name) AND outbox_ignores_case(k.name)))
-           AND CASE WHEN s.scope ? 'except'
-                    THEN NOT outbox_is_excluded((SELECT lists FROM exclusions) -> (s.scope ->> 'except')::int,
-                                                k.repository_id::text, k.name)
-                    ELSE true END)";
+/// The CTE `matches`: the repositories in each scope of `$1`, which [`distinct_scopes`] builds.
+pub(crate) const MATCHES: &str = fragment!(include_str!("sql/scopes_matches.sql"));
 
 /// The most globs without a match that are reported for one endpoint. The reports of all endpoints are held together,
 /// and each repeats its glob.
@@ -155,8 +138,8 @@ pub async fn unmatched(
 
 /// Whether the installation has or plans repositories, and no application has published an event recently.
 pub async fn is_git_only(session: &impl Sql, plans_repositories: bool) -> Result<bool, DatabaseError> {
-    let has_repositories: bool =
-        session.query_one("SELECT EXISTS (SELECT FROM repositories)", &[]).await?.try_get(0)?;
+    statement!(CHECK_ANY_REPOSITORY = "SELECT EXISTS (SELECT FROM repositories)");
+    let has_repositories: bool = session.fetch_one(&CHECK_ANY_REPOSITORY, &[]).await?.try_get(0)?;
     Ok((has_repositories || plans_repositories) && !endpoints::has_application_events(session, None).await?)
 }
 
@@ -171,23 +154,25 @@ async fn causes<'a>(
     endpoints: &[&'a StoredEndpoint],
 ) -> Result<HashMap<ScopeKey<'a>, Cause>, DatabaseError> {
     let (ids, scopes) = distinct_scopes(endpoints);
-    let sql = format!(
-        "WITH {MATCHES}
-         SELECT s.scope_id, r.name, r.state, r.name IN (SELECT name FROM live)
-           FROM scopes AS s LEFT JOIN repositories AS r ON r.repository_id::text = s.scope ->> 'aggregate_id'
-          WHERE s.scope_id IN (SELECT scope_id FROM scopes EXCEPT SELECT scope_id FROM matches)"
+    statement!(
+        LIST_UNMATCHED_SCOPES = "
+        WITH {MATCHES}
+        SELECT s.scope_id, r.name, r.state, r.name IN (SELECT name FROM live) AS is_name_reused
+          FROM scopes AS s LEFT JOIN repositories AS r ON r.repository_id::text = s.scope ->> 'aggregate_id'
+         WHERE s.scope_id IN (SELECT scope_id FROM scopes EXCEPT SELECT scope_id FROM matches)",
+        MATCHES
     );
-    let rows = session.query(&sql, &[&scopes]).await?;
+    let rows = session.fetch_all(&LIST_UNMATCHED_SCOPES, &[&scopes]).await?;
     let rows: HashMap<i64, &Row> =
-        rows.iter().map(|row| Ok((row.try_get(0)?, row))).collect::<Result<_, DatabaseError>>()?;
+        rows.iter().map(|row| Ok((row.try_get("scope_id")?, row))).collect::<Result<_, DatabaseError>>()?;
     let mut causes = HashMap::new();
     for (scope, id) in ids {
         let Some(row) = rows.get(&id) else { continue };
-        let cause = match (scope.1, row.try_get::<_, Option<String>>(1)?) {
+        let cause = match (scope.1, row.try_get::<_, Option<String>>("name")?) {
             (Selector::Pattern(glob), _) if glob != "*" => Cause::Empty(glob.clone()),
-            (_, Some(name)) => match row.try_get::<_, &str>(2)? {
+            (_, Some(name)) => match row.try_get::<_, &str>("state")? {
                 state @ ("deleted" | "detached") => {
-                    Cause::Gone { name, state: state.to_owned(), is_name_reused: row.try_get(3)? }
+                    Cause::Gone { name, state: state.to_owned(), is_name_reused: row.try_get("is_name_reused")? }
                 }
                 _ => Cause::Excluded(name),
             },
@@ -205,20 +190,24 @@ pub async fn former_names<'a>(
     session: &impl Sql,
     all: &'a [StoredEndpoint],
 ) -> Result<Vec<FormerName<'a>>, DatabaseError> {
-    let sql = "SELECT renamed.repository_id, renamed.name, successor.repository_id, successor.name, d.endpoint_id
-                 FROM repository_departures AS d JOIN repositories AS renamed USING (repository_id)
-                 JOIN repositories AS successor ON successor.name = d.former_name
-                WHERE renamed.repository_id = ANY ($1) AND renamed.state NOT IN ('deleted', 'detached')
-                  AND successor.repository_id <> ALL ($1) AND successor.state NOT IN ('deleted', 'detached')
-                  AND successor.last_sequence > 0";
+    statement!(
+        LIST_FORMER_NAMES = "
+        SELECT renamed.repository_id AS renamed_id, renamed.name AS current_name,
+               successor.repository_id AS successor_id, successor.name AS former_name, d.endpoint_id
+          FROM repository_departures AS d JOIN repositories AS renamed USING (repository_id)
+          JOIN repositories AS successor ON successor.name = d.former_name
+         WHERE renamed.repository_id = ANY ($1) AND renamed.state NOT IN ('deleted', 'detached')
+           AND successor.repository_id <> ALL ($1) AND successor.state NOT IN ('deleted', 'detached')
+           AND successor.last_sequence > 0"
+    );
     let ids = Vec::from_iter(all.iter().flat_map(repository_ids));
     let mut found = Vec::new();
-    for row in session.query(sql, &[&ids]).await? {
-        let renamed: Uuid = row.try_get(0)?;
-        let current: String = row.try_get(1)?;
-        let successor: Uuid = row.try_get(2)?;
-        let former: String = row.try_get(3)?;
-        let endpoint_id: Uuid = row.try_get(4)?;
+    for row in session.fetch_all(&LIST_FORMER_NAMES, &[&ids]).await? {
+        let renamed: Uuid = row.try_get("renamed_id")?;
+        let current: String = row.try_get("current_name")?;
+        let successor: Uuid = row.try_get("successor_id")?;
+        let former: String = row.try_get("former_name")?;
+        let endpoint_id: Uuid = row.try_get("endpoint_id")?;
         let covering = endpoints::in_scope(session, &successor.to_string(), &former).await?;
         for endpoint in all.iter().filter(|endpoint| endpoint.endpoint_id == endpoint_id) {
             if repository_ids(endpoint).any(|id| id == renamed)
@@ -244,14 +233,18 @@ pub async fn unmatched_globs(
     planned: &BTreeSet<String>,
 ) -> Result<Vec<String>, DatabaseError> {
     let scopes = Value::from_iter(globs.iter().filter_map(|glob| Selector::Pattern((*glob).into()).to_json().ok()));
-    let sql = "WITH names AS MATERIALIZED (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached')
-                                           UNION ALL SELECT unnest($2::text[]))
-               SELECT s.scope ->> 'glob' FROM jsonb_array_elements($1::text::jsonb) AS s (scope)
-                WHERE NOT EXISTS (SELECT FROM names WHERE starts_with(lower(name), lower(s.scope ->> 'prefix'))
-                                     AND (outbox_scope_matches(s.scope, '', name)
-                                          OR (outbox_scope_matches_any_case(s.scope, name)
-                                              AND (name = ANY ($2::text[]) OR outbox_ignores_case(name)))))";
-    let rows = session.query(sql, &[&scopes.to_string(), &Vec::from_iter(planned)]).await?;
+    // `MATERIALIZED` reads the names once for all globs, and the prefix rejects most of them cheaply.
+    statement!(
+        LIST_UNMATCHED_GLOBS = "
+        WITH names AS MATERIALIZED (SELECT name FROM repositories WHERE state NOT IN ('deleted', 'detached')
+                                    UNION ALL SELECT unnest($2::text[]))
+        SELECT s.scope ->> 'glob' FROM jsonb_array_elements($1::text::jsonb) AS s (scope)
+         WHERE NOT EXISTS (SELECT FROM names WHERE starts_with(lower(name), lower(s.scope ->> 'prefix'))
+                              AND (outbox_scope_matches(s.scope, '', name)
+                                   OR (outbox_scope_matches_any_case(s.scope, name)
+                                       AND (name = ANY ($2::text[]) OR outbox_ignores_case(name)))))"
+    );
+    let rows = session.fetch_all(&LIST_UNMATCHED_GLOBS, &[&scopes.to_string(), &Vec::from_iter(planned)]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
@@ -262,10 +255,15 @@ pub async fn repository_names(
 ) -> Result<HashMap<String, (String, bool)>, DatabaseError> {
     let scopes = endpoints.iter().flat_map(|endpoint| &endpoint.settings.scopes);
     let ids: Vec<Uuid> = scopes.filter_map(|scope| scope.aggregate_id()?.parse().ok()).collect();
-    let sql = "SELECT repository_id::text, name, state NOT IN ('deleted', 'detached') FROM repositories
-                WHERE repository_id = ANY ($1)";
-    let rows = session.query(sql, &[&ids]).await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?)))).collect()
+    statement!(
+        LIST_REPOSITORY_NAMES = "
+        SELECT repository_id::text, name, state NOT IN ('deleted', 'detached') AS is_present FROM repositories
+         WHERE repository_id = ANY ($1)"
+    );
+    let rows = session.fetch_all(&LIST_REPOSITORY_NAMES, &[&ids]).await?;
+    rows.iter()
+        .map(|row| Ok((row.try_get("repository_id")?, (row.try_get("name")?, row.try_get("is_present")?))))
+        .collect()
 }
 
 /// The ids that an endpoint's scopes include, and that can belong to a repository.
@@ -282,10 +280,14 @@ pub async fn last_event_was_push(session: &impl Sql, ids: &[Uuid]) -> Result<Has
         return Ok(HashMap::new());
     }
     let (served, aggregates): (Vec<Uuid>, Vec<String>) = recent_aggregates(session, ids).await?.into_iter().unzip();
-    let sql = "SELECT endpoint_id, repository_id IS NOT NULL FROM unnest($1::uuid[], $2::text[]) AS d (endpoint_id, aggregate_id)
-                 LEFT JOIN repositories ON repository_id::text = aggregate_id";
+    statement!(
+        CLASSIFY_AGGREGATES = "
+        SELECT endpoint_id, repository_id IS NOT NULL
+          FROM unnest($1::uuid[], $2::text[]) AS d (endpoint_id, aggregate_id)
+          LEFT JOIN repositories ON repository_id::text = aggregate_id"
+    );
     let mut was_push: HashMap<Uuid, bool> = HashMap::new();
-    for row in session.query(sql, &[&served, &aggregates]).await? {
+    for row in session.fetch_all(&CLASSIFY_AGGREGATES, &[&served, &aggregates]).await? {
         was_push.insert(row.try_get(0)?, row.try_get(1)?);
     }
     Ok(was_push)
@@ -302,82 +304,44 @@ pub async fn without_branches(
         let scope_ids = Vec::from_iter(inclusions(endpoint).filter_map(|scope| ids.get(&scope)));
         json!({ "id": endpoint.endpoint_id, "scope_ids": scope_ids, "branches": branches, "changed_at": endpoint.updated_at.to_string() })
     }));
-    // `--ref` also selects the refs below a name, which come and go. Many endpoints share a scope and a branch, so each such
-    // pair is looked up once.
-    let sql = format!(
-        r"WITH {MATCHES},
-             e AS (SELECT id, scope_ids, branches, changed_at
-                     FROM json_to_recordset($2::text::json) AS e (id uuid, scope_ids bigint[], branches text[], changed_at timestamptz)),
-             wanted AS MATERIALIZED (SELECT id, changed_at, scope_id, branch
-                                       FROM e, unnest(e.scope_ids) AS scope_id, unnest(e.branches) AS branch),
-             found AS MATERIALIZED (
-                 SELECT w.scope_id, w.branch, bool_or(f.is_present) AS is_present, max(f.updated_at) AS updated_at
-                   FROM (SELECT DISTINCT scope_id, branch FROM wanted) AS w JOIN matches AS s USING (scope_id)
-                  CROSS JOIN convert_to(w.branch, 'UTF8') AS n
-                   LEFT JOIN LATERAL (SELECT f.updated_at, f.ref <> n OR btrim(f.value, '\x00'::bytea) <> ''::bytea AS is_present
-                                        FROM repository_refs AS f
-                                       WHERE f.repository_id = s.repository_id AND f.ref >= n AND f.ref < n || '0'::bytea
-                                         AND (f.ref = n OR f.ref >= n || '/'::bytea) ORDER BY f.ref DESC LIMIT 1) AS f ON true
-                  GROUP BY w.scope_id, w.branch),
-             lost AS MATERIALIZED (
-                 SELECT id, array_agg(DISTINCT scope_id) AS scope_ids, coalesce(max(updated_at), changed_at) AS since
-                   FROM wanted JOIN found USING (scope_id, branch)
-                  GROUP BY id, changed_at HAVING bool_or(is_present) IS NOT TRUE),
-             latest AS MATERIALIZED (
-                 SELECT s.scope_id, max((SELECT max(f.updated_at) FROM repository_refs AS f
-                                          WHERE f.repository_id = s.repository_id
-                                            AND f.ref > 'refs/heads/'::bytea AND f.ref < 'refs/heads0'::bytea
-                                            AND btrim(f.value, '\x00'::bytea) <> ''::bytea)) AS updated_at
-                   FROM matches AS s WHERE s.scope_id IN (SELECT unnest(scope_ids) FROM lost) GROUP BY s.scope_id)
-        SELECT DISTINCT id FROM lost CROSS JOIN unnest(lost.scope_ids) AS scope_id JOIN latest USING (scope_id)
-         WHERE latest.updated_at >= lost.since"
-    );
-    let rows = session.query(&sql, &[&scopes, &wanted.to_string()]).await?;
+    statement!(LIST_WITHOUT_BRANCHES = include_str!("sql/scopes_without_branches.sql"), MATCHES);
+    let rows = session.fetch_all(&LIST_WITHOUT_BRANCHES, &[&scopes, &wanted.to_string()]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Lists the grants of a token that match no repository. `*` cannot be mistyped and is never reported.
 pub async fn unmatched_grants(database: &Database, token_id: Uuid) -> Result<Vec<String>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT g.repository
-               FROM (SELECT token_id, repository FROM token_grants UNION SELECT token_id, repository FROM token_status_grants) AS g
-              WHERE g.token_id = $1 AND g.repository <> '*' AND NOT EXISTS (
-                    SELECT FROM repositories AS r WHERE r.state NOT IN ('deleted', 'detached')
-                       AND (r.name = g.repository
-                            OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1)))))
-              ORDER BY 1",
-            &[&token_id],
-        )
-        .await?;
+    statement!(
+        LIST_UNMATCHED_GRANTS = "
+        SELECT g.repository
+          FROM (SELECT token_id, repository FROM token_grants
+                UNION SELECT token_id, repository FROM token_status_grants) AS g
+         WHERE g.token_id = $1 AND g.repository <> '*' AND NOT EXISTS (
+               SELECT FROM repositories AS r WHERE r.state NOT IN ('deleted', 'detached')
+                  AND (r.name = g.repository
+                       OR (right(g.repository, 2) = '/*' AND starts_with(r.name, left(g.repository, -1)))))
+         ORDER BY 1"
+    );
+    let rows = session.fetch_all(&LIST_UNMATCHED_GRANTS, &[&token_id]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Names the endpoints and tokens that cover a repository under the name `old` but not under `new`. It has one of them.
 pub async fn lost_by_rename(database: &Database, old: &str, new: &str) -> Result<Vec<String>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "SELECT coalesce((SELECT repository_id::text FROM repositories
-                                 WHERE name IN ($1, $2) AND state NOT IN ('deleted', 'detached') ORDER BY name = $1 LIMIT 1), '')";
-    let id: String = session.query_one(sql, &[&old, &new]).await?.try_get(0)?;
+    statement!(
+        FIND_RENAMED_REPOSITORY = "
+        SELECT coalesce((SELECT repository_id::text FROM repositories
+                          WHERE name IN ($1, $2) AND state NOT IN ('deleted', 'detached')
+                          ORDER BY name = $1 LIMIT 1), '')"
+    );
+    let id: String = session.fetch_one(&FIND_RENAMED_REPOSITORY, &[&old, &new]).await?.try_get(0)?;
     let kept = BTreeSet::from_iter(endpoints::in_scope(&session, &id, new).await?);
     let mut lost = endpoints::in_scope(&session, &id, old).await?;
     lost.retain(|endpoint| !kept.contains(endpoint));
-    let rows = session
-        .query(
-            "WITH patterns (subscriber, pattern) AS (
-                 SELECT 'the ' || access || ' grant of token ' || token_id, repository
-                   FROM (SELECT token_id, access, repository FROM token_grants
-                         UNION ALL SELECT token_id, 'status', repository FROM token_status_grants) AS g
-                   JOIN tokens USING (token_id) WHERE revoked_at IS NULL AND NOT is_admin
-             ), matches AS (
-                 SELECT subscriber, name FROM patterns, unnest(ARRAY[$1::text, $2::text]) AS name
-                  WHERE pattern = name OR (right(pattern, 1) = '*' AND starts_with(name, left(pattern, -1)))
-             )
-             SELECT subscriber FROM matches WHERE name = $1 EXCEPT SELECT subscriber FROM matches WHERE name = $2 ORDER BY 1",
-            &[&old, &new],
-        )
-        .await?;
+    statement!(LIST_LOST_GRANTS = include_str!("sql/scopes_lost_grants.sql"));
+    let rows = session.fetch_all(&LIST_LOST_GRANTS, &[&old, &new]).await?;
     let endpoints = lost.iter().map(|(_, name)| Ok(format!("endpoint {name}")));
     endpoints.chain(rows.iter().map(|row| Ok(row.try_get(0)?))).collect()
 }

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -13,22 +14,27 @@ pub const DURATION: Duration = Duration::from_secs(15);
 
 /// Returns false if another holder has the lock. An expiry far ahead was written before the clock was set back.
 pub async fn try_acquire(database: &Database, holder_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "
-        INSERT INTO manifest_lock AS held (holder_id, expires_at) VALUES ($1, clock_timestamp() + make_interval(secs => $2))
+    statement!(
+        ACQUIRE_LOCK = "
+        INSERT INTO manifest_lock AS held (holder_id, expires_at)
+        VALUES ($1, clock_timestamp() + make_interval(secs => $2))
             ON CONFLICT (is_only_row) DO UPDATE SET holder_id = excluded.holder_id, expires_at = excluded.expires_at
-         WHERE held.expires_at NOT BETWEEN clock_timestamp() AND clock_timestamp() + interval '1 minute'";
-    Ok(database.session().await?.execute(sql, &[&holder_id, &DURATION.as_secs_f64()]).await? == 1)
+         WHERE held.expires_at NOT BETWEEN clock_timestamp() AND clock_timestamp() + interval '1 minute'"
+    );
+    Ok(database.session().await?.run(&ACQUIRE_LOCK, &[&holder_id, &DURATION.as_secs_f64()]).await? == 1)
 }
 
 /// Returns false if another holder has taken the lock since it was acquired.
 pub async fn renew(database: &Database, holder_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql =
-        "UPDATE manifest_lock SET expires_at = clock_timestamp() + make_interval(secs => $2) WHERE holder_id = $1";
-    Ok(database.session().await?.execute(sql, &[&holder_id, &DURATION.as_secs_f64()]).await? == 1)
+    statement!(
+        RENEW_LOCK = "
+        UPDATE manifest_lock SET expires_at = clock_timestamp() + make_interval(secs => $2) WHERE holder_id = $1"
+    );
+    Ok(database.session().await?.run(&RENEW_LOCK, &[&holder_id, &DURATION.as_secs_f64()]).await? == 1)
 }
 
 /// Does nothing if another holder has the lock.
 pub async fn release(database: &Database, holder_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "DELETE FROM manifest_lock WHERE holder_id = $1";
-    database.session().await?.execute(sql, &[&holder_id]).await.map(drop)
+    statement!(RELEASE_LOCK = "DELETE FROM manifest_lock WHERE holder_id = $1");
+    database.session().await?.run(&RELEASE_LOCK, &[&holder_id]).await.map(drop)
 }

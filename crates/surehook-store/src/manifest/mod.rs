@@ -8,33 +8,38 @@ pub mod references;
 use std::collections::HashSet;
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::repositories::{Repository, from_row};
+use super::repositories::{REPOSITORY_COLUMNS, Repository, from_row};
 use crate::repositories::identity::Overrides;
 use crate::repositories::permissions::AccessSettings;
 
 /// The hosted repositories that follow no remote, with everything that an operator has set.
 pub async fn hosted(database: &Database) -> Result<Vec<(Repository, Overrides, AccessSettings)>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
+    statement!(
+        LIST_HOSTED = "
+        SELECT {REPOSITORY_COLUMNS},
                web_url, clone_url, ssh_url, forge_id, public_read, protected_branches
           FROM repositories AS r
          WHERE origin = 'hosted' AND state IN ('active', 'unavailable', 'held')
-           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)";
+           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)",
+        REPOSITORY_COLUMNS
+    );
     let settings = |row: &Row| {
         let overrides = read_row!(row => Overrides { web_url, clone_url, ssh_url, forge_id });
         Ok((from_row(row)?, overrides, read_row!(row => AccessSettings { public_read, protected_branches })))
     };
-    database.session().await?.query(sql, &[]).await?.iter().map(settings).collect()
+    database.session().await?.fetch_all(&LIST_HOSTED, &[]).await?.iter().map(settings).collect()
 }
 
 /// The remotes that belong to a forge connection, or that a removed one has left paused.
 pub async fn mirrors_of_forges(client: &impl Sql) -> Result<HashSet<Uuid>, DatabaseError> {
-    let sql =
-        "SELECT repository_id FROM remotes WHERE connection_id IS NOT NULL OR (upstream_id IS NOT NULL AND paused)";
-    client.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    statement!(
+        LIST_FORGE_MIRRORS = "
+        SELECT repository_id FROM remotes WHERE connection_id IS NOT NULL OR (upstream_id IS NOT NULL AND paused)"
+    );
+    client.fetch_all(&LIST_FORGE_MIRRORS, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

@@ -1,6 +1,7 @@
 //! The names of the references with which resources were last applied.
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// A setting whose value comes from a variable or a file.
@@ -15,23 +16,29 @@ pub struct ReferenceUse {
 
 /// The references of these resources.
 pub async fn list(database: &Database, resources: &[String]) -> Result<Vec<ReferenceUse>, DatabaseError> {
-    let sql = "SELECT resource, key, source, recipient FROM manifest_references WHERE resource = ANY ($1)";
-    let rows = database.session().await?.query(sql, &[&resources]).await?;
+    statement!(
+        LIST_REFERENCES = "SELECT resource, key, source, recipient FROM manifest_references WHERE resource = ANY ($1)"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_REFERENCES, &[&resources]).await?;
     rows.iter().map(|row| Ok(read_row!(row => ReferenceUse { resource, key, source, recipient }))).collect()
 }
 
 /// Replaces the references of these resources.
 pub async fn replace(database: &Database, resources: &[String], uses: &[ReferenceUse]) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO manifest_references (resource, key, source, recipient)
-               SELECT n.resource, n.key, n.source, n.recipient
-                 FROM unnest($1::text[], $2::text[], $3::text[], $4::text[]) AS n (resource, key, source, recipient)";
+    statement!(
+        INSERT_REFERENCES = "
+        INSERT INTO manifest_references (resource, key, source, recipient)
+        SELECT n.resource, n.key, n.source, n.recipient
+          FROM unnest($1::text[], $2::text[], $3::text[], $4::text[]) AS n (resource, key, source, recipient)"
+    );
     let owners = Vec::from_iter(uses.iter().map(|used| &used.resource));
     let keys = Vec::from_iter(uses.iter().map(|used| &used.key));
     let sources = Vec::from_iter(uses.iter().map(|used| &used.source));
     let recipients = Vec::from_iter(uses.iter().map(|used| &used.recipient));
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    transaction.execute("DELETE FROM manifest_references WHERE resource = ANY ($1)", &[&resources]).await?;
-    transaction.execute(sql, &[&owners, &keys, &sources, &recipients]).await?;
+    statement!(DELETE_REFERENCES = "DELETE FROM manifest_references WHERE resource = ANY ($1)");
+    transaction.run(&DELETE_REFERENCES, &[&resources]).await?;
+    transaction.run(&INSERT_REFERENCES, &[&owners, &keys, &sources, &recipients]).await?;
     transaction.commit().await
 }

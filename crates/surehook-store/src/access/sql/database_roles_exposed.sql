@@ -1,0 +1,32 @@
+-- Lists the roles that have privileges on surehook's tables without needing them, each with the statements that revoke
+-- those privileges. The grantee 0 is PUBLIC.
+--
+-- $1  The names of the tables.
+
+-- The schema and the owner of the tables.
+WITH home AS (SELECT relnamespace, relowner FROM pg_class WHERE oid = 'tokens'::regclass),
+granted AS (
+    -- The grants on the tables and their partitions, except to the current role and to members of the owner.
+    SELECT DISTINCT c.oid::regclass::text AS name, c.relname, a.grantee
+      FROM home JOIN pg_class AS c USING (relnamespace, relowner), aclexplode(c.relacl) AS a
+     WHERE (SELECT relname FROM pg_class WHERE oid = coalesce(pg_partition_root(c.oid), c.oid)) = ANY ($1::text[])
+       AND (a.grantee = 0
+            OR NOT pg_has_role(a.grantee, c.relowner, 'MEMBER') AND a.grantee <> to_regrole(quote_ident(current_user)))
+), defaults AS (
+    -- The default privileges that would expose the next table or partition.
+    SELECT DISTINCT a.grantee, format('ALTER DEFAULT PRIVILEGES FOR ROLE %s%s REVOKE ALL ON TABLES', relowner::regrole,
+                                      ' IN SCHEMA ' || nullif(defaclnamespace, 0)::regnamespace::text) AS statement
+      FROM home
+      JOIN pg_default_acl ON defaclrole = relowner AND defaclnamespace IN (0, relnamespace) AND defaclobjtype = 'r',
+           aclexplode(defaclacl) AS a
+)
+SELECT role,
+       concat((SELECT string_agg(format('%s FROM %s; ', statement, role), '') FROM defaults AS d
+                WHERE d.grantee = g.grantee),
+              format('REVOKE ALL ON %s FROM %s;', string_agg(name, ', ' ORDER BY name), role))
+  FROM granted AS g, LATERAL (SELECT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role) AS r
+ GROUP BY grantee, role
+-- A producer may have been granted the outbox's tables on purpose. So a role counts only if it is PUBLIC, if default
+-- privileges name it, or if it can reach the tokens.
+HAVING grantee = 0 OR grantee IN (SELECT grantee FROM defaults) OR bool_or(relname = 'tokens')
+ ORDER BY role
