@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Transaction};
 use uuid::Uuid;
 
@@ -71,10 +72,17 @@ impl Lease {
 
     /// Whether another server holds the lease, and has renewed it in time.
     pub async fn is_held_by_another(&self, database: &Database) -> Result<bool, DatabaseError> {
-        let sql = format!(
-            "SELECT FROM storage_leases AS l WHERE storage_id = $1 AND server_id <> $2 AND NOT ({HAS_EXPIRED})"
+        statement!(
+            FIND_OTHER_HOLDER = "
+            SELECT FROM storage_leases AS l WHERE storage_id = $1 AND server_id <> $2 AND NOT ({HAS_EXPIRED})",
+            HAS_EXPIRED
         );
-        Ok(database.session().await?.query_opt(&sql, &[&self.storage_id, &self.server_id]).await?.is_some())
+        Ok(database
+            .session()
+            .await?
+            .fetch_optional(&FIND_OTHER_HOLDER, &[&self.storage_id, &self.server_id])
+            .await?
+            .is_some())
     }
 
     /// Takes the lease if it is free, and returns the new epoch. Otherwise writes nothing.
@@ -84,28 +92,12 @@ impl Lease {
         candidate: &Candidate,
         takeover: Takeover,
     ) -> Result<Option<i64>, DatabaseError> {
-        let is_free = format!(
-            "(l.server_id IS NULL OR l.server_id = $2 OR $6 AND l.directory = $4 OR $7 AND {HAS_EXPIRED}) IS TRUE"
+        /// Whether this server may take the lease `l`. The parameters are those of `ACQUIRE_LEASE`.
+        const IS_FREE: &str = fragment!(
+            "(l.server_id IS NULL OR l.server_id = $2 OR $6 AND l.directory = $4 OR $7 AND {HAS_EXPIRED}) IS TRUE",
+            HAS_EXPIRED
         );
-        let sql = format!(
-            "WITH lease AS (
-                INSERT INTO storage_leases AS l (storage_id, server_id, node, directory, process, expires_at)
-                SELECT $1::uuid, $2::uuid, $3::text, $4::text, $11::text, now() + $5::integer * interval '1 second'
-                 WHERE NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = $1 AND NOT ({is_free}))
-                    ON CONFLICT (storage_id) DO UPDATE
-                   SET epoch = l.epoch + 1, server_id = excluded.server_id, node = excluded.node,
-                       directory = excluded.directory, process = excluded.process, expires_at = excluded.expires_at
-                 WHERE {is_free}
-                RETURNING epoch
-            ), storage AS (
-                INSERT INTO storages (storage_id, node, root, public_url) SELECT $1, $8::text, $9::bytea, $10::text FROM lease
-                    ON CONFLICT (storage_id) DO UPDATE
-                   SET node = excluded.node, root = excluded.root, public_url = excluded.public_url, updated_at = now()
-            ), promoted AS (
-                DELETE FROM storage_standbys WHERE server_id = $2 AND EXISTS (SELECT FROM lease)
-            )
-            SELECT epoch FROM lease"
-        );
+        statement!(ACQUIRE_LEASE = include_str!("sql/leases_acquire.sql"), IS_FREE);
         let Candidate { host, node, root, public_url, directory, process } = candidate;
         let is_restart = takeover == Takeover::Restart;
         let takes_expired = takeover != Takeover::None;
@@ -113,8 +105,8 @@ impl Lease {
         let server = &self.server_id;
         let session = database.session().await?;
         let row = session
-            .query_opt(
-                &sql,
+            .fetch_optional(
+                &ACQUIRE_LEASE,
                 &[
                     storage,
                     server,
@@ -135,94 +127,134 @@ impl Lease {
 
     /// Aborts the captures that passed the fence in an earlier epoch. A frozen server would keep their rows locked.
     pub async fn abort_captures(&self, database: &Database) -> Result<(), DatabaseError> {
-        let sql = "SELECT pg_terminate_backend(pid, 1000) FROM pg_locks
-                    WHERE locktype = 'advisory' AND classid = $1::integer::oid AND objid = hashtext($2::uuid::text)::oid
-                      AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
-        database.session().await?.execute(sql, &[&FENCE_LOCK, &self.storage_id]).await.map(drop)
+        statement!(
+            ABORT_CAPTURES = "
+            SELECT pg_terminate_backend(pid, 1000) FROM pg_locks
+             WHERE locktype = 'advisory' AND classid = $1::integer::oid AND objid = hashtext($2::uuid::text)::oid
+               AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        );
+        database.session().await?.run(&ABORT_CAPTURES, &[&FENCE_LOCK, &self.storage_id]).await.map(drop)
     }
 
     /// Extends the lease of this epoch, even after it has expired. Returns false if another server has taken it.
     pub async fn renew(&self, database: &Database, epoch: i64) -> Result<bool, DatabaseError> {
-        let sql = "UPDATE storage_leases SET expires_at = now() + $4::integer * interval '1 second'
-                    WHERE storage_id = $1 AND server_id = $2 AND epoch = $3";
+        statement!(
+            RENEW_LEASE = "
+            UPDATE storage_leases SET expires_at = now() + $4::integer * interval '1 second'
+             WHERE storage_id = $1 AND server_id = $2 AND epoch = $3"
+        );
         let session = database.session().await?;
-        Ok(session.execute(sql, &[&self.storage_id, &self.server_id, &epoch, &TERM_S]).await? == 1)
+        Ok(session.run(&RENEW_LEASE, &[&self.storage_id, &self.server_id, &epoch, &TERM_S]).await? == 1)
     }
 
     /// Whether the database confirms that this server is active.
     pub async fn is_held(&self, database: &Database) -> Result<bool, DatabaseError> {
-        let sql = "SELECT FROM storage_leases WHERE storage_id = $1 AND server_id = $2 AND epoch = $3";
+        statement!(
+            FIND_OWN_LEASE = "SELECT FROM storage_leases WHERE storage_id = $1 AND server_id = $2 AND epoch = $3"
+        );
         let epoch = self.epoch();
         let session = database.session().await?;
-        Ok(session.query_opt(sql, &[&self.storage_id, &self.server_id, &epoch]).await?.is_some())
+        Ok(session.fetch_optional(&FIND_OWN_LEASE, &[&self.storage_id, &self.server_id, &epoch]).await?.is_some())
     }
 
     /// Lets [`Self::abort_captures`] find this transaction. It must precede every other lock. Also limits the
     /// transaction's lock waits.
     pub async fn enter_fence(&self, transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
-        let sql = "SELECT set_config('lock_timeout', $3, true), pg_advisory_xact_lock_shared($1::integer, hashtext($2::uuid::text))";
+        statement!(
+            ENTER_FENCE = "
+            SELECT set_config('lock_timeout', $3, true),
+                   pg_advisory_xact_lock_shared($1::integer, hashtext($2::uuid::text))"
+        );
         transaction
-            .execute(sql, &[&FENCE_LOCK, &self.storage_id, &crate::repositories::cursors::LOCK_TIMEOUT])
+            .run(&ENTER_FENCE, &[&FENCE_LOCK, &self.storage_id, &crate::repositories::cursors::LOCK_TIMEOUT])
             .await
             .map(drop)
     }
 
     /// Whether this server may capture a repository whose row it has locked.
     pub async fn covers(&self, transaction: &Transaction<'_>, id: Uuid) -> Result<bool, DatabaseError> {
-        let sql = "SELECT FROM storage_leases JOIN repositories USING (storage_id)
-                    WHERE repository_id = $1 AND server_id = $2 AND epoch = $3";
+        statement!(
+            FIND_LEASE_OF_REPOSITORY = "
+            SELECT FROM storage_leases JOIN repositories USING (storage_id)
+             WHERE repository_id = $1 AND server_id = $2 AND epoch = $3"
+        );
         let epoch = self.epoch();
-        Ok(transaction.query_opt(sql, &[&id, &self.server_id, &epoch]).await?.is_some())
+        Ok(transaction.fetch_optional(&FIND_LEASE_OF_REPOSITORY, &[&id, &self.server_id, &epoch]).await?.is_some())
     }
 
     /// Records a heartbeat of a standby, and deletes the rows of standbys that were killed.
     pub async fn stand_by(&self, database: &Database, node: &str) -> Result<(), DatabaseError> {
-        let sql = "WITH killed AS (DELETE FROM storage_standbys WHERE server_id <> $1 AND seen_at < now() - interval '1 hour')
-                   INSERT INTO storage_standbys (server_id, storage_id, node) VALUES ($1, $2, $3)
-                       ON CONFLICT (server_id) DO UPDATE SET seen_at = now()";
-        database.session().await?.execute(sql, &[&self.server_id, &self.storage_id, &node]).await.map(drop)
+        statement!(
+            RECORD_STANDBY = "
+            WITH killed AS (DELETE FROM storage_standbys WHERE server_id <> $1 AND seen_at < now() - interval '1 hour')
+            INSERT INTO storage_standbys (server_id, storage_id, node) VALUES ($1, $2, $3)
+                ON CONFLICT (server_id) DO UPDATE SET seen_at = now()"
+        );
+        database.session().await?.run(&RECORD_STANDBY, &[&self.server_id, &self.storage_id, &node]).await.map(drop)
     }
 
     /// Whether another server is ready to take the lease.
     pub async fn has_standby(&self, database: &Database) -> Result<bool, DatabaseError> {
-        let sql = "SELECT EXISTS (SELECT FROM storage_standbys
-                                   WHERE storage_id = $1 AND server_id <> $2 AND seen_at > now() - interval '15 seconds')";
-        Ok(database.session().await?.query_one(sql, &[&self.storage_id, &self.server_id]).await?.try_get(0)?)
+        statement!(
+            CHECK_STANDBY = "
+            SELECT EXISTS (SELECT FROM storage_standbys
+                            WHERE storage_id = $1 AND server_id <> $2 AND seen_at > now() - interval '15 seconds')"
+        );
+        Ok(database
+            .session()
+            .await?
+            .fetch_one(&CHECK_STANDBY, &[&self.storage_id, &self.server_id])
+            .await?
+            .try_get(0)?)
     }
 
     /// Ends the lease or the wait for it. Idempotent.
     pub async fn release(&self, database: &Database) -> Result<(), DatabaseError> {
-        let sql = "WITH standby AS (DELETE FROM storage_standbys WHERE server_id = $2)
-                   UPDATE storage_leases SET server_id = NULL, expires_at = now() WHERE storage_id = $1 AND server_id = $2";
-        database.session().await?.execute(sql, &[&self.storage_id, &self.server_id]).await.map(drop)
+        statement!(
+            RELEASE_LEASE = "
+            WITH standby AS (DELETE FROM storage_standbys WHERE server_id = $2)
+            UPDATE storage_leases SET server_id = NULL, expires_at = now() WHERE storage_id = $1 AND server_id = $2"
+        );
+        database.session().await?.run(&RELEASE_LEASE, &[&self.storage_id, &self.server_id]).await.map(drop)
     }
 }
 
 /// The process that holds a storage's lease, if it serves the storage from `root`.
 pub async fn holder_at(database: &Database, storage_id: Uuid, root: &[u8]) -> Result<Option<String>, DatabaseError> {
-    let sql = "SELECT process FROM storage_leases JOIN storages USING (storage_id)
-                WHERE storage_id = $1 AND root = $2 AND process IS NOT NULL";
-    let row = database.session().await?.query_opt(sql, &[&storage_id, &root]).await?;
+    statement!(
+        FIND_HOLDER = "
+        SELECT process FROM storage_leases JOIN storages USING (storage_id)
+         WHERE storage_id = $1 AND root = $2 AND process IS NOT NULL"
+    );
+    let row = database.session().await?.fetch_optional(&FIND_HOLDER, &[&storage_id, &root]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Ends the lease of a process that no longer exists.
 pub async fn release_of(database: &Database, storage_id: Uuid, process: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE storage_leases SET server_id = NULL, expires_at = now() WHERE storage_id = $1 AND process = $2";
-    database.session().await?.execute(sql, &[&storage_id, &process]).await.map(drop)
+    statement!(
+        RELEASE_LEASE_OF_PROCESS = "
+        UPDATE storage_leases SET server_id = NULL, expires_at = now() WHERE storage_id = $1 AND process = $2"
+    );
+    database.session().await?.run(&RELEASE_LEASE_OF_PROCESS, &[&storage_id, &process]).await.map(drop)
 }
 
 /// Ends the leases in a restored dump, whose holders use another database.
 pub async fn release_all(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "WITH standbys AS (DELETE FROM storage_standbys) UPDATE storage_leases SET server_id = NULL, expires_at = now()";
-    database.session().await?.execute(sql, &[]).await.map(drop)
+    statement!(
+        RELEASE_ALL_LEASES = "
+        WITH standbys AS (DELETE FROM storage_standbys) UPDATE storage_leases SET server_id = NULL, expires_at = now()"
+    );
+    database.session().await?.run(&RELEASE_ALL_LEASES, &[]).await.map(drop)
 }
 
 /// The standbys that are running.
 pub async fn standbys(database: &Database) -> Result<Vec<Standby>, DatabaseError> {
-    let sql =
-        "SELECT s.node, l.node AS active_node FROM storage_standbys AS s JOIN storage_leases AS l USING (storage_id)
-                WHERE s.seen_at > now() - interval '15 seconds' ORDER BY s.node";
-    let rows = database.session().await?.query(sql, &[]).await?;
+    statement!(
+        LIST_STANDBYS = "
+        SELECT s.node, l.node AS active_node FROM storage_standbys AS s JOIN storage_leases AS l USING (storage_id)
+         WHERE s.seen_at > now() - interval '15 seconds' ORDER BY s.node"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_STANDBYS, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => Standby { node, active_node }))).collect()
 }

@@ -11,41 +11,51 @@ pub mod self_checks;
 pub mod storages;
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, diagnostics};
 use uuid::Uuid;
 
 /// Whether an embedded cluster was only ever opened by commands that stored nothing in it.
 pub async fn is_unused(database: &Database) -> Result<bool, DatabaseError> {
-    let sql = "SELECT NOT (EXISTS (SELECT FROM storages) OR EXISTS (SELECT FROM tokens)
-                        OR EXISTS (SELECT FROM pg_database WHERE datname = 'surehook_receive'))";
-    Ok(diagnostics::is_empty(database).await? && database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(
+        CHECK_UNUSED = "
+        SELECT NOT (EXISTS (SELECT FROM storages) OR EXISTS (SELECT FROM tokens)
+                 OR EXISTS (SELECT FROM pg_database WHERE datname = 'surehook_receive'))"
+    );
+    Ok(diagnostics::is_empty(database).await?
+        && database.session().await?.fetch_one(&CHECK_UNUSED, &[]).await?.try_get(0)?)
 }
 
 pub async fn id(database: &Database) -> Result<Uuid, DatabaseError> {
-    let sql = "SELECT installation_id FROM surehook_installation";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(READ_ID = "SELECT installation_id FROM surehook_installation");
+    Ok(database.session().await?.fetch_one(&READ_ID, &[]).await?.try_get(0)?)
 }
 
 /// Whether the installation is a restored copy that must contact nobody.
 pub async fn is_paused(database: &Database) -> Result<bool, DatabaseError> {
-    Ok(database.session().await?.query_one("SELECT is_paused FROM surehook_installation", &[]).await?.try_get(0)?)
+    statement!(CHECK_PAUSED = "SELECT is_paused FROM surehook_installation");
+    Ok(database.session().await?.fetch_one(&CHECK_PAUSED, &[]).await?.try_get(0)?)
 }
 
 /// Pauses the installation, and marks it as a copy of its own.
 pub async fn pause(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "UPDATE surehook_installation SET is_paused = true, pause_id = gen_random_uuid(), resumed_at = NULL";
-    database.session().await?.execute(sql, &[]).await.map(drop)
+    statement!(
+        PAUSE_INSTALLATION = "
+        UPDATE surehook_installation SET is_paused = true, pause_id = gen_random_uuid(), resumed_at = NULL"
+    );
+    database.session().await?.run(&PAUSE_INSTALLATION, &[]).await.map(drop)
 }
 
 /// Ends the pause, also for running processes whose database was replaced by this one.
 pub async fn resume(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "UPDATE surehook_installation SET is_paused = false, resumed_at = now()";
-    database.session().await?.execute(sql, &[]).await.map(drop)
+    statement!(RESUME_INSTALLATION = "UPDATE surehook_installation SET is_paused = false, resumed_at = now()");
+    database.session().await?.run(&RESUME_INSTALLATION, &[]).await.map(drop)
 }
 
 /// Removes the pause that a backup has brought along. Running processes that are paused stay so.
 pub async fn clear_pause(database: &Database) -> Result<(), DatabaseError> {
-    database.session().await?.execute("UPDATE surehook_installation SET is_paused = false", &[]).await.map(drop)
+    statement!(CLEAR_PAUSE = "UPDATE surehook_installation SET is_paused = false");
+    database.session().await?.run(&CLEAR_PAUSE, &[]).await.map(drop)
 }
 
 /// A storage that has repositories but no running server.
@@ -60,16 +70,20 @@ pub struct UnservedStorage {
 /// The storages whose server has been silent for two minutes, or that never had one although another storage has.
 pub async fn unserved_storages(database: &Database) -> Result<Vec<UnservedStorage>, DatabaseError> {
     // Only `serve` sets public_url.
-    let sql = "SELECT storage_id, s.node, min(r.name) AS example, count(*) AS repositories
-                 FROM storages AS s JOIN repositories AS r USING (storage_id) LEFT JOIN storage_leases AS l USING (storage_id)
-                WHERE r.state = 'active' AND (l.expires_at < now() - interval '2 minutes'
-                      OR s.public_url IS NULL AND EXISTS (SELECT FROM storages WHERE public_url IS NOT NULL))
-                GROUP BY storage_id, s.node ORDER BY s.node";
-    let rows = database.session().await?.query(sql, &[]).await?;
+    statement!(
+        LIST_UNSERVED_STORAGES = "
+        SELECT storage_id, s.node, min(r.name) AS example, count(*) AS repositories
+          FROM storages AS s JOIN repositories AS r USING (storage_id) LEFT JOIN storage_leases AS l USING (storage_id)
+         WHERE r.state = 'active' AND (l.expires_at < now() - interval '2 minutes'
+               OR s.public_url IS NULL AND EXISTS (SELECT FROM storages WHERE public_url IS NOT NULL))
+         GROUP BY storage_id, s.node ORDER BY s.node"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_UNSERVED_STORAGES, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => UnservedStorage { storage_id, node, example, repositories }))).collect()
 }
 
 /// Whether the server flushes to disk. No session can override this setting.
 pub async fn has_fsync(database: &Database) -> Result<bool, DatabaseError> {
-    Ok(database.session().await?.query_one("SELECT current_setting('fsync')::boolean", &[]).await?.try_get(0)?)
+    statement!(CHECK_FSYNC = "SELECT current_setting('fsync')::boolean");
+    Ok(database.session().await?.fetch_one(&CHECK_FSYNC, &[]).await?.try_get(0)?)
 }

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 
 use serde::{Deserialize, Serialize};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Session};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -47,12 +48,15 @@ pub async fn compare(
             repositories.push(repository);
         }
     }
-    let sql = "
+    statement!(
+        ADVANCE_GENERATION = "
         UPDATE surehook_installation
            SET generation = greatest(generation, $2) + 1,
                rewound_at = CASE WHEN $3 OR generation < $2 OR installation_id <> $1 THEN now() ELSE rewound_at END
-        RETURNING installation_id, generation, coalesce(rewound_at = now(), false) AS is_rewound";
-    let row = session.query_one(sql, &[&earlier_id, &earlier_generation, &has_lost_repositories]).await?;
+        RETURNING installation_id, generation, coalesce(rewound_at = now(), false) AS is_rewound"
+    );
+    let row =
+        session.fetch_one(&ADVANCE_GENERATION, &[&earlier_id, &earlier_generation, &has_lost_repositories]).await?;
     if row.try_get("is_rewound")? {
         tracing::error!("the database went back in time: it has lost changes that this data directory had seen");
     }
@@ -62,50 +66,62 @@ pub async fn compare(
 /// The missing repositories by name, if there are any or the database went back in time during the last day.
 pub async fn unsettled(database: &Database) -> Result<Option<Vec<RecordedRepository>>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "SELECT repository_id, name, path FROM missing_repositories WHERE NOT is_settled ORDER BY name";
-    let missing = session.query(sql, &[]).await?.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
-    let sql = "SELECT FROM surehook_installation WHERE rewound_at > now() - interval '1 day'";
-    let is_recent = session.query_opt(sql, &[]).await?.is_some();
+    statement!(
+        LIST_UNSETTLED = "
+        SELECT repository_id, name, path FROM missing_repositories WHERE NOT is_settled ORDER BY name"
+    );
+    let missing = session.fetch_all(&LIST_UNSETTLED, &[]).await?.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
+    statement!(FIND_RECENT_REWIND = "SELECT FROM surehook_installation WHERE rewound_at > now() - interval '1 day'");
+    let is_recent = session.fetch_optional(&FIND_RECENT_REWIND, &[]).await?.is_some();
     Ok((is_recent || !missing.is_empty()).then_some(missing))
 }
 
 /// Gives up whatever the database has lost. Idempotent.
 pub async fn settle_all(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "WITH settled AS (UPDATE missing_repositories SET is_settled = true WHERE NOT is_settled)
-               UPDATE surehook_installation SET rewound_at = NULL";
-    database.session().await?.execute(sql, &[]).await.map(drop)
+    statement!(
+        SETTLE_ALL = "
+        WITH settled AS (UPDATE missing_repositories SET is_settled = true WHERE NOT is_settled)
+        UPDATE surehook_installation SET rewound_at = NULL"
+    );
+    database.session().await?.run(&SETTLE_ALL, &[]).await.map(drop)
 }
 
 /// Whether this installation has lost the repository, which may therefore be imported again under its id.
 pub async fn is_missing(database: &Database, repository_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT FROM missing_repositories WHERE repository_id = $1";
-    Ok(database.session().await?.query_opt(sql, &[&repository_id]).await?.is_some())
+    statement!(FIND_MISSING = "SELECT FROM missing_repositories WHERE repository_id = $1");
+    Ok(database.session().await?.fetch_optional(&FIND_MISSING, &[&repository_id]).await?.is_some())
 }
 
 /// Settles the repositories that were added again. An operator who does that has seen the alert.
 async fn settle_replaced(session: &Session) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        SETTLE_REPLACED = "
         WITH settled AS (
             UPDATE missing_repositories AS m SET is_settled = true
              WHERE NOT is_settled
                AND EXISTS (SELECT FROM repositories AS r
                             WHERE r.state IN ('active', 'unavailable', 'held')
-                              AND (r.repository_id = m.repository_id OR r.path = m.path OR (m.path IS NULL AND r.name = m.name)))
+                              AND (r.repository_id = m.repository_id OR r.path = m.path
+                                   OR (m.path IS NULL AND r.name = m.name)))
             RETURNING 1)
-        UPDATE surehook_installation SET rewound_at = NULL WHERE EXISTS (SELECT FROM settled)";
-    session.execute(sql, &[]).await.map(drop)
+        UPDATE surehook_installation SET rewound_at = NULL WHERE EXISTS (SELECT FROM settled)"
+    );
+    session.run(&SETTLE_REPLACED, &[]).await.map(drop)
 }
 
 /// Includes the missing repositories, in case the database goes back again.
 async fn recordable(session: &Session, storage_id: Uuid) -> Result<Vec<RecordedRepository>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_RECORDABLE = "
         SELECT repository_id, name, CASE WHEN origin = 'imported' THEN path END AS path
           FROM repositories AS r
          WHERE storage_id = $1 AND state IN ('active', 'unavailable', 'held') AND watch_id IS NULL
-           AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id AND m.connection_id IS NOT NULL)
+           AND NOT EXISTS (SELECT FROM remotes AS m
+                            WHERE m.repository_id = r.repository_id AND m.connection_id IS NOT NULL)
         UNION ALL
-        SELECT repository_id, name, path FROM missing_repositories WHERE storage_id = $1 AND NOT is_settled";
-    session.query(sql, &[&storage_id]).await?.iter().map(from_row).collect()
+        SELECT repository_id, name, path FROM missing_repositories WHERE storage_id = $1 AND NOT is_settled"
+    );
+    session.fetch_all(&LIST_RECORDABLE, &[&storage_id]).await?.iter().map(from_row).collect()
 }
 
 /// Returns whether the repository is newly missing. One that was deleted or detached keeps its row, and is not.
@@ -114,12 +130,15 @@ async fn note_if_missing(
     storage_id: Uuid,
     repository: &RecordedRepository,
 ) -> Result<bool, DatabaseError> {
-    let sql = "
+    statement!(
+        RECORD_MISSING = "
         INSERT INTO missing_repositories (repository_id, storage_id, name, path)
-        SELECT $1::uuid, $2::uuid, $3::text, $4::bytea WHERE NOT EXISTS (SELECT FROM repositories WHERE repository_id = $1)
-            ON CONFLICT (repository_id) DO NOTHING";
+        SELECT $1::uuid, $2::uuid, $3::text, $4::bytea
+         WHERE NOT EXISTS (SELECT FROM repositories WHERE repository_id = $1)
+            ON CONFLICT (repository_id) DO NOTHING"
+    );
     let path = repository.path.as_deref().map(str::as_bytes);
-    Ok(session.execute(sql, &[&repository.repository_id, &storage_id, &repository.name, &path]).await? > 0)
+    Ok(session.run(&RECORD_MISSING, &[&repository.repository_id, &storage_id, &repository.name, &path]).await? > 0)
 }
 
 fn from_row(row: &Row) -> Result<RecordedRepository, DatabaseError> {

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Session, Sql, Transaction};
 use uuid::Uuid;
 
@@ -9,7 +10,7 @@ use crate::access::tokens;
 use crate::repositories::cursors::LOCK_TIMEOUT;
 use crate::repositories::permissions;
 
-/// Longer ago than this, or as far ahead, the process of a row has ended.
+/// Whether the process of a row of `self_checks` still runs. With a time longer ago, or as far ahead, it has ended.
 const IS_CURRENT: &str = "checked_at BETWEEN now() - interval '3 minutes' AND now() + interval '3 minutes'";
 
 /// The latest self-check of a process.
@@ -22,17 +23,19 @@ pub struct SelfCheck {
 
 /// Commits a change of the process's row, and returns the database's time. Deletes the rows of ended processes.
 pub async fn touch(database: &Database, process_id: Uuid) -> Result<Timestamp, DatabaseError> {
-    let sql = format!(
-        "WITH ended AS (
-             DELETE FROM self_checks WHERE process_id IN (
-                 SELECT process_id FROM self_checks WHERE process_id <> $1 AND NOT ({IS_CURRENT}) FOR UPDATE SKIP LOCKED)
-         )
-         INSERT INTO self_checks (process_id, node) VALUES ($1, $2)
-             ON CONFLICT (process_id) DO UPDATE SET checked_at = now()
-         RETURNING clock_timestamp()"
+    statement!(
+        TOUCH_CHECK = "
+        WITH ended AS (
+            DELETE FROM self_checks WHERE process_id IN (
+                SELECT process_id FROM self_checks WHERE process_id <> $1 AND NOT ({IS_CURRENT}) FOR UPDATE SKIP LOCKED)
+        )
+        INSERT INTO self_checks (process_id, node) VALUES ($1, $2)
+            ON CONFLICT (process_id) DO UPDATE SET checked_at = now()
+        RETURNING clock_timestamp()",
+        IS_CURRENT
     );
     let node = surehook_core::config::process_name();
-    Ok(database.session().await?.query_one(&sql, &[&process_id, &node]).await?.try_get(0)?)
+    Ok(database.session().await?.fetch_one(&TOUCH_CHECK, &[&process_id, &node]).await?.try_get(0)?)
 }
 
 /// Stores the result of a round.
@@ -42,27 +45,35 @@ pub async fn save(
     steps: &str,
     failure: Option<&str>,
 ) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO self_checks (process_id, node, steps, failure) VALUES ($1, $2, $3, $4)
-                   ON CONFLICT (process_id) DO UPDATE SET steps = $3, failure = $4, checked_at = now()";
-    client.execute(sql, &[&process_id, &surehook_core::config::process_name(), &steps, &failure]).await.map(drop)
+    statement!(
+        SAVE_CHECK = "
+        INSERT INTO self_checks (process_id, node, steps, failure) VALUES ($1, $2, $3, $4)
+            ON CONFLICT (process_id) DO UPDATE SET steps = $3, failure = $4, checked_at = now()"
+    );
+    client.run(&SAVE_CHECK, &[&process_id, &surehook_core::config::process_name(), &steps, &failure]).await.map(drop)
 }
 
 /// Deletes the row of a process that stops.
 pub async fn remove(database: &Database, process_id: Uuid) -> Result<(), DatabaseError> {
-    database.session().await?.execute("DELETE FROM self_checks WHERE process_id = $1", &[&process_id]).await.map(drop)
+    statement!(REMOVE_CHECK = "DELETE FROM self_checks WHERE process_id = $1");
+    database.session().await?.run(&REMOVE_CHECK, &[&process_id]).await.map(drop)
 }
 
 /// Deletes the rows of all processes, which a restored backup has inherited.
 pub async fn remove_all(database: &Database) -> Result<(), DatabaseError> {
-    database.session().await?.execute("DELETE FROM self_checks", &[]).await.map(drop)
+    statement!(REMOVE_ALL_CHECKS = "DELETE FROM self_checks");
+    database.session().await?.run(&REMOVE_ALL_CHECKS, &[]).await.map(drop)
 }
 
 pub async fn list(database: &Database) -> Result<Vec<SelfCheck>, DatabaseError> {
-    let sql = format!(
-        "SELECT node, steps, failure, greatest(extract(epoch FROM now() - checked_at), 0)::bigint AS age_s FROM self_checks
-          WHERE {IS_CURRENT} AND (steps <> '' OR failure IS NOT NULL) ORDER BY node LIMIT 100"
+    statement!(
+        LIST_CHECKS = "
+        SELECT node, steps, failure, greatest(extract(epoch FROM now() - checked_at), 0)::bigint AS age_s
+          FROM self_checks
+         WHERE {IS_CURRENT} AND (steps <> '' OR failure IS NOT NULL) ORDER BY node LIMIT 100",
+        IS_CURRENT
     );
-    let rows = database.session().await?.query(&sql, &[]).await?;
+    let rows = database.session().await?.fetch_all(&LIST_CHECKS, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => SelfCheck { node, steps, failure, age_s }))).collect()
 }
 
@@ -74,16 +85,19 @@ pub async fn authorize(database: &Database, name: &str) -> Result<(), DatabaseEr
 /// Begins the transaction that is rolled back. It holds no lock for long, even if this process is suspended.
 pub async fn begin(session: &mut Session) -> Result<Transaction<'_>, DatabaseError> {
     let transaction = session.transaction().await?;
-    let sql = format!(
-        "SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SET LOCAL idle_in_transaction_session_timeout = '{LOCK_TIMEOUT}'"
+    statement!(
+        LIMIT_LOCK_TIME = "
+        SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'; SET LOCAL idle_in_transaction_session_timeout = '{LOCK_TIMEOUT}'",
+        LOCK_TIMEOUT
     );
-    transaction.batch_execute(&sql).await?;
+    transaction.run_batch(&LIMIT_LOCK_TIME).await?;
     Ok(transaction)
 }
 
 /// Runs the checks that a commit would run, and rolls back.
 pub async fn roll_back(transaction: Transaction<'_>) -> Result<(), DatabaseError> {
-    transaction.batch_execute("SET CONSTRAINTS ALL IMMEDIATE").await?;
+    statement!(CHECK_CONSTRAINTS = "SET CONSTRAINTS ALL IMMEDIATE");
+    transaction.run_batch(&CHECK_CONSTRAINTS).await?;
     transaction.rollback().await
 }
 
@@ -94,7 +108,10 @@ pub async fn insert_repository(
     name: &str,
     storage_id: Uuid,
 ) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, number)
-               VALUES ($1, $2, $3, $4, 'hosted', 'active', 0)";
-    transaction.execute(sql, &[&repository_id, &name, &storage_id, &name.as_bytes()]).await.map(drop)
+    statement!(
+        INSERT_REPOSITORY = "
+        INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, number)
+        VALUES ($1, $2, $3, $4, 'hosted', 'active', 0)"
+    );
+    transaction.run(&INSERT_REPOSITORY, &[&repository_id, &name, &storage_id, &name.as_bytes()]).await.map(drop)
 }

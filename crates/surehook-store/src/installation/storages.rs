@@ -7,8 +7,10 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use surehook_core::model::message::ReasonCode;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
+
 /// Whether a server holds the lease of the storage `s`.
 const IS_LEASED: &str =
     "EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = s.storage_id AND l.expires_at > now())";
@@ -50,32 +52,38 @@ pub struct Peers {
 /// Examines the storages other than `storage_id`.
 pub async fn peers(client: &impl Sql, storage_id: Uuid) -> Result<Peers, DatabaseError> {
     // Without the first `EXISTS`, a server that is alone could read all repositories.
-    let sql = format!(
-        "WITH others AS MATERIALIZED (SELECT storage_id FROM storages WHERE storage_id <> $1)
-         SELECT EXISTS (SELECT FROM others) AS exist,
-                EXISTS (SELECT FROM others) AND EXISTS (
-                    SELECT FROM repositories AS r JOIN remotes AS m USING (repository_id)
-                     WHERE r.storage_id = ANY (ARRAY(SELECT storage_id FROM others))) AS have_mirrors,
-                EXISTS (SELECT FROM storages AS s WHERE forgotten_at IS NOT NULL
-                            OR (storage_id <> $1 AND ({IS_UNAVAILABLE} OR NOT {IS_LEASED}))) AS need_care"
+    statement!(
+        EXAMINE_PEERS = "
+        WITH others AS MATERIALIZED (SELECT storage_id FROM storages WHERE storage_id <> $1)
+        SELECT EXISTS (SELECT FROM others) AS exist,
+               EXISTS (SELECT FROM others) AND EXISTS (
+                   SELECT FROM repositories AS r JOIN remotes AS m USING (repository_id)
+                    WHERE r.storage_id = ANY (ARRAY(SELECT storage_id FROM others))) AS have_mirrors,
+               EXISTS (SELECT FROM storages AS s WHERE forgotten_at IS NOT NULL
+                           OR (storage_id <> $1 AND ({IS_UNAVAILABLE} OR NOT {IS_LEASED}))) AS need_care",
+        IS_UNAVAILABLE,
+        IS_LEASED
     );
-    let row = client.query_one(&sql, &[&storage_id]).await?;
+    let row = client.fetch_one(&EXAMINE_PEERS, &[&storage_id]).await?;
     Ok(read_row!(row => Peers { exist, have_mirrors, need_care }))
 }
 
 /// Every storage, including forgotten ones, by node.
 pub async fn list(database: &Database) -> Result<Vec<StorageStatus>, DatabaseError> {
-    let sql = format!(
-        "SELECT s.storage_id, s.node, s.root, s.forgotten_at, {IS_LEASED} AS has_server,
-                {IS_UNAVAILABLE} AS is_unavailable, c.hosted, c.followed, c.imported
-           FROM storages AS s, LATERAL (
-                SELECT count(*) FILTER (WHERE r.origin = 'hosted' AND m.url IS NULL) AS hosted, count(m.url) AS followed,
-                       count(*) FILTER (WHERE r.origin = 'imported') AS imported
-                  FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
-                 WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS c
-          ORDER BY s.node, s.storage_id"
+    statement!(
+        LIST_STORAGES = "
+        SELECT s.storage_id, s.node, s.root, s.forgotten_at, {IS_LEASED} AS has_server,
+               {IS_UNAVAILABLE} AS is_unavailable, c.hosted, c.followed, c.imported
+          FROM storages AS s, LATERAL (
+               SELECT count(*) FILTER (WHERE r.origin = 'hosted' AND m.url IS NULL) AS hosted, count(m.url) AS followed,
+                      count(*) FILTER (WHERE r.origin = 'imported') AS imported
+                 FROM repositories AS r LEFT JOIN remotes AS m USING (repository_id)
+                WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS c
+         ORDER BY s.node, s.storage_id",
+        IS_LEASED,
+        IS_UNAVAILABLE
     );
-    let rows = database.session().await?.query(&sql, &[]).await?;
+    let rows = database.session().await?.fetch_all(&LIST_STORAGES, &[]).await?;
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => StorageStatus {
             storage_id, node, root, has_server, is_unavailable, forgotten_at, hosted, followed, imported
@@ -92,24 +100,8 @@ pub async fn adopt_mirrors(
     running: &[Uuid],
     limit: i64,
 ) -> Result<Vec<String>, DatabaseError> {
-    // This runs twice a second. Without `EXISTS`, it would read all repositories even if every storage is served.
-    let sql = format!(
-        "WITH unserved AS MATERIALIZED (
-             SELECT storage_id FROM storages AS s WHERE storage_id <> $1
-                AND ({IS_UNAVAILABLE} OR NOT {IS_LEASED})
-         ), adopted AS (
-             UPDATE repositories SET storage_id = $1 WHERE EXISTS (SELECT FROM unserved) AND repository_id = ANY (ARRAY(
-                 SELECT repository_id FROM repositories AS r
-                  WHERE storage_id = ANY (ARRAY(SELECT storage_id FROM unserved))
-                    AND EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
-                    AND state NOT IN ('creating', 'deleting') AND repository_id <> ALL ($2)
-                  LIMIT $3 FOR NO KEY UPDATE SKIP LOCKED))
-             RETURNING repository_id, name
-         )
-         UPDATE remotes AS m SET signals = signals + 1 FROM adopted WHERE m.repository_id = adopted.repository_id
-         RETURNING adopted.name"
-    );
-    let rows = database.session().await?.query(&sql, &[&storage_id, &running, &limit]).await?;
+    statement!(ADOPT_MIRRORS = include_str!("sql/storages_adopt_mirrors.sql"), IS_UNAVAILABLE, IS_LEASED);
+    let rows = database.session().await?.fetch_all(&ADOPT_MIRRORS, &[&storage_id, &running, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
@@ -118,55 +110,50 @@ pub async fn adopt_mirrors(
 ///
 /// It skips those that fail otherwise, whose receivers may clone from the mirror, or whose URL is a path on another machine.
 pub async fn mirror_to_take(database: &Database, storage_id: Uuid) -> Result<Option<Uuid>, DatabaseError> {
-    let sql = format!(
-        "WITH polled AS (
-             SELECT r.repository_id, r.storage_id, r.clone_url, r.state, m.url, m.failures,
-                    m.failures > 0 AND (coalesce(c.code, surehook_released_reason_code(m.last_error)) = $2) IS TRUE AS is_locked,
-                    count(*) OVER (PARTITION BY r.storage_id) AS total
-               FROM remotes AS m JOIN repositories AS r USING (repository_id)
-                    LEFT JOIN repository_reason_codes AS c ON c.repository_id = r.repository_id AND c.message = m.last_error
-              WHERE r.state IN ('active', 'unavailable', 'held') AND NOT m.paused
-                AND EXISTS (SELECT FROM storages AS s WHERE s.storage_id <> $1 AND {IS_LEASED})
-         )
-         SELECT p.repository_id FROM polled AS p JOIN storages AS s USING (storage_id)
-          WHERE (p.is_locked OR p.failures = 0 AND p.total > 1 + (SELECT count(*) FROM polled WHERE storage_id = $1))
-            AND p.storage_id <> $1 AND {IS_LEASED} AND p.state = 'active' AND p.clone_url IS NULL
-            AND (p.url NOT LIKE 'file:%' OR s.node = (SELECT node FROM storages WHERE storage_id = $1))
-          ORDER BY p.is_locked DESC, p.total DESC, random() LIMIT 1"
-    );
-    let row = database.session().await?.query_opt(&sql, &[&storage_id, &ReasonCode::MirrorLocked.as_str()]).await?;
+    statement!(CHOOSE_MIRROR = include_str!("sql/storages_choose_mirror.sql"), IS_LEASED);
+    let row = database
+        .session()
+        .await?
+        .fetch_optional(&CHOOSE_MIRROR, &[&storage_id, &ReasonCode::MirrorLocked.as_str()])
+        .await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Whether a repository is in this storage.
 pub async fn holds(client: &impl Sql, storage_id: Option<Uuid>, id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT FROM repositories WHERE repository_id = $1 AND storage_id = $2";
-    Ok(client.query_opt(sql, &[&id, &storage_id]).await?.is_some())
+    statement!(FIND_REPOSITORY_IN_STORAGE = "SELECT FROM repositories WHERE repository_id = $1 AND storage_id = $2");
+    Ok(client.fetch_optional(&FIND_REPOSITORY_IN_STORAGE, &[&id, &storage_id]).await?.is_some())
 }
 
 /// Moves a locked repository to a storage.
 pub async fn assign(client: &impl Sql, repository_id: Uuid, storage_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories SET storage_id = $2 WHERE repository_id = $1";
-    client.execute(sql, &[&repository_id, &storage_id]).await.map(drop)
+    statement!(ASSIGN_REPOSITORY = "UPDATE repositories SET storage_id = $2 WHERE repository_id = $1");
+    client.run(&ASSIGN_REPOSITORY, &[&repository_id, &storage_id]).await.map(drop)
 }
 
 /// The directory of a repository on the server that has it.
 pub async fn git_dir(database: &Database, repository_id: Uuid) -> Result<Option<PathBuf>, DatabaseError> {
-    let sql =
-        "SELECT s.root, r.path FROM repositories AS r JOIN storages AS s USING (storage_id) WHERE repository_id = $1";
-    let Some(row) = database.session().await?.query_opt(sql, &[&repository_id]).await? else { return Ok(None) };
+    statement!(
+        FIND_GIT_DIR = "
+        SELECT s.root, r.path FROM repositories AS r JOIN storages AS s USING (storage_id) WHERE repository_id = $1"
+    );
+    let Some(row) = database.session().await?.fetch_optional(&FIND_GIT_DIR, &[&repository_id]).await? else {
+        return Ok(None);
+    };
     let root = PathBuf::from(OsStr::from_bytes(row.try_get("root")?));
     Ok(Some(root.join(OsStr::from_bytes(row.try_get("path")?))))
 }
 
 /// The ids and paths of the followed repositories that have no place in `storage_id`: they are elsewhere, or deleted.
 pub async fn foreign_mirrors(database: &Database, storage_id: Uuid) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_FOREIGN_MIRRORS = "
         SELECT repository_id, path
           FROM repositories AS r
          WHERE EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
-           AND (storage_id <> $1 OR state = 'deleted')";
-    let rows = database.session().await?.query(sql, &[&storage_id]).await?;
+           AND (storage_id <> $1 OR state = 'deleted')"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_FOREIGN_MIRRORS, &[&storage_id]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -175,7 +162,8 @@ pub async fn foreign_mirrors(database: &Database, storage_id: Uuid) -> Result<Ve
 pub async fn forget(database: &Database, storage_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let repositories = "
+    statement!(
+        MARK_REPOSITORIES_LOST = "
         UPDATE repositories AS r
            SET purge_after = NULL, state_reason = $2, updated_at = now(),
                state = CASE WHEN origin = 'imported' THEN 'detached'
@@ -183,69 +171,75 @@ pub async fn forget(database: &Database, storage_id: Uuid) -> Result<(), Databas
          WHERE storage_id = $1
            AND (state NOT IN ('deleted', 'detached') OR purge_after IS NOT NULL)
            AND (NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
-                OR state IN ('creating', 'deleting'))";
-    transaction.execute(repositories, &[&storage_id, &LOST_REASON]).await?;
+                OR state IN ('creating', 'deleting'))"
+    );
+    transaction.run(&MARK_REPOSITORIES_LOST, &[&storage_id, &LOST_REASON]).await?;
     crate::repositories::lifecycle::remove_purged_remotes(&transaction).await?;
-    let alerts = "
-        UPDATE alerts
-           SET resolved_at = greatest(now(), opened_at)
-         WHERE resolved_at IS NULL
-           AND (split_part(source, ':', 2) = $1::uuid::text OR split_part(subject, ':', 1) IN (
-                SELECT $1::uuid::text
-                UNION ALL
-                SELECT watch_id::text FROM watches WHERE storage_id = $1::uuid
-                UNION ALL
-                SELECT repository_id::text FROM repositories AS r
-                 WHERE storage_id = $1::uuid
-                   AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)))";
-    transaction.execute(alerts, &[&storage_id]).await?;
-    transaction.execute("DELETE FROM watches WHERE storage_id = $1", &[&storage_id]).await?;
-    transaction.execute("UPDATE storages SET forgotten_at = now() WHERE storage_id = $1", &[&storage_id]).await?;
+    statement!(RESOLVE_STORAGE_ALERTS = include_str!("sql/storages_resolve_alerts.sql"));
+    transaction.run(&RESOLVE_STORAGE_ALERTS, &[&storage_id]).await?;
+    statement!(DELETE_WATCHES = "DELETE FROM watches WHERE storage_id = $1");
+    transaction.run(&DELETE_WATCHES, &[&storage_id]).await?;
+    statement!(MARK_FORGOTTEN = "UPDATE storages SET forgotten_at = now() WHERE storage_id = $1");
+    transaction.run(&MARK_FORGOTTEN, &[&storage_id]).await?;
     transaction.commit().await
 }
 
 /// Forgets the storages that have neither a server nor contents, and deletes the rows that nothing needs any more.
 pub async fn retire_unused(database: &Database) -> Result<(), DatabaseError> {
-    let revive = format!(
-        "UPDATE storages AS s SET forgotten_at = NULL WHERE forgotten_at IS NOT NULL AND {IS_LEASED} AND NOT {IS_UNAVAILABLE}
-            AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state = 'unavailable')"
+    statement!(
+        REVIVE_SERVED = "
+        UPDATE storages AS s SET forgotten_at = NULL
+         WHERE forgotten_at IS NOT NULL AND {IS_LEASED} AND NOT {IS_UNAVAILABLE}
+           AND NOT EXISTS (SELECT FROM repositories AS r
+                            WHERE r.storage_id = s.storage_id AND r.state = 'unavailable')",
+        IS_LEASED,
+        IS_UNAVAILABLE
     );
-    let forget = format!(
-        "UPDATE storages AS s SET forgotten_at = now()
-          WHERE forgotten_at IS NULL AND NOT {IS_LEASED}
-            AND NOT EXISTS (SELECT FROM watches AS w WHERE w.storage_id = s.storage_id)
-            AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id
-                               AND (r.state NOT IN ('deleted', 'detached') OR r.purge_after IS NOT NULL))"
+    statement!(
+        FORGET_UNUSED = "
+        UPDATE storages AS s SET forgotten_at = now()
+         WHERE forgotten_at IS NULL AND NOT {IS_LEASED}
+           AND NOT EXISTS (SELECT FROM watches AS w WHERE w.storage_id = s.storage_id)
+           AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id
+                              AND (r.state NOT IN ('deleted', 'detached') OR r.purge_after IS NOT NULL))",
+        IS_LEASED
     );
     // Only a storage's own server resolves the alerts about its process and disk.
-    let resolve = format!(
-        "UPDATE alerts AS a SET resolved_at = greatest(now(), opened_at) FROM storages AS s
-          WHERE a.resolved_at IS NULL AND s.forgotten_at IS NOT NULL AND NOT {IS_LEASED}
-            AND s.storage_id::text IN (a.subject, split_part(a.source, ':', 2))"
+    statement!(
+        RESOLVE_ALERTS_OF_FORGOTTEN = "
+        UPDATE alerts AS a SET resolved_at = greatest(now(), opened_at) FROM storages AS s
+         WHERE a.resolved_at IS NULL AND s.forgotten_at IS NOT NULL AND NOT {IS_LEASED}
+           AND s.storage_id::text IN (a.subject, split_part(a.source, ':', 2))",
+        IS_LEASED
     );
     // A stopped server may return, unless another storage has taken its directory.
-    let delete = format!(
-        "DELETE FROM storages AS s WHERE NOT {IS_LEASED}
-            AND (forgotten_at < now() - interval '1 day' OR forgotten_at IS NOT NULL AND EXISTS (
-                 SELECT FROM storages AS n WHERE (n.node, n.root) = (s.node, s.root) AND n.updated_at > s.updated_at))
-            AND NOT EXISTS (SELECT FROM watches AS w WHERE w.storage_id = s.storage_id)
-            AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id)"
+    statement!(
+        DELETE_FORGOTTEN = "
+        DELETE FROM storages AS s WHERE NOT {IS_LEASED}
+           AND (forgotten_at < now() - interval '1 day' OR forgotten_at IS NOT NULL AND EXISTS (
+                SELECT FROM storages AS n WHERE (n.node, n.root) = (s.node, s.root) AND n.updated_at > s.updated_at))
+           AND NOT EXISTS (SELECT FROM watches AS w WHERE w.storage_id = s.storage_id)
+           AND NOT EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id)",
+        IS_LEASED
     );
     let session = database.session().await?;
-    for sql in [forget, revive, resolve, delete] {
-        session.execute(&sql, &[]).await?;
+    for statement in [&FORGET_UNUSED, &REVIVE_SERVED, &RESOLVE_ALERTS_OF_FORGOTTEN, &DELETE_FORGOTTEN] {
+        session.run(statement, &[]).await?;
     }
     Ok(())
 }
 
 /// The names of the hosted repositories whose storage was forgotten.
 pub async fn lost_repositories(database: &Database) -> Result<Vec<String>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_LOST_REPOSITORIES = "
         SELECT r.name
           FROM repositories AS r
           JOIN storages AS s USING (storage_id)
          WHERE s.forgotten_at IS NOT NULL AND r.origin = 'hosted' AND r.state = 'unavailable'
            AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id)
-         ORDER BY r.name";
-    database.session().await?.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+         ORDER BY r.name"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_LOST_REPOSITORIES, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

@@ -1,8 +1,8 @@
 //! Probes the embedded server and creates its databases.
-#![expect(clippy::disallowed_methods, reason = "runs SQL before the store's database exists")]
 
 use std::{path::Path, time::Duration};
 
+use surehook_outbox::internal::sql::statement;
 use tokio_postgres::{Client, Config, NoTls, error::SqlState};
 
 use super::EmbeddedError;
@@ -51,25 +51,37 @@ pub(super) async fn probe(socket: &Path) -> Readiness {
 }
 
 /// Whether the cluster has this database.
+#[expect(clippy::disallowed_methods, reason = "the statement is declared, and the error must be the driver's")]
 pub(super) async fn exists(socket: &Path, database: &str) -> Result<bool, EmbeddedError> {
     let found = connect(socket, "postgres", async |client| {
-        Ok(client.query_opt("SELECT 1 FROM pg_database WHERE datname = $1", &[&database]).await?.is_some())
+        statement!(FIND_DATABASE = "SELECT 1 FROM pg_database WHERE datname = $1");
+        Ok(client.query_opt(FIND_DATABASE.text(), &[&database]).await?.is_some())
     });
     found.await.map_err(|source| EmbeddedError::Database { database: database.to_owned(), source })
 }
 
 /// Creates the database. Safe to call concurrently.
+#[expect(clippy::disallowed_methods, reason = "the statements are declared, and the error must be the driver's")]
 pub(super) async fn create(socket: &Path, database: &str) -> Result<(), EmbeddedError> {
     let made = connect(socket, "postgres", async |client| {
-        let statement = format!("CREATE DATABASE {database} ENCODING 'UTF8' TEMPLATE template0");
-        match client.batch_execute(&statement).await {
+        statement! {
+            fn create_database(database: &str) = "CREATE DATABASE {database} ENCODING 'UTF8' TEMPLATE template0",
+                database;
+            shapes = [create_database("surehook")];
+        }
+        statement! {
+            fn omit_error_details(database: &str) = "ALTER DATABASE {database} SET log_error_verbosity = terse",
+                database;
+            shapes = [omit_error_details("surehook")];
+        }
+        match client.batch_execute(create_database(database).text()).await {
             // Another surehook was faster.
             Err(error) if matches!(error.code(), Some(&SqlState::DUPLICATE_DATABASE | &SqlState::UNIQUE_VIOLATION)) => {
                 Ok(())
             }
             Err(error) => Err(error),
             // The details of an error can quote a row with secrets. Clients still receive them.
-            Ok(()) => client.batch_execute(&format!("ALTER DATABASE {database} SET log_error_verbosity = terse")).await,
+            Ok(()) => client.batch_execute(omit_error_details(database).text()).await,
         }
     });
     made.await.map_err(|source| EmbeddedError::Database { database: database.to_owned(), source })
