@@ -1,5 +1,4 @@
 //! SQL for `inbox_builds`: verified deliveries and their builds.
-#![expect(clippy::disallowed_methods, reason = "holds the receiver's SQL")]
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
@@ -7,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::Timestamp;
+use surehook_outbox::internal::sql::{RunStatement as _, Statement, statement};
 use surehook_outbox::internal::{migrations, read_row};
 use surehook_outbox::store::migrate::Migration;
 use surehook_outbox::store::session::Params;
@@ -61,44 +61,54 @@ pub enum Recorded {
     },
 }
 
-/// Builds run in the order of their ids, and logical replication leaves the sequence behind. If concurrent calls make it
-/// repeat an id, the primary key rejects that delivery, and its sender retries.
-const ADVANCE_LAGGING_SEQUENCE: &str = "
-    SELECT setval(name, highest)
-      FROM pg_get_serial_sequence('inbox_builds', 'build_id') AS name,
-           (SELECT max(build_id) AS highest FROM inbox_builds) AS builds
-     WHERE CASE WHEN has_sequence_privilege(name, 'UPDATE') AND has_sequence_privilege(name, 'USAGE')
-                THEN highest > coalesce(pg_sequence_last_value(name), 0) END";
-
 /// Records a delivery and queues its build atomically. Exactly one of any concurrent calls with the same id returns
 /// `New`. After an error the row may have been committed; the call is safe to repeat.
 pub async fn record(database: &Database, build: &NewBuild<'_>) -> Result<Recorded, DatabaseError> {
     let session = database.session().await?;
-    session.execute(ADVANCE_LAGGING_SEQUENCE, &[]).await?;
+    // Builds run in the order of their ids, and logical replication leaves the sequence behind. If concurrent calls
+    // make it repeat an id, the primary key rejects that delivery, and its sender retries.
+    statement!(
+        ADVANCE_LAGGING_SEQUENCE = "
+        SELECT setval(name, highest)
+          FROM pg_get_serial_sequence('inbox_builds', 'build_id') AS name,
+               (SELECT max(build_id) AS highest FROM inbox_builds) AS builds
+         WHERE CASE WHEN has_sequence_privilege(name, 'UPDATE') AND has_sequence_privilege(name, 'USAGE')
+                    THEN highest > coalesce(pg_sequence_last_value(name), 0) END"
+    );
+    session.run(&ADVANCE_LAGGING_SEQUENCE, &[]).await?;
     loop {
         // NOT EXISTS keeps duplicates from consuming build numbers. ON CONFLICT decides races.
+        statement!(
+            INSERT_BUILD = "
+            INSERT INTO inbox_builds (webhook_id, body_hash, payload, event_id, repository_key, repository, ref,
+                                      before_sha, after_sha, commit_sha)
+            SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10
+             WHERE NOT EXISTS (SELECT 1 FROM inbox_builds WHERE webhook_id = $1)
+            ON CONFLICT (webhook_id) DO NOTHING
+            RETURNING build_id"
+        );
         let inserted = session
-            .query_opt(
-                "INSERT INTO inbox_builds (webhook_id, body_hash, payload, event_id, repository_key, repository, ref, before_sha, after_sha, commit_sha)
-                 SELECT $1, $2, $3, $4, $5, $6, $7, $8, $9, $10
-                  WHERE NOT EXISTS (SELECT 1 FROM inbox_builds WHERE webhook_id = $1)
-                 ON CONFLICT (webhook_id) DO NOTHING
-                 RETURNING build_id",
+            .fetch_optional(
+                &INSERT_BUILD,
                 &[
-                    &build.webhook_id, &build.body_hash.as_slice(), &build.payload, &build.event_id, &build.repository_key,
-                    &build.repository, &build.ref_name, &build.before, &build.after, &build.commit,
+                    &build.webhook_id,
+                    &build.body_hash.as_slice(),
+                    &build.payload,
+                    &build.event_id,
+                    &build.repository_key,
+                    &build.repository,
+                    &build.ref_name,
+                    &build.before,
+                    &build.after,
+                    &build.commit,
                 ],
             )
             .await?;
         if let Some(row) = inserted {
             return Ok(Recorded::New { build_id: row.get(0) });
         }
-        let seen = session
-            .query_opt(
-                "SELECT build_id, body_hash = $2 FROM inbox_builds WHERE webhook_id = $1",
-                &[&build.webhook_id, &build.body_hash.as_slice()],
-            )
-            .await?;
+        statement!(FIND_DUPLICATE = "SELECT build_id, body_hash = $2 FROM inbox_builds WHERE webhook_id = $1");
+        let seen = session.fetch_optional(&FIND_DUPLICATE, &[&build.webhook_id, &build.body_hash.as_slice()]).await?;
         // If the row has just been deleted, insert it again.
         if let Some(row) = seen {
             return Ok(Recorded::Seen { build_id: row.get(0), same_body: row.get(1) });
@@ -121,6 +131,9 @@ pub struct RunningBuild {
     pub payload: Vec<u8>,
 }
 
+/// The columns of the build `b` that [`RunningBuild::read`] needs.
+const RUNNING_COLUMNS: &str = "b.build_id, b.run_key, b.attempt, b.webhook_id, b.payload";
+
 impl RunningBuild {
     fn read(row: &Row) -> Result<Self, DatabaseError> {
         Ok(read_row!(row => Self { build_id, run_key, attempt, webhook_id, payload }))
@@ -136,43 +149,22 @@ pub async fn claim(
 ) -> Result<Option<RunningBuild>, DatabaseError> {
     let session = database.session().await?;
     let directory = builds.join("").into_os_string().into_vec();
-    let row = session.query_opt(CLAIM, &[&receiver_id, &directory]).await?;
+    let row = session.fetch_optional(&CLAIM_BUILD, &[&receiver_id, &directory]).await?;
     row.as_ref().map(RunningBuild::read).transpose()
 }
 
-/// A loose index scan finds each repository's first build, so queue length does not affect the cost.
-const CLAIM: &str = "
-    WITH RECURSIVE heads AS (
-        (SELECT repository_key, build_id, state FROM inbox_builds
-          WHERE state IN ('queued', 'running') ORDER BY repository_key, build_id LIMIT 1)
-        UNION ALL
-        SELECT following.repository_key, following.build_id, following.state FROM heads CROSS JOIN LATERAL (
-            SELECT b.repository_key, b.build_id, b.state FROM inbox_builds AS b
-             WHERE b.state IN ('queued', 'running') AND b.repository_key > heads.repository_key
-             ORDER BY b.repository_key, b.build_id LIMIT 1) AS following
-    ),
-    taken AS MATERIALIZED (
-        SELECT b.build_id FROM heads JOIN inbox_builds AS b ON b.build_id = heads.build_id
-         WHERE heads.state = 'queued' AND b.state = 'queued'
-           AND NOT EXISTS (SELECT 1 FROM inbox_builds AS other
-                            WHERE other.repository_key = heads.repository_key AND other.state = 'running')
-         ORDER BY b.build_id LIMIT 1 FOR UPDATE OF b SKIP LOCKED
-    )
-    UPDATE inbox_builds AS b
-       SET state = 'running', attempt = 1, receiver_id = $1, folder = $2::bytea || convert_to(b.build_id::text, 'UTF8'), started_at = now()
-      FROM taken WHERE b.build_id = taken.build_id
-    RETURNING b.build_id, b.run_key, b.attempt, b.webhook_id, b.payload";
+statement!(CLAIM_BUILD = include_str!("sql/store_claim.sql"), RUNNING_COLUMNS);
 
 /// The builds that this receiver has claimed and not recorded as ended, oldest first.
 pub async fn running(database: &Database, receiver_id: Uuid) -> Result<Vec<RunningBuild>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT build_id, run_key, attempt, webhook_id, payload FROM inbox_builds
-              WHERE state = 'running' AND receiver_id = $1 ORDER BY build_id",
-            &[&receiver_id],
-        )
-        .await?;
+    statement!(
+        LIST_RUNNING = "
+        SELECT {RUNNING_COLUMNS} FROM inbox_builds AS b
+         WHERE state = 'running' AND receiver_id = $1 ORDER BY build_id",
+        RUNNING_COLUMNS
+    );
+    let rows = session.fetch_all(&LIST_RUNNING, &[&receiver_id]).await?;
     rows.iter().map(RunningBuild::read).collect()
 }
 
@@ -187,9 +179,12 @@ pub enum Changed {
 
 /// Records another attempt after a runner exited without a result. `attempt` is the new number. Idempotent.
 pub async fn run_again(database: &Database, build_id: i64, attempt: i32) -> Result<Changed, DatabaseError> {
-    let sql = "UPDATE inbox_builds SET attempt = $2, started_at = CASE WHEN attempt = $2 THEN started_at ELSE now() END
-                WHERE build_id = $1 AND state = 'running' AND attempt IN ($2 - 1, $2)";
-    change_running(database, sql, &[&build_id, &attempt]).await
+    statement!(
+        RECORD_ATTEMPT = "
+        UPDATE inbox_builds SET attempt = $2, started_at = CASE WHEN attempt = $2 THEN started_at ELSE now() END
+         WHERE build_id = $1 AND state = 'running' AND attempt IN ($2 - 1, $2)"
+    );
+    change_running(database, &RECORD_ATTEMPT, &[&build_id, &attempt]).await
 }
 
 /// How the command of a build ended.
@@ -226,35 +221,48 @@ pub async fn finish(database: &Database, build_id: i64, outcome: &BuildOutcome) 
     let timed_out = outcome.timed_out;
     let note = &outcome.note;
     let ended_ago_s = outcome.ended_ago.as_secs_f64();
-    let sql = "UPDATE inbox_builds
-                  SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
-                      finished_at = greatest(started_at, now() - make_interval(secs => $7))
-                WHERE build_id = $1 AND state = 'running'";
-    change_running(database, sql, &[&build_id, &code, &signal, &timed_out, &duration_ms, note, &ended_ago_s]).await
+    statement!(
+        FINISH_BUILD = "
+        UPDATE inbox_builds
+           SET state = 'finished', exit_code = $2, exit_signal = $3, timed_out = $4, duration_ms = $5, note = $6,
+               finished_at = greatest(started_at, now() - make_interval(secs => $7))
+         WHERE build_id = $1 AND state = 'running'"
+    );
+    change_running(database, &FINISH_BUILD, &[&build_id, &code, &signal, &timed_out, &duration_ms, note, &ended_ago_s])
+        .await
 }
 
 /// Marks a build as lost, with the reason. Idempotent.
 pub async fn lose(database: &Database, build_id: i64, note: &str) -> Result<Changed, DatabaseError> {
-    let sql = "UPDATE inbox_builds SET state = 'lost', finished_at = greatest(started_at, now()), note = $2
-                WHERE build_id = $1 AND state = 'running'";
-    change_running(database, sql, &[&build_id, &note]).await
+    statement!(
+        MARK_LOST = "
+        UPDATE inbox_builds SET state = 'lost', finished_at = greatest(started_at, now()), note = $2
+         WHERE build_id = $1 AND state = 'running'"
+    );
+    change_running(database, &MARK_LOST, &[&build_id, &note]).await
 }
 
 /// Up to 100 builds that are recorded as running on other receivers, oldest first.
 pub async fn elsewhere(database: &Database, receiver_id: Uuid) -> Result<Vec<i64>, DatabaseError> {
-    let sql =
-        "SELECT build_id FROM inbox_builds WHERE state = 'running' AND receiver_id <> $1 ORDER BY build_id LIMIT 100";
-    let rows = database.session().await?.query(sql, &[&receiver_id]).await?;
+    statement!(
+        LIST_RUNNING_ELSEWHERE = "
+        SELECT build_id FROM inbox_builds WHERE state = 'running' AND receiver_id <> $1 ORDER BY build_id LIMIT 100"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_RUNNING_ELSEWHERE, &[&receiver_id]).await?;
     Ok(rows.iter().map(|row| row.get(0)).collect())
 }
 
 /// Requeues a build that is recorded as running on a receiver other than `here`. Use this only if that receiver's data
 /// directory is lost. Idempotent.
 pub async fn requeue(database: &Database, build_id: i64, here: Uuid) -> Result<Changed, DatabaseError> {
-    let sql = "UPDATE inbox_builds
-                  SET state = 'queued', attempt = 0, receiver_id = NULL, folder = NULL, started_at = NULL, run_key = gen_random_uuid()
-                WHERE build_id = $1 AND state = 'running' AND receiver_id <> $2";
-    change_running(database, sql, &[&build_id, &here]).await
+    statement!(
+        REQUEUE_BUILD = "
+        UPDATE inbox_builds
+           SET state = 'queued', attempt = 0, receiver_id = NULL, folder = NULL, started_at = NULL,
+               run_key = gen_random_uuid()
+         WHERE build_id = $1 AND state = 'running' AND receiver_id <> $2"
+    );
+    change_running(database, &REQUEUE_BUILD, &[&build_id, &here]).await
 }
 
 /// The receiver's first build above `after` that ended at least `age` ago and is not pruned.
@@ -264,16 +272,22 @@ pub(super) async fn next_prunable(
     age: Duration,
     after: i64,
 ) -> Result<Option<i64>, DatabaseError> {
-    let sql = "SELECT min(build_id) FROM inbox_builds
-                WHERE receiver_id = $1 AND build_id > $2 AND finished_at IS NOT NULL AND pruned_at IS NULL
-                  AND now() - finished_at >= make_interval(secs => $3)";
-    Ok(database.session().await?.query_one(sql, &[&receiver_id, &after, &age.as_secs_f64()]).await?.get(0))
+    statement!(
+        FIND_PRUNABLE = "
+        SELECT min(build_id) FROM inbox_builds
+         WHERE receiver_id = $1 AND build_id > $2 AND finished_at IS NOT NULL AND pruned_at IS NULL
+           AND now() - finished_at >= make_interval(secs => $3)"
+    );
+    Ok(database.session().await?.fetch_one(&FIND_PRUNABLE, &[&receiver_id, &after, &age.as_secs_f64()]).await?.get(0))
 }
 
 /// Deletes a build's payload. Returns 0 if it was already pruned, and otherwise 1.
 pub(super) async fn mark_pruned(database: &Database, build_id: i64) -> Result<u64, DatabaseError> {
-    let sql = "UPDATE inbox_builds SET payload = '', pruned_at = now() WHERE build_id = $1 AND pruned_at IS NULL";
-    database.session().await?.execute(sql, &[&build_id]).await
+    statement!(
+        MARK_PRUNED = "
+        UPDATE inbox_builds SET payload = '', pruned_at = now() WHERE build_id = $1 AND pruned_at IS NULL"
+    );
+    database.session().await?.run(&MARK_PRUNED, &[&build_id]).await
 }
 
 /// A build and its outcome.
@@ -321,6 +335,12 @@ pub struct Build {
     pub log: Option<PathBuf>,
 }
 
+/// The columns of `inbox_builds` that [`Build::read`] needs.
+const BUILD_COLUMNS: &str = "
+    build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref, before_sha,
+    after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note,
+    CASE WHEN pruned_at IS NULL THEN folder END AS folder";
+
 impl Build {
     fn read(row: &Row) -> Result<Self, DatabaseError> {
         let directory: Option<Vec<u8>> = row.try_get("folder")?;
@@ -344,36 +364,43 @@ pub async fn list(database: &Database, limit: i64) -> Result<Vec<Build>, Databas
 /// Like [`list`], for builds with a number below `before`.
 pub async fn list_before(database: &Database, before: i64, limit: i64) -> Result<Vec<Build>, DatabaseError> {
     let session = database.session().await?;
-    let statement = "
-        SELECT build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref,
-               before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note,
-               CASE WHEN pruned_at IS NULL THEN folder END AS folder
+    statement!(
+        LIST_NEWEST = "
+        SELECT {BUILD_COLUMNS}
           FROM inbox_builds
          WHERE build_id < $2
          ORDER BY build_id DESC
-         LIMIT $1";
-    session.query(statement, &[&limit, &before]).await?.iter().map(Build::read).collect()
+         LIMIT $1",
+        BUILD_COLUMNS
+    );
+    session.fetch_all(&LIST_NEWEST, &[&limit, &before]).await?.iter().map(Build::read).collect()
 }
 
 /// One build by its number.
 pub async fn find(database: &Database, build_id: i64) -> Result<Option<Build>, DatabaseError> {
     let session = database.session().await?;
-    let statement = "
-        SELECT build_id, state, exit_code, exit_signal, timed_out, attempt, webhook_id, event_id, repository, ref,
-               before_sha, after_sha, commit_sha, received_at, started_at, finished_at, duration_ms, note,
-               CASE WHEN pruned_at IS NULL THEN folder END AS folder
+    statement!(
+        FIND_BUILD = "
+        SELECT {BUILD_COLUMNS}
           FROM inbox_builds
-         WHERE build_id = $1";
-    session.query_opt(statement, &[&build_id]).await?.as_ref().map(Build::read).transpose()
+         WHERE build_id = $1",
+        BUILD_COLUMNS
+    );
+    session.fetch_optional(&FIND_BUILD, &[&build_id]).await?.as_ref().map(Build::read).transpose()
 }
 
 /// Runs an update that matches one build if it is still running.
-async fn change_running(database: &Database, sql: &str, params: Params<'_>) -> Result<Changed, DatabaseError> {
-    let changed = database.session().await?.execute(sql, params).await?;
+async fn change_running(
+    database: &Database,
+    statement: &Statement,
+    params: Params<'_>,
+) -> Result<Changed, DatabaseError> {
+    let changed = database.session().await?.run(statement, params).await?;
     Ok(if changed == 1 { Changed::Done } else { Changed::NotRunning })
 }
 
 #[cfg(test)]
+#[expect(clippy::disallowed_methods, reason = "the tests have their own SQL")]
 mod tests {
     use super::*;
 
@@ -421,7 +448,7 @@ mod tests {
             )
             .await
             .unwrap();
-        let explain = format!("EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) {CLAIM}");
+        let explain = format!("EXPLAIN (ANALYZE, COSTS OFF, TIMING OFF, SUMMARY OFF) {}", CLAIM_BUILD.text());
         let explain = explain.replace("$1", "gen_random_uuid()").replace("$2", "'/'");
         let plan: Vec<String> = session.query(&explain, &[]).await.unwrap().iter().map(|row| row.get(0)).collect();
         let plan = plan.join("\n");

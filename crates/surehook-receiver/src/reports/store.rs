@@ -1,5 +1,4 @@
 //! SQL for `inbox_reports`. A report is outstanding while its build's state differs from the reported one.
-#![expect(clippy::disallowed_methods, reason = "holds the receiver's SQL")]
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -7,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
@@ -39,53 +39,37 @@ pub struct ReportProgress {
 /// Marks a build for reporting, unless it has no repository or is a deletion. If its result was already reported or
 /// abandoned, it is sent again.
 pub(crate) async fn request(database: &Database, build_id: i64) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO inbox_reports AS r (build_id)
-               SELECT build_id FROM inbox_builds WHERE build_id = $1 AND repository IS NOT NULL AND after_sha ~ '[^0]'
-               ON CONFLICT (build_id) DO UPDATE
-                  SET due_at = now(), reported_state = 'running', failures = 0, failing_since = NULL, error = NULL
-                WHERE r.due_at IS NULL";
-    database.session().await?.execute(sql, &[&build_id]).await.map(drop)
+    statement!(
+        REQUEST_REPORT = "
+        INSERT INTO inbox_reports AS r (build_id)
+        SELECT build_id FROM inbox_builds WHERE build_id = $1 AND repository IS NOT NULL AND after_sha ~ '[^0]'
+        ON CONFLICT (build_id) DO UPDATE
+           SET due_at = now(), reported_state = 'running', failures = 0, failing_since = NULL, error = NULL
+         WHERE r.due_at IS NULL"
+    );
+    database.session().await?.run(&REQUEST_REPORT, &[&build_id]).await.map(drop)
 }
 
 /// Ends the backoff of this receiver's reports.
 pub(super) async fn retry_now(database: &Database, receiver_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE inbox_reports AS r SET due_at = now() FROM inbox_builds AS b
-                WHERE b.build_id = r.build_id AND r.due_at > now() AND coalesce(b.receiver_id, $1) = $1";
-    database.session().await?.execute(sql, &[&receiver_id]).await.map(drop)
+    statement!(
+        END_BACKOFF = "
+        UPDATE inbox_reports AS r SET due_at = now() FROM inbox_builds AS b
+         WHERE b.build_id = r.build_id AND r.due_at > now() AND coalesce(b.receiver_id, $1) = $1"
+    );
+    database.session().await?.run(&END_BACKOFF, &[&receiver_id]).await.map(drop)
 }
 
 /// Leases the report that has been due the longest.
-///
-/// Only the receiver that has a build's log reports it once it has started. Builds of one commit are reported in order,
-/// because the last status wins. A build that ends before its first report is still reported as running first.
-/// A wait beyond the longest backoff began before the database's clock was set back, and has ended.
 pub(super) async fn claim(
     database: &Database,
     receiver_id: Uuid,
     lease: Duration,
 ) -> Result<Option<Report>, DatabaseError> {
-    let sql = "
-        WITH outstanding AS MATERIALIZED (
-            SELECT b.build_id, b.receiver_id, b.repository, b.state, b.exit_code, b.exit_signal, b.note,
-                   coalesce(b.commit_sha, b.after_sha) AS commit,
-                   row_number() OVER (PARTITION BY b.repository, coalesce(b.commit_sha, b.after_sha) ORDER BY r.build_id) AS position
-              FROM inbox_reports AS r CROSS JOIN LATERAL (
-                   SELECT build_id, receiver_id, repository, commit_sha, after_sha, state, exit_code, exit_signal, note
-                     FROM inbox_builds WHERE build_id = r.build_id LIMIT 1) AS b
-             WHERE r.due_at IS NOT NULL AND r.reported_state IS DISTINCT FROM b.state
-        ),
-        taken AS MATERIALIZED (
-            SELECT o.build_id, o.repository, o.commit, o.state, o.exit_code, o.exit_signal, o.note
-              FROM outstanding AS o JOIN inbox_reports AS r USING (build_id)
-             WHERE o.position = 1 AND r.reported_state IS DISTINCT FROM o.state
-               AND (r.due_at <= now() OR r.due_at > now() + interval '15 minutes')
-               AND coalesce(o.receiver_id, $1) = $1
-             ORDER BY r.due_at LIMIT 1 FOR UPDATE OF r SKIP LOCKED
-        )
-        UPDATE inbox_reports AS r SET due_at = now() + make_interval(secs => $2) FROM taken AS t WHERE r.build_id = t.build_id
-        RETURNING t.build_id, t.repository, t.commit, t.exit_code, t.exit_signal, t.note, r.log_key, r.failures,
-                  CASE WHEN r.reported_state IS NULL AND t.state <> 'queued' THEN 'running' ELSE t.state END AS state";
-    let Some(row) = database.session().await?.query_opt(sql, &[&receiver_id, &lease.as_secs_f64()]).await? else {
+    statement!(CLAIM_REPORT = include_str!("sql/store_claim.sql"));
+    let Some(row) =
+        database.session().await?.fetch_optional(&CLAIM_REPORT, &[&receiver_id, &lease.as_secs_f64()]).await?
+    else {
         return Ok(None);
     };
     Ok(Some(read_row!(row => Report {
@@ -94,11 +78,14 @@ pub(super) async fn claim(
 }
 
 pub(super) async fn record_success(database: &Database, report: &Report) -> Result<(), DatabaseError> {
-    let sql = "UPDATE inbox_reports
-                  SET reported_state = $2, failures = 0, failing_since = NULL, error = NULL,
-                      due_at = CASE WHEN $2 IN ('queued', 'running') THEN now() END
-                WHERE build_id = $1";
-    database.session().await?.execute(sql, &[&report.build_id, &report.state]).await.map(drop)
+    statement!(
+        RECORD_SUCCESS = "
+        UPDATE inbox_reports
+           SET reported_state = $2, failures = 0, failing_since = NULL, error = NULL,
+               due_at = CASE WHEN $2 IN ('queued', 'running') THEN now() END
+         WHERE build_id = $1"
+    );
+    database.session().await?.run(&RECORD_SUCCESS, &[&report.build_id, &report.state]).await.map(drop)
 }
 
 /// Schedules the next attempt, or abandons a report that has failed for `abandon_after`.
@@ -109,14 +96,17 @@ pub(super) async fn record_failure(
     delay: Duration,
     abandon_after: Duration,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE inbox_reports
-                  SET failures = failures + 1, failing_since = coalesce(failing_since, now()), error = $2,
-                      due_at = CASE WHEN failing_since <= now() - make_interval(secs => $4) THEN NULL
-                                    ELSE now() + make_interval(secs => $3) END
-                WHERE build_id = $1";
+    statement!(
+        RECORD_FAILURE = "
+        UPDATE inbox_reports
+           SET failures = failures + 1, failing_since = coalesce(failing_since, now()), error = $2,
+               due_at = CASE WHEN failing_since <= now() - make_interval(secs => $4) THEN NULL
+                             ELSE now() + make_interval(secs => $3) END
+         WHERE build_id = $1"
+    );
     let delay_s = delay.as_secs_f64();
     let abandon_after_s = abandon_after.as_secs_f64();
-    database.session().await?.execute(sql, &[&build_id, &error, &delay_s, &abandon_after_s]).await.map(drop)
+    database.session().await?.run(&RECORD_FAILURE, &[&build_id, &error, &delay_s, &abandon_after_s]).await.map(drop)
 }
 
 /// The key to the log of a build that this receiver has started.
@@ -125,19 +115,25 @@ pub(super) async fn log_key(
     receiver_id: Uuid,
     build_id: i64,
 ) -> Result<Option<Uuid>, DatabaseError> {
-    let sql = "SELECT log_key FROM inbox_reports JOIN inbox_builds USING (build_id)
-                WHERE build_id = $1 AND receiver_id = $2";
-    Ok(database.session().await?.query_opt(sql, &[&build_id, &receiver_id]).await?.map(|row| row.get(0)))
+    statement!(
+        FIND_LOG_KEY = "
+        SELECT log_key FROM inbox_reports JOIN inbox_builds USING (build_id)
+         WHERE build_id = $1 AND receiver_id = $2"
+    );
+    Ok(database.session().await?.fetch_optional(&FIND_LOG_KEY, &[&build_id, &receiver_id]).await?.map(|row| row.get(0)))
 }
 
 /// The progress of those builds that are reported.
 pub async fn progress(database: &Database, build_ids: &[i64]) -> Result<HashMap<i64, ReportProgress>, DatabaseError> {
-    let sql = "SELECT build_id, failures, failing_since, error,
-                      CASE WHEN reported_state = b.state THEN 'sent' WHEN due_at IS NULL THEN 'abandoned'
-                           WHEN failures > 0 THEN 'failing' ELSE 'pending' END AS state
-                 FROM inbox_reports JOIN inbox_builds AS b USING (build_id) WHERE build_id = ANY($1)";
+    statement!(
+        READ_PROGRESS = "
+        SELECT build_id, failures, failing_since, error,
+               CASE WHEN reported_state = b.state THEN 'sent' WHEN due_at IS NULL THEN 'abandoned'
+                    WHEN failures > 0 THEN 'failing' ELSE 'pending' END AS state
+          FROM inbox_reports JOIN inbox_builds AS b USING (build_id) WHERE build_id = ANY($1)"
+    );
     let mut progress = HashMap::new();
-    for row in database.session().await?.query(sql, &[&build_ids]).await? {
+    for row in database.session().await?.fetch_all(&READ_PROGRESS, &[&build_ids]).await? {
         let report = read_row!(row => ReportProgress { state, failures, failing_since, error });
         progress.insert(row.try_get("build_id")?, report);
     }

@@ -1,8 +1,8 @@
 //! A [`SeenStore`] backed by a PostgreSQL table.
-#![expect(clippy::disallowed_methods, reason = "SQL is confined to this module")]
 
 use tokio_postgres::{Error, Transaction};
 
+use crate::statement::statement;
 use crate::store::{BodyHash, Recorded, SeenStore};
 
 /// Creates the table. Run it once, or add it to your own migrations. Delete rows only when the sender can no longer
@@ -49,26 +49,20 @@ impl<'t> PostgresSeen<'t> {
 impl SeenStore for PostgresSeen<'_> {
     type Error = Error;
 
+    #[expect(clippy::disallowed_methods, reason = "the statements are declared, and this crate has only the driver")]
     async fn record(&mut self, webhook_id: &str, body_hash: &BodyHash) -> Result<Recorded, Error> {
         loop {
             // Waits for a concurrent transaction that has inserted the same id: if that one commits, this inserts nothing.
-            let inserted = self
-                .transaction
-                .execute(
-                    "INSERT INTO webhooks_seen (webhook_id, body_hash) VALUES ($1, $2) ON CONFLICT (webhook_id) DO NOTHING",
-                    &[&webhook_id, &body_hash.as_slice()],
-                )
-                .await?;
+            statement!(
+                INSERT_SEEN = "
+                INSERT INTO webhooks_seen (webhook_id, body_hash) VALUES ($1, $2) ON CONFLICT (webhook_id) DO NOTHING"
+            );
+            let inserted = self.transaction.execute(INSERT_SEEN.text(), &[&webhook_id, &body_hash.as_slice()]).await?;
             if inserted == 1 {
                 return Ok(Recorded::New);
             }
-            let known = self
-                .transaction
-                .query_opt(
-                    "SELECT body_hash = $2 FROM webhooks_seen WHERE webhook_id = $1",
-                    &[&webhook_id, &body_hash.as_slice()],
-                )
-                .await?;
+            statement!(COMPARE_BODY = "SELECT body_hash = $2 FROM webhooks_seen WHERE webhook_id = $1");
+            let known = self.transaction.query_opt(COMPARE_BODY.text(), &[&webhook_id, &body_hash.as_slice()]).await?;
             // If the row was deleted concurrently, retry the insert.
             if let Some(row) = known {
                 return Ok(Recorded::Seen { same_body: row.get(0) });
