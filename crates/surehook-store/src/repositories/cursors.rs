@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use gix::ObjectId;
 use surehook_core::model::repositories::cursor::{Cursor, Position};
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -35,11 +36,14 @@ pub struct Advance<'a> {
 
 /// The cursors of a repository.
 pub async fn read_refs(client: &impl Sql, repository_id: Uuid) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
-    let sql = "
-        SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
+    statement!(
+        READ_REFS = "
+        SELECT {REF_COLUMNS}
           FROM repository_refs
-         WHERE repository_id = $1";
-    from_rows(client.query(sql, &[&repository_id]).await?)
+         WHERE repository_id = $1",
+        REF_COLUMNS
+    );
+    from_rows(client.fetch_all(&READ_REFS, &[&repository_id]).await?)
 }
 
 /// The cursors of these refs.
@@ -48,39 +52,46 @@ pub async fn read_named_refs(
     repository_id: Uuid,
     names: &[Vec<u8>],
 ) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
-    let sql = "
-        SELECT ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside
+    statement!(
+        READ_NAMED_REFS = "
+        SELECT {REF_COLUMNS}
           FROM repository_refs
-         WHERE repository_id = $1 AND ref = ANY ($2)";
-    from_rows(client.query(sql, &[&repository_id, &names]).await?)
+         WHERE repository_id = $1 AND ref = ANY ($2)",
+        REF_COLUMNS
+    );
+    from_rows(client.fetch_all(&READ_NAMED_REFS, &[&repository_id, &names]).await?)
 }
+
+/// The name of a ref and the columns of its [`RefRow`], from `repository_refs`.
+const REF_COLUMNS: &str = "ref, value, seq, log_offset, log_line_hash, log_birth_hash, set_aside";
 
 fn from_rows(rows: Vec<Row>) -> Result<BTreeMap<Vec<u8>, RefRow>, DatabaseError> {
     let mut refs = BTreeMap::new();
     for row in rows {
-        let value: &[u8] = row.try_get(1)?;
+        let value: &[u8] = row.try_get("value")?;
         let value = ObjectId::try_from(value)
             .map_err(|_| DatabaseError::Unsuitable("a ref's value has an unknown length".into()))?;
-        let offset: Option<i64> = row.try_get(3)?;
-        let hash = |column: usize| -> Result<Option<[u8; 32]>, tokio_postgres::Error> {
+        let offset: Option<i64> = row.try_get("log_offset")?;
+        let hash = |column: &str| -> Result<Option<[u8; 32]>, tokio_postgres::Error> {
             Ok(row.try_get::<_, Option<&[u8]>>(column)?.and_then(|hash| hash.try_into().ok()))
         };
-        let line_hash = hash(4)?;
-        let birth_hash = hash(5)?;
+        let line_hash = hash("log_line_hash")?;
+        let birth_hash = hash("log_birth_hash")?;
         let position = offset.and_then(|offset| u64::try_from(offset).ok()).map(|offset| Position {
             offset,
             line_hash,
             birth_hash,
         });
-        let cursor = Cursor { value, place: position, seq: row.try_get(2)? };
-        refs.insert(row.try_get(0)?, RefRow { cursor, set_aside: row.try_get(6)? });
+        let cursor = Cursor { value, place: position, seq: row.try_get("seq")? };
+        refs.insert(row.try_get("ref")?, RefRow { cursor, set_aside: row.try_get("set_aside")? });
     }
     Ok(refs)
 }
 
 /// Limits lock waits in this transaction. A statement that exceeds the limit fails with SQLSTATE 55P03.
 pub async fn bound_lock_waits(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
-    transaction.execute(&format!("SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'"), &[]).await.map(drop)
+    statement!(SET_LOCK_TIMEOUT = "SET LOCAL lock_timeout = '{LOCK_TIMEOUT}'", LOCK_TIMEOUT);
+    transaction.run(&SET_LOCK_TIMEOUT, &[]).await.map(drop)
 }
 
 /// Whether the statement failed because of a concurrent transaction, so that a retry may succeed.
@@ -90,9 +101,8 @@ pub fn is_contention(error: &DatabaseError) -> bool {
 
 /// Locks the repository's row, which serializes the numbering of its events, until the transaction ends.
 pub async fn lock(transaction: &Transaction<'_>, repository_id: Uuid) -> Result<(), DatabaseError> {
-    transaction
-        .execute("SELECT FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE", &[&repository_id])
-        .await?;
+    statement!(LOCK_REPOSITORY = "SELECT FROM repositories WHERE repository_id = $1 FOR NO KEY UPDATE");
+    transaction.run(&LOCK_REPOSITORY, &[&repository_id]).await?;
     Ok(())
 }
 
@@ -122,22 +132,9 @@ pub async fn advance_refs(
     let values: Vec<&[u8]> = last.values().map(|update| update.after.as_slice()).collect();
     let seqs: Vec<i64> = last.values().map(|update| update.seq).collect();
     let (offsets, hashes, births) = positions(last.values().map(|update| update.position));
-    // An upsert always probes the primary key. A join may scan all refs of the repository once per update, because the
-    // statistics are stale during a large push.
+    statement!(ADVANCE_REFS = include_str!("sql/cursors_advance.sql"));
     let rows = transaction
-        .query(
-            "INSERT INTO repository_refs AS r (repository_id, ref, value, seq, log_offset, log_line_hash, log_birth_hash)
-             SELECT $1, ref, value, seq, log_offset, log_line_hash, log_birth_hash
-               FROM unnest($2::bytea[], $5::bytea[], $6::bigint[], $7::bigint[], $8::bytea[], $9::bytea[])
-                    AS n (ref, value, seq, log_offset, log_line_hash, log_birth_hash)
-             ON CONFLICT (repository_id, ref) DO UPDATE
-                SET value = excluded.value, seq = excluded.seq, log_offset = excluded.log_offset,
-                    log_line_hash = excluded.log_line_hash, log_birth_hash = excluded.log_birth_hash,
-                    set_aside = NULL, hold = NULL, updated_at = now()
-              WHERE r.seq = ($3::bigint[])[array_position($2, r.ref)] AND r.value = ($4::bytea[])[array_position($2, r.ref)]
-             RETURNING ref, xmax = 0 AS inserted",
-            &[&repository_id, &names, &read, &before, &values, &seqs, &offsets, &hashes, &births],
-        )
+        .fetch_all(&ADVANCE_REFS, &[&repository_id, &names, &read, &before, &values, &seqs, &offsets, &hashes, &births])
         .await?;
     for row in &rows {
         // Only a ref's first update may create its cursor. Otherwise a restore removed the cursor after it was read.
@@ -167,14 +164,15 @@ pub async fn move_positions(
     let names: Vec<&[u8]> = moved.iter().map(|(name, _, _)| *name).collect();
     let seqs: Vec<i64> = moved.iter().map(|(_, seq, _)| *seq).collect();
     let (offsets, hashes, births) = positions(moved.iter().map(|(_, _, position)| *position));
-    client
-        .execute(
-            "UPDATE repository_refs AS r SET log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
-               FROM unnest($2::bytea[], $3::bigint[], $4::bigint[], $5::bytea[], $6::bytea[]) AS s (ref, seq, log_offset, log_line_hash, log_birth_hash)
-              WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.seq",
-            &[&repository_id, &names, &seqs, &offsets, &hashes, &births],
-        )
-        .await?;
+    statement!(
+        MOVE_POSITIONS = "
+        UPDATE repository_refs AS r
+           SET log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
+          FROM unnest($2::bytea[], $3::bigint[], $4::bigint[], $5::bytea[], $6::bytea[])
+               AS s (ref, seq, log_offset, log_line_hash, log_birth_hash)
+         WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.seq"
+    );
+    client.run(&MOVE_POSITIONS, &[&repository_id, &names, &seqs, &offsets, &hashes, &births]).await?;
     Ok(())
 }
 
@@ -187,12 +185,16 @@ pub async fn realign(
     let names: Vec<&[u8]> = cursors.keys().map(Vec::as_slice).collect();
     let seqs: Vec<i64> = cursors.values().map(|cursor| cursor.seq).collect();
     let (offsets, hashes, births) = positions(cursors.values().map(|cursor| cursor.place.unwrap_or(Position::START)));
-    let sql = "
+    statement!(
+        REALIGN_CURSORS = "
         UPDATE repository_refs AS r
-           SET seq = r.seq + 1, log_offset = s.log_offset, log_line_hash = s.log_line_hash, log_birth_hash = s.log_birth_hash
-          FROM unnest($2::bytea[], $3::bigint[], $4::bigint[], $5::bytea[], $6::bytea[]) AS s (ref, seq, log_offset, log_line_hash, log_birth_hash)
-         WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.seq";
-    client.execute(sql, &[&repository_id, &names, &seqs, &offsets, &hashes, &births]).await?;
+           SET seq = r.seq + 1, log_offset = s.log_offset, log_line_hash = s.log_line_hash,
+               log_birth_hash = s.log_birth_hash
+          FROM unnest($2::bytea[], $3::bigint[], $4::bigint[], $5::bytea[], $6::bytea[])
+               AS s (ref, seq, log_offset, log_line_hash, log_birth_hash)
+         WHERE r.repository_id = $1 AND r.ref = s.ref AND r.seq = s.seq"
+    );
+    client.run(&REALIGN_CURSORS, &[&repository_id, &names, &seqs, &offsets, &hashes, &births]).await?;
     Ok(())
 }
 
@@ -204,15 +206,18 @@ pub async fn sent_values(
     since_seconds: i64,
 ) -> Result<HashMap<Vec<u8>, Vec<ObjectId>>, DatabaseError> {
     // Both values are in these 170 bytes, so the commits that follow need not be read.
-    let sql = r#"
+    // The join builds the key of the index `outbox_events_by_repository_ref`, which cuts a name at 500 characters.
+    statement!(
+        READ_SENT_VALUES = r#"
         SELECT n.name, substr(e.payload, position(',"before":' IN e.payload), 170)
           FROM unnest($2::bytea[], $3::bytea[]) AS n (name, text)
           JOIN surehook_push_events AS e
             ON e.repository_ref = $1::uuid::text || ' ' || left(convert_from(n.text, getdatabaseencoding()), 500)
-         WHERE e.event_type = 'RepositoryPushed' AND e.created_at >= to_timestamp($4::bigint)"#;
+         WHERE e.event_type = 'RepositoryPushed' AND e.created_at >= to_timestamp($4::bigint)"#
+    );
     let texts: Vec<Vec<u8>> = names.iter().map(|name| surehook_core::text::text(name).into_bytes()).collect();
     let mut values: HashMap<Vec<u8>, Vec<ObjectId>> = HashMap::new();
-    for row in client.query(sql, &[&repository_id, &names, &texts, &since_seconds]).await? {
+    for row in client.fetch_all(&READ_SENT_VALUES, &[&repository_id, &names, &texts, &since_seconds]).await? {
         let strings = row.try_get::<_, &[u8]>(1)?.split(|byte| *byte == b'"');
         values.entry(row.try_get(0)?).or_default().extend(strings.filter_map(|hex| ObjectId::from_hex(hex).ok()));
     }
@@ -227,13 +232,12 @@ pub async fn set_aside(
     zeros: ObjectId,
     reason: &str,
 ) -> Result<(), DatabaseError> {
-    client
-        .execute(
-            "INSERT INTO repository_refs (repository_id, ref, value, log_offset, set_aside) VALUES ($1, $2, $3, 0, $4)
-             ON CONFLICT (repository_id, ref) DO UPDATE SET set_aside = excluded.set_aside, updated_at = now()",
-            &[&repository_id, &name, &zeros.as_slice(), &reason],
-        )
-        .await?;
+    statement!(
+        SET_REF_ASIDE = "
+        INSERT INTO repository_refs (repository_id, ref, value, log_offset, set_aside) VALUES ($1, $2, $3, 0, $4)
+        ON CONFLICT (repository_id, ref) DO UPDATE SET set_aside = excluded.set_aside, updated_at = now()"
+    );
+    client.run(&SET_REF_ASIDE, &[&repository_id, &name, &zeros.as_slice(), &reason]).await?;
     Ok(())
 }
 
@@ -246,14 +250,14 @@ pub async fn insert_baseline(
     let names: Vec<&[u8]> = baseline.keys().map(Vec::as_slice).collect();
     let values: Vec<&[u8]> = baseline.values().map(|(value, _)| value.as_slice()).collect();
     let (offsets, hashes, births) = positions(baseline.values().map(|(_, position)| *position));
-    let inserted = client
-        .execute(
-            "INSERT INTO repository_refs (repository_id, ref, value, log_offset, log_line_hash, log_birth_hash)
-             SELECT $1, s.ref, s.value, s.log_offset, s.log_line_hash, s.log_birth_hash
-               FROM unnest($2::bytea[], $3::bytea[], $4::bigint[], $5::bytea[], $6::bytea[]) AS s (ref, value, log_offset, log_line_hash, log_birth_hash)
-             ON CONFLICT (repository_id, ref) DO NOTHING",
-            &[&repository_id, &names, &values, &offsets, &hashes, &births],
-        )
-        .await?;
+    statement!(
+        INSERT_BASELINE = "
+        INSERT INTO repository_refs (repository_id, ref, value, log_offset, log_line_hash, log_birth_hash)
+        SELECT $1, s.ref, s.value, s.log_offset, s.log_line_hash, s.log_birth_hash
+          FROM unnest($2::bytea[], $3::bytea[], $4::bigint[], $5::bytea[], $6::bytea[])
+               AS s (ref, value, log_offset, log_line_hash, log_birth_hash)
+        ON CONFLICT (repository_id, ref) DO NOTHING"
+    );
+    let inserted = client.run(&INSERT_BASELINE, &[&repository_id, &names, &values, &offsets, &hashes, &births]).await?;
     Ok(inserted)
 }

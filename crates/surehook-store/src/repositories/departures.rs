@@ -5,6 +5,7 @@
 
 use jiff::Timestamp;
 use surehook_core::model::forges::name_in;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
@@ -39,8 +40,13 @@ pub(crate) async fn record(client: &impl Sql, repository: &Repository, new_name:
 
 /// Whether the repository leaves the organization of its forge connection. Its former owner then expects no pushes.
 async fn is_transfer(client: &impl Sql, repository: &Repository, new_name: &str) -> Result<bool, DatabaseError> {
-    let sql = "SELECT f.org FROM remotes AS m JOIN forges AS f USING (connection_id) WHERE m.repository_id = $1";
-    let Some(row) = client.query_opt(sql, &[&repository.repository_id]).await? else { return Ok(false) };
+    statement!(
+        FIND_ORGANIZATION = "
+        SELECT f.org FROM remotes AS m JOIN forges AS f USING (connection_id) WHERE m.repository_id = $1"
+    );
+    let Some(row) = client.fetch_optional(&FIND_ORGANIZATION, &[&repository.repository_id]).await? else {
+        return Ok(false);
+    };
     Ok(name_in(new_name, row.try_get(0)?).is_none())
 }
 
@@ -64,32 +70,30 @@ async fn insert(
     endpoint_ids: &[Uuid],
     former: &[Uuid],
 ) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        INSERT_DEPARTURES = "
         INSERT INTO repository_departures (repository_id, endpoint_id, former_name, former_endpoint_ids)
         SELECT $1::uuid, unnest($2::uuid[]), $3::text, $4::uuid[]
             ON CONFLICT (endpoint_id, repository_id) DO UPDATE
-           SET former_name = excluded.former_name, former_endpoint_ids = excluded.former_endpoint_ids, renamed_at = excluded.renamed_at";
-    client.execute(sql, &[&repository.repository_id, &endpoint_ids, &repository.name, &former]).await.map(drop)
+           SET former_name = excluded.former_name, former_endpoint_ids = excluded.former_endpoint_ids,
+               renamed_at = excluded.renamed_at"
+    );
+    client
+        .run(&INSERT_DEPARTURES, &[&repository.repository_id, &endpoint_ids, &repository.name, &former])
+        .await
+        .map(drop)
 }
 
 /// Forgets the departures from an endpoint whose scopes an operator has set.
 pub async fn forget(client: &impl Sql, endpoint_id: Uuid) -> Result<(), DatabaseError> {
-    client.execute("DELETE FROM repository_departures WHERE endpoint_id = $1", &[&endpoint_id]).await.map(drop)
+    statement!(FORGET_DEPARTURES = "DELETE FROM repository_departures WHERE endpoint_id = $1");
+    client.run(&FORGET_DEPARTURES, &[&endpoint_id]).await.map(drop)
 }
 
 /// Lists, by endpoint, the departures that were followed by a push and have no successor.
 pub async fn with_missed_pushes(client: &impl Sql) -> Result<Vec<Departure>, DatabaseError> {
-    let sql = "
-        SELECT DISTINCT ON (d.endpoint_id) d.endpoint_id, count(*) OVER (PARTITION BY d.endpoint_id) AS repositories,
-               r.name, d.former_name, d.renamed_at
-          FROM repository_departures AS d JOIN repositories AS r USING (repository_id)
-         WHERE r.state IN ('active', 'unavailable', 'held') AND r.last_pushed_at > d.renamed_at AND NOT EXISTS (
-                   SELECT FROM outbox_scoped_endpoints(r.repository_id::text, r.name) AS s
-                    WHERE s.endpoint_id = d.endpoint_id
-                       OR (s.endpoint_id <> ALL (d.former_endpoint_ids) AND coalesce(s.event_types && $1::text[], true)
-                           AND NOT outbox_scope_omits_pushes(s.endpoint_id)))
-         ORDER BY d.endpoint_id, d.renamed_at";
-    let rows = client.query(sql, &[&PUSH_EVENT_TYPES.as_slice()]).await?;
+    statement!(LIST_WITH_MISSED_PUSHES = include_str!("sql/departures_missed_pushes.sql"));
+    let rows = client.fetch_all(&LIST_WITH_MISSED_PUSHES, &[&PUSH_EVENT_TYPES.as_slice()]).await?;
     rows.iter()
         .map(|row| Ok(read_row!(row => Departure { endpoint_id, repositories, name, former_name, renamed_at })))
         .collect()

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -12,22 +13,32 @@ pub type FormerNames = BTreeMap<String, Vec<String>>;
 
 /// Lists the former names of all repositories that exist.
 pub async fn all(client: &impl Sql) -> Result<FormerNames, DatabaseError> {
-    let sql = "SELECT r.name, array_agg(f.name ORDER BY f.name)
-                 FROM repository_former_names AS f JOIN repositories AS r USING (repository_id)
-                WHERE r.state NOT IN ('deleted', 'detached') AND f.name <> r.name
-                GROUP BY r.name";
-    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    statement!(
+        LIST_FORMER_NAMES = "
+        SELECT r.name, array_agg(f.name ORDER BY f.name)
+          FROM repository_former_names AS f JOIN repositories AS r USING (repository_id)
+         WHERE r.state NOT IN ('deleted', 'detached') AND f.name <> r.name
+         GROUP BY r.name"
+    );
+    client.fetch_all(&LIST_FORMER_NAMES, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// The current names of those of these repositories that exist.
 pub async fn current(client: &impl Sql, ids: &[Uuid]) -> Result<HashMap<Uuid, String>, DatabaseError> {
-    let sql = "SELECT repository_id, name FROM repositories
-                WHERE repository_id = ANY ($1) AND state NOT IN ('deleted', 'detached')";
-    client.query(sql, &[&ids]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    statement!(
+        LIST_CURRENT_NAMES = "
+        SELECT repository_id, name FROM repositories
+         WHERE repository_id = ANY ($1) AND state NOT IN ('deleted', 'detached')"
+    );
+    let rows = client.fetch_all(&LIST_CURRENT_NAMES, &[&ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Records the name that a repository is losing.
 pub(crate) async fn record(client: &impl Sql, repository: &Repository) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO repository_former_names (repository_id, name) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-    client.execute(sql, &[&repository.repository_id, &repository.name]).await.map(drop)
+    statement!(
+        RECORD_FORMER_NAME = "
+        INSERT INTO repository_former_names (repository_id, name) VALUES ($1, $2) ON CONFLICT DO NOTHING"
+    );
+    client.run(&RECORD_FORMER_NAME, &[&repository.repository_id, &repository.name]).await.map(drop)
 }

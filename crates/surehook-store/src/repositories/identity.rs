@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use surehook_forge::hooks::RepositoryAddresses;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -18,26 +19,8 @@ pub const FALLBACK_ACCOUNT: &str = "surehook";
 /// The address of `serve` without options. Applies until a server records its own.
 pub(crate) const DEFAULT_PUBLIC_URL: &str = "http://127.0.0.1:8080";
 
-/// Reads the identity, state and numbering of the repository `$1`. `$2` is [`DEFAULT_PUBLIC_URL`].
-///
-/// The repository's own settings come first, then those of its remote or watch, then the values that hooks reported.
-pub(crate) const SELECT: &str = "
-    SELECT r.name, r.created_at, coalesce(r.forge_id, m.upstream_id, r.detected_forge_id, r.number) AS forge_id,
-           coalesce(r.web_url, m.web_url, forge.web_url, hosted.web_url) AS web_url,
-           coalesce(r.clone_url,
-                    (SELECT listed.clone_url FROM forge_identities AS listed
-                      WHERE listed.repository_id = m.repository_id AND listed.upstream_id = m.upstream_id
-                        AND (SELECT f.clone_url_from FROM forges AS f WHERE f.connection_id = m.connection_id)
-                            IS DISTINCT FROM 'connection'),
-                    m.url, forge.web_url || '.git', forge.ssh_url, hosted.web_url || '.git') AS clone_url,
-           coalesce(r.ssh_url, m.ssh_url, forge.ssh_url) AS ssh_url, r.state, r.last_sequence, r.sequence_epoch,
-           m.url IS NOT NULL AS is_mirror
-      FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id),
-           LATERAL (SELECT coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path AS web_url,
-                           w.ssh_url || r.forge_path || '.git' AS ssh_url) AS forge,
-           LATERAL (SELECT coalesce((SELECT public_url FROM storages WHERE storage_id = r.storage_id), $2)
-                           || '/' || r.name AS web_url) AS hosted
-     WHERE r.repository_id = $1";
+/// Reads the identity, state and numbering of the repository `{REPOSITORY_ID}`. `$2` is [`DEFAULT_PUBLIC_URL`].
+pub(crate) const SELECT_IDENTITY: &str = fragment!(include_str!("sql/identity_select.sql"));
 
 /// A repository's identity, with defaults applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -102,23 +85,17 @@ pub struct Detected<'a> {
 impl Detected<'_> {
     /// Saves it, unless the repository has moved since it was read. The first URL also becomes its watch's default.
     pub async fn save(&self, client: &impl Sql, repository: &Repository) -> Result<(), DatabaseError> {
-        let sql = "
-            WITH changed AS (
-                UPDATE repositories
-                   SET forge_path = $3, detected_url = coalesce($4, detected_url), detected_forge_id = coalesce($5, detected_forge_id)
-                 WHERE repository_id = $1 AND path = $2 AND (forge_path, detected_url, detected_forge_id)
-                       IS DISTINCT FROM ($3, coalesce($4, detected_url), coalesce($5, detected_forge_id))
-                RETURNING watch_id
-            )
-            UPDATE watches SET detected_url = $4 WHERE detected_url IS NULL AND watch_id IN (SELECT watch_id FROM changed)";
+        statement!(SAVE_DETECTED = include_str!("sql/identity_save_detected.sql"));
         let Repository { repository_id, path, .. } = repository;
-        client.execute(sql, &[repository_id, path, &self.path, &self.url, &self.forge_id]).await.map(drop)
+        client.run(&SAVE_DETECTED, &[repository_id, path, &self.path, &self.url, &self.forge_id]).await.map(drop)
     }
 }
 
 /// Returns the identity of a repository in any state, or `None` if the id is unknown.
 pub async fn resolve(client: &impl Sql, repository_id: Uuid) -> Result<Option<RepositoryIdentity>, DatabaseError> {
-    client.query_opt(SELECT, &[&repository_id, &DEFAULT_PUBLIC_URL]).await?.as_ref().map(from_row).transpose()
+    statement!(FIND_IDENTITY = SELECT_IDENTITY, REPOSITORY_ID = "$1");
+    let row = client.fetch_optional(&FIND_IDENTITY, &[&repository_id, &DEFAULT_PUBLIC_URL]).await?;
+    row.as_ref().map(from_row).transpose()
 }
 
 /// The home pages of these repositories. Unlike an identity, it has no default, because surehook serves no such page.
@@ -126,12 +103,15 @@ pub async fn home_pages(
     client: &impl Sql,
     repository_ids: &[Uuid],
 ) -> Result<Vec<(Uuid, Option<String>)>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_HOME_PAGES = "
         SELECT repository_id,
                coalesce(r.web_url, m.web_url, coalesce(w.url, r.detected_url, w.detected_url) || '/' || r.forge_path)
           FROM repositories AS r LEFT JOIN watches AS w USING (watch_id) LEFT JOIN remotes AS m USING (repository_id)
-         WHERE r.repository_id = ANY ($1)";
-    client.query(sql, &[&repository_ids]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+         WHERE r.repository_id = ANY ($1)"
+    );
+    let rows = client.fetch_all(&LIST_HOME_PAGES, &[&repository_ids]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 pub(crate) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
@@ -141,13 +121,17 @@ pub(crate) fn from_row(row: &Row) -> Result<RepositoryIdentity, DatabaseError> {
 /// Saves overrides. They apply to payloads rendered afterwards.
 pub async fn update(database: &Database, repository_id: Uuid, changes: &Overrides) -> Result<(), DatabaseError> {
     let session = database.session().await?;
+    statement!(
+        UPDATE_OVERRIDES = "
+        UPDATE repositories
+           SET web_url = nullif(coalesce($2, web_url), ''), clone_url = nullif(coalesce($3, clone_url), ''),
+               ssh_url = nullif(coalesce($4, ssh_url), ''), forge_id = nullif(coalesce($5, forge_id), 0),
+               updated_at = now()
+         WHERE repository_id = $1"
+    );
     session
-        .execute(
-            "UPDATE repositories
-                SET web_url = nullif(coalesce($2, web_url), ''), clone_url = nullif(coalesce($3, clone_url), ''),
-                    ssh_url = nullif(coalesce($4, ssh_url), ''), forge_id = nullif(coalesce($5, forge_id), 0),
-                    updated_at = now()
-              WHERE repository_id = $1",
+        .run(
+            &UPDATE_OVERRIDES,
             &[&repository_id, &changes.web_url, &changes.clone_url, &changes.ssh_url, &changes.forge_id],
         )
         .await?;

@@ -5,6 +5,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
@@ -23,15 +24,18 @@ pub struct Linked {
 }
 
 pub async fn list(database: &Database, storage_id: Uuid) -> Result<Vec<Linked>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_LINKED = "
         SELECT watch_id AS id, NULL AS repository, typed_path, path
           FROM watches WHERE storage_id = $1 AND typed_path IS NOT NULL
         UNION ALL
         SELECT repository_id, name, typed_path, path
           FROM repositories
-         WHERE storage_id = $1 AND typed_path IS NOT NULL AND watch_id IS NULL AND state IN ('active', 'unavailable', 'held')";
+         WHERE storage_id = $1 AND typed_path IS NOT NULL AND watch_id IS NULL
+           AND state IN ('active', 'unavailable', 'held')"
+    );
     let mut all = Vec::new();
-    for row in database.session().await?.query(sql, &[&storage_id]).await? {
+    for row in database.session().await?.fetch_all(&LIST_LINKED, &[&storage_id]).await? {
         let typed_path = PathBuf::from(OsStr::from_bytes(row.try_get("typed_path")?));
         let path = PathBuf::from(OsStr::from_bytes(row.try_get("path")?));
         all.push(read_row!(row => Linked { id, repository; typed_path, path }));
@@ -40,25 +44,29 @@ pub async fn list(database: &Database, storage_id: Uuid) -> Result<Vec<Linked>, 
 }
 
 pub async fn save_for_watch(database: &Database, watch_id: Uuid, typed_path: &Path) -> Result<(), DatabaseError> {
-    let sql = "UPDATE watches SET typed_path = $2 WHERE watch_id = $1";
-    database.session().await?.execute(sql, &[&watch_id, &bytes(typed_path)]).await.map(drop)
+    statement!(SAVE_WATCH_PATH = "UPDATE watches SET typed_path = $2 WHERE watch_id = $1");
+    database.session().await?.run(&SAVE_WATCH_PATH, &[&watch_id, &bytes(typed_path)]).await.map(drop)
 }
 
 pub async fn save_for_import(database: &Database, id: Uuid, typed_path: Option<&Path>) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories SET typed_path = $2 WHERE repository_id = $1";
-    database.session().await?.execute(sql, &[&id, &typed_path.map(bytes)]).await.map(drop)
+    statement!(SAVE_IMPORT_PATH = "UPDATE repositories SET typed_path = $2 WHERE repository_id = $1");
+    database.session().await?.run(&SAVE_IMPORT_PATH, &[&id, &typed_path.map(bytes)]).await.map(drop)
 }
 
 /// Gives it the path `to`. A watch takes its repositories along, including those that may resume. Does nothing if its
 /// path has changed since it was read.
 pub async fn relocate(database: &Database, linked: &Linked, to: &Path) -> Result<Relocated, DatabaseError> {
-    let watch = "
+    statement!(
+        MOVE_WATCH = "
         WITH moved AS (UPDATE watches SET path = $3 WHERE watch_id = $1 AND path = $2 RETURNING watch_id)
         UPDATE repositories SET path = $3 || substr(path, length($2) + 1), updated_at = now()
-         WHERE watch_id IN (SELECT watch_id FROM moved) AND substr(path, 1, length($2) + 1) = $2 || '/'::bytea";
-    let import = "UPDATE repositories SET path = $3, updated_at = now() WHERE repository_id = $1 AND path = $2";
-    let sql = if linked.repository.is_some() { import } else { watch };
-    match database.session().await?.execute(sql, &[&linked.id, &bytes(&linked.path), &bytes(to)]).await {
+         WHERE watch_id IN (SELECT watch_id FROM moved) AND substr(path, 1, length($2) + 1) = $2 || '/'::bytea"
+    );
+    statement!(
+        MOVE_IMPORT = "UPDATE repositories SET path = $3, updated_at = now() WHERE repository_id = $1 AND path = $2"
+    );
+    let statement = if linked.repository.is_some() { &MOVE_IMPORT } else { &MOVE_WATCH };
+    match database.session().await?.run(statement, &[&linked.id, &bytes(&linked.path), &bytes(to)]).await {
         Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Ok(Relocated::Taken),
         moved => moved.map(|_| Relocated::Done),
     }

@@ -3,33 +3,33 @@
 use jiff::Timestamp;
 use serde::Serialize;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::{Repository, from_row};
+use super::{REPOSITORY_COLUMNS, Repository, from_row};
 
 /// The id of the repository that has this name, or else of the newest one that had it.
 pub async fn repository_id(database: &Database, name: &str) -> Result<Option<Uuid>, DatabaseError> {
     let session = database.session().await?;
-    let row = session
-        .query_opt(
-            "SELECT repository_id FROM repositories WHERE name = $1
-              ORDER BY state NOT IN ('deleted', 'detached') DESC, created_at DESC LIMIT 1",
-            &[&name],
-        )
-        .await?;
+    statement!(
+        FIND_REPOSITORY_ID = "
+        SELECT repository_id FROM repositories WHERE name = $1
+         ORDER BY state NOT IN ('deleted', 'detached') DESC, created_at DESC LIMIT 1"
+    );
+    let row = session.fetch_optional(&FIND_REPOSITORY_ID, &[&name]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// The ids and names of up to 10,000 repositories, by name.
 pub async fn repository_names(database: &Database) -> Result<Vec<(Uuid, String)>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached') ORDER BY name LIMIT 10000",
-            &[],
-        )
-        .await?;
+    statement!(
+        LIST_REPOSITORY_NAMES = "
+        SELECT repository_id, name FROM repositories WHERE state NOT IN ('deleted', 'detached')
+         ORDER BY name LIMIT 10000"
+    );
+    let rows = session.fetch_all(&LIST_REPOSITORY_NAMES, &[]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -49,21 +49,13 @@ pub async fn repositories_after(
     name: &str,
     limit: i64,
 ) -> Result<Vec<Repository>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
-         WHERE state NOT IN ('deleted', 'detached') AND name > $1
-           AND ($3::text IS NULL OR strpos(lower(name), lower($3)) > 0)
-           AND ($4::text IS NULL OR state = $4)
-           AND ($5::text IS NULL
-                OR $5 = CASE WHEN repository_id IN (SELECT repository_id FROM remotes) THEN 'followed' ELSE origin END)
-           AND ($6::text IS NULL OR repository_id IN (
-                SELECT repository_id FROM remotes JOIN forges AS f USING (connection_id) WHERE f.name = $6))
-         ORDER BY name
-         LIMIT $2";
+    statement!(LIST_REPOSITORIES_AFTER = include_str!("sql/lookup_repositories_after.sql"), REPOSITORY_COLUMNS);
     let RepositoryFilter { search, state, origin, forge } = filter;
-    let rows = database.session().await?.query(sql, &[&name, &limit, search, state, origin, forge]).await?;
+    let rows = database
+        .session()
+        .await?
+        .fetch_all(&LIST_REPOSITORIES_AFTER, &[&name, &limit, search, state, origin, forge])
+        .await?;
     rows.iter().map(from_row).collect()
 }
 
@@ -77,14 +69,16 @@ pub struct FirstRepositoryNames {
 
 /// Skips deleted and detached repositories.
 pub async fn first_repository_names(database: &Database) -> Result<FirstRepositoryNames, DatabaseError> {
-    let sql = "
+    statement!(
+        READ_FIRST_NAMES = "
         SELECT min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'hosted') AS hosted,
                min(r.name) FILTER (WHERE m.repository_id IS NOT NULL) AS followed,
                min(r.name) FILTER (WHERE m.repository_id IS NULL AND r.origin = 'imported') AS imported
           FROM repositories AS r
           LEFT JOIN remotes AS m USING (repository_id)
-         WHERE r.state NOT IN ('deleted', 'detached')";
-    let row = database.session().await?.query_one(sql, &[]).await?;
+         WHERE r.state NOT IN ('deleted', 'detached')"
+    );
+    let row = database.session().await?.fetch_one(&READ_FIRST_NAMES, &[]).await?;
     Ok(read_row!(row => FirstRepositoryNames { hosted, followed, imported }))
 }
 
@@ -100,13 +94,13 @@ pub struct Unfinished {
 /// Repositories that have been `creating` or `deleting` for over 10 minutes, by name.
 pub async fn unfinished_repositories(database: &Database) -> Result<Vec<Unfinished>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT name, state FROM repositories WHERE state IN ('creating', 'deleting') AND updated_at < now() - interval '10 min'
-              ORDER BY name LIMIT 1000",
-            &[],
-        )
-        .await?;
+    statement!(
+        LIST_UNFINISHED = "
+        SELECT name, state FROM repositories
+         WHERE state IN ('creating', 'deleting') AND updated_at < now() - interval '10 min'
+         ORDER BY name LIMIT 1000"
+    );
+    let rows = session.fetch_all(&LIST_UNFINISHED, &[]).await?;
     rows.iter().map(|row| Ok(Unfinished { name: row.try_get(0)?, state: row.try_get(1)? })).collect()
 }
 
@@ -126,14 +120,14 @@ pub struct Storage {
 /// Every storage that is not forgotten, by node.
 pub async fn storages(database: &Database) -> Result<Vec<Storage>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT s.storage_id, s.node, s.root,
-                    (SELECT count(*) FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS repositories
-               FROM storages AS s WHERE s.forgotten_at IS NULL ORDER BY s.node, s.storage_id LIMIT 1000",
-            &[],
-        )
-        .await?;
+    statement!(
+        LIST_STORAGES = "
+        SELECT s.storage_id, s.node, s.root,
+               (SELECT count(*) FROM repositories AS r
+                 WHERE r.storage_id = s.storage_id AND r.state NOT IN ('deleted', 'detached')) AS repositories
+          FROM storages AS s WHERE s.forgotten_at IS NULL ORDER BY s.node, s.storage_id LIMIT 1000"
+    );
+    let rows = session.fetch_all(&LIST_STORAGES, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => Storage { storage_id, node, root, repositories }))).collect()
 }
 

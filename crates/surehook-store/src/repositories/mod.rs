@@ -1,6 +1,6 @@
 //! Repositories and their refs.
 //!
-//! - This file has the tables `storages` and `repositories`, with `reason_codes`. `lookup` finds rows by name.
+//! - This file has the table `repositories`, with `storages` and `reason_codes`. `lookup` finds rows by name.
 //! - A push is authorized in `permissions`. Its capture advances `cursors`, `evidence` and `sequence`, and reads the
 //!   URLs for its payload from `identity`.
 //! - `lifecycle` renames and deletes, and a rename leaves `former_names` and `departures`.
@@ -17,6 +17,7 @@ pub mod lookup;
 pub mod permissions;
 pub(crate) mod reason_codes;
 pub mod sequence;
+mod storages;
 pub mod watches;
 
 use jiff::Timestamp;
@@ -24,11 +25,15 @@ use surehook_core::model::alerts::kind_names;
 use surehook_core::model::alerts::problem::{Cause, Kind, Problem};
 use surehook_core::model::message::ReasonCode;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::{Row, error::SqlState};
 use uuid::Uuid;
 
-use super::alerts::{self, AlertChange, AlertKind};
+pub use self::storages::{
+    knows_storage, mark_storage_available, mark_storage_unavailable, register_storage, storage_at,
+};
+use super::alerts::{self, AlertKind};
 
 /// How a repository was added, which determines what surehook may change in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -177,25 +182,6 @@ pub enum Inserted {
     PathTaken,
 }
 
-/// Records that this node serves this storage, unless another server is active for it. Idempotent.
-pub async fn register_storage(
-    database: &Database,
-    storage_id: Uuid,
-    node: &str,
-    root: &[u8],
-) -> Result<(), DatabaseError> {
-    let session = database.session().await?;
-    session
-        .execute(
-            "INSERT INTO storages (storage_id, node, root) VALUES ($1, $2, $3)
-             ON CONFLICT (storage_id) DO UPDATE SET node = excluded.node, root = excluded.root, updated_at = now(), forgotten_at = NULL
-             WHERE NOT EXISTS (SELECT FROM storage_leases WHERE storage_id = $1 AND expires_at > now())",
-            &[&storage_id, &node, &root],
-        )
-        .await?;
-    Ok(())
-}
-
 /// Registers a repository in the state `creating`.
 pub async fn insert_creating(database: &Database, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
     insert(&database.session().await?, new).await
@@ -203,10 +189,14 @@ pub async fn insert_creating(database: &Database, new: &NewRepository<'_>) -> Re
 
 /// Like [`insert_creating`], for use in a transaction. A conflict aborts it.
 pub async fn insert(client: &impl Sql, new: &NewRepository<'_>) -> Result<Inserted, DatabaseError> {
+    statement!(
+        INSERT_REPOSITORY = "
+        INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
+        VALUES ($1, $2, $3, $4, $5, 'creating', $6)"
+    );
     let result = client
-        .execute(
-            "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
-             VALUES ($1, $2, $3, $4, $5, 'creating', $6)",
+        .run(
+            &INSERT_REPOSITORY,
             &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.origin.as_str(), &new.object_format],
         )
         .await;
@@ -256,13 +246,17 @@ pub async fn mark_detached(database: &Database, repository_id: Uuid) -> Result<S
 pub async fn forget_creating(database: &Database, repository_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let refs = "
+    statement!(
+        DELETE_UNFINISHED_CURSORS = "
         DELETE FROM repository_refs
          WHERE repository_id IN (
-               SELECT repository_id FROM repositories WHERE repository_id = $1 AND state = 'creating' FOR UPDATE)";
-    transaction.execute(refs, &[&repository_id]).await?;
-    let row = "DELETE FROM repositories WHERE repository_id = $1 AND state = 'creating'";
-    transaction.execute(row, &[&repository_id]).await?;
+               SELECT repository_id FROM repositories WHERE repository_id = $1 AND state = 'creating' FOR UPDATE)"
+    );
+    transaction.run(&DELETE_UNFINISHED_CURSORS, &[&repository_id]).await?;
+    statement!(
+        DELETE_UNFINISHED_REPOSITORY = "DELETE FROM repositories WHERE repository_id = $1 AND state = 'creating'"
+    );
+    transaction.run(&DELETE_UNFINISHED_REPOSITORY, &[&repository_id]).await?;
     transaction.commit().await
 }
 
@@ -291,11 +285,15 @@ pub async fn set_observed_state(
 
 /// Whether `repository` was held because of crashes when it was read.
 pub async fn is_suspended(database: &Database, repository: &Repository) -> Result<bool, DatabaseError> {
-    let sql = "SELECT (coalesce((SELECT code FROM repository_reason_codes WHERE repository_id = $1 AND message = $2),
-                                surehook_released_reason_code($2)) = $3) IS TRUE";
+    statement!(
+        HAS_REASON_CODE = "
+        SELECT (coalesce((SELECT code FROM repository_reason_codes WHERE repository_id = $1 AND message = $2),
+                         surehook_released_reason_code($2)) = $3) IS TRUE"
+    );
     let code = ReasonCode::CaptureSuspended.as_str();
     let session = database.session().await?;
-    let row = session.query_one(sql, &[&repository.repository_id, &repository.state_reason, &code]).await?;
+    let row =
+        session.fetch_one(&HAS_REASON_CODE, &[&repository.repository_id, &repository.state_reason, &code]).await?;
     Ok(repository.state == RepositoryState::Held && row.try_get(0)?)
 }
 
@@ -312,14 +310,14 @@ async fn set_state(
     let code = reason.and_then(|reason| reason.code);
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let changed = transaction
-        .query_opt(
-            "UPDATE repositories SET state = $3, state_reason = $4, updated_at = now()
-             WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4)
-               AND path = coalesce($5, path) RETURNING name",
-            &[&repository_id, &from, &to.as_str(), &message, &at_path],
-        )
-        .await?;
+    statement!(
+        SET_STATE = "
+        UPDATE repositories SET state = $3, state_reason = $4, updated_at = now()
+         WHERE repository_id = $1 AND state = ANY ($2) AND (state, state_reason) IS DISTINCT FROM ($3, $4)
+           AND path = coalesce($5, path) RETURNING name"
+    );
+    let changed =
+        transaction.fetch_optional(&SET_STATE, &[&repository_id, &from, &to.as_str(), &message, &at_path]).await?;
     let Some(row) = changed else { return Ok(StateChange::Unchanged) };
     if let Some((code, message)) = code.zip(message) {
         reason_codes::save(&transaction, repository_id, code, message).await?;
@@ -358,115 +356,83 @@ async fn set_state(
     Ok(StateChange::Changed)
 }
 
-/// Marks the hosted repositories of a storage as unavailable, except held ones, and opens one alert for all.
-/// Idempotent.
-pub async fn mark_storage_unavailable(
-    database: &Database,
-    storage_id: Uuid,
-    reason: &str,
-) -> Result<AlertChange, DatabaseError> {
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    transaction
-        .execute(
-            "UPDATE repositories SET state = 'unavailable', state_reason = $2, updated_at = now()
-             WHERE storage_id = $1 AND origin = 'hosted' AND state IN ('active', 'unavailable') AND (state, state_reason) IS DISTINCT FROM ('unavailable', $2)",
-            &[&storage_id, &reason],
-        )
-        .await?;
-    let change = alerts::open(&transaction, AlertKind::StorageUnavailable, &storage_id.to_string(), "", reason).await?;
-    transaction.commit().await?;
-    Ok(change)
-}
-
-/// Resolves the storage's alert. Each repository becomes active at its next successful capture.
-pub async fn mark_storage_available(database: &Database, storage_id: Uuid) -> Result<AlertChange, DatabaseError> {
-    let session = database.session().await?;
-    alerts::resolve(&session, &[AlertKind::StorageUnavailable], &storage_id.to_string()).await
-}
-
-/// The storage that this node last served from `root`, if it still has hosted repositories other than mirrors, and is
-/// not forgotten.
-pub async fn storage_at(database: &Database, node: &str, root: &[u8]) -> Result<Option<Uuid>, DatabaseError> {
-    let session = database.session().await?;
-    let row = session
-        .query_opt(
-            "SELECT s.storage_id FROM storages AS s WHERE s.node = $1 AND s.root = $2 AND s.forgotten_at IS NULL
-                AND EXISTS (SELECT FROM repositories AS r WHERE r.storage_id = s.storage_id AND r.origin = 'hosted' AND r.state NOT IN ('deleted', 'detached')
-                               AND NOT EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id))
-              ORDER BY s.updated_at DESC LIMIT 1",
-            &[&node, &root],
-        )
-        .await?;
-    Ok(row.map(|row| row.try_get(0)).transpose()?)
-}
-
-/// Whether this storage was ever served by any node.
-pub async fn knows_storage(database: &Database, storage_id: Uuid) -> Result<bool, DatabaseError> {
-    let session = database.session().await?;
-    let row = session.query_opt("SELECT FROM storages WHERE storage_id = $1", &[&storage_id]).await?;
-    Ok(row.is_some())
-}
-
 /// The repository that has this name now.
 pub async fn find_by_name(database: &Database, name: &str) -> Result<Option<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
-         WHERE name = $1 AND state NOT IN ('deleted', 'detached')";
-    session.query_opt(sql, &[&name]).await?.as_ref().map(from_row).transpose()
+    statement!(
+        FIND_BY_NAME = "
+        SELECT {REPOSITORY_COLUMNS}
+          FROM repositories AS r
+         WHERE name = $1 AND state NOT IN ('deleted', 'detached')",
+        REPOSITORY_COLUMNS
+    );
+    session.fetch_optional(&FIND_BY_NAME, &[&name]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Finds a repository in any state.
 pub async fn find_by_id(database: &Database, repository_id: Uuid) -> Result<Option<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
-         WHERE repository_id = $1";
-    session.query_opt(sql, &[&repository_id]).await?.as_ref().map(from_row).transpose()
+    statement!(
+        FIND_BY_ID = "
+        SELECT {REPOSITORY_COLUMNS}
+          FROM repositories AS r
+         WHERE repository_id = $1",
+        REPOSITORY_COLUMNS
+    );
+    session.fetch_optional(&FIND_BY_ID, &[&repository_id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Lists repositories by name, except deleted and detached ones.
 pub async fn list(database: &Database) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
+    statement!(
+        LIST_REPOSITORIES = "
+        SELECT {REPOSITORY_COLUMNS}
+          FROM repositories AS r
          WHERE state NOT IN ('deleted', 'detached')
-         ORDER BY name";
-    session.query(sql, &[]).await?.iter().map(from_row).collect()
+         ORDER BY name",
+        REPOSITORY_COLUMNS
+    );
+    session.fetch_all(&LIST_REPOSITORIES, &[]).await?.iter().map(from_row).collect()
 }
 
 /// Like [`list`], for one storage.
 pub async fn list_of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Repository>, DatabaseError> {
     let session = database.session().await?;
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
+    statement!(
+        LIST_OF_STORAGE = "
+        SELECT {REPOSITORY_COLUMNS}
+          FROM repositories AS r
          WHERE storage_id = $1 AND state NOT IN ('deleted', 'detached')
-         ORDER BY name";
-    session.query(sql, &[&storage_id]).await?.iter().map(from_row).collect()
+         ORDER BY name",
+        REPOSITORY_COLUMNS
+    );
+    session.fetch_all(&LIST_OF_STORAGE, &[&storage_id]).await?.iter().map(from_row).collect()
 }
 
 /// Call this after each of many registrations, with their number so far. It analyzes `repositories` and the `related`
 /// table whenever that number has doubled. Until autovacuum does so, plans made for small tables scan them in full.
+///
+/// `related` is `remotes` or `repository_refs`.
 pub async fn refresh_plans(database: &Database, registered: usize, related: &'static str) {
     const REGISTERED_MIN: usize = 16;
     if registered < REGISTERED_MIN || !registered.is_power_of_two() {
         return;
     }
     // A role that does not own the tables only gets a warning.
-    let sql = format!("ANALYZE (SKIP_LOCKED) repositories, {related}");
-    if let Err(error) = async { database.session().await?.execute(&sql, &[]).await }.await {
+    statement! {
+        fn analyze_with(related: &str) = "ANALYZE (SKIP_LOCKED) repositories, {related}", related;
+        shapes = ["remotes", "repository_refs"].map(analyze_with);
+    }
+    if let Err(error) = async { database.session().await?.run(&analyze_with(related), &[]).await }.await {
         tracing::debug!(%error, "cannot analyze the table of repositories");
     }
 }
+
+/// The columns of a [`Repository`]. Needs `repositories AS r`.
+pub(crate) const REPOSITORY_COLUMNS: &str = "
+    r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
+    r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at";
 
 pub(super) fn from_row(row: &Row) -> Result<Repository, DatabaseError> {
     let state: &str = row.try_get("state")?;

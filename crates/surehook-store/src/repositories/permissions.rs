@@ -1,11 +1,12 @@
 //! Access to a repository: by a token, by public read, and to protected branches. `protection.sh` in `surehook-git`
 //! enforces the patterns that are stored here.
 
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
-use super::Repository;
-use crate::access::tokens::{self, Access, Verdict};
+use super::{REPOSITORY_COLUMNS, Repository};
+use crate::access::tokens::{self, ACCESS_QUERY, Access, Verdict};
 use crate::repositories;
 
 pub struct AccessSettings {
@@ -14,8 +15,10 @@ pub struct AccessSettings {
 }
 
 pub async fn read(database: &Database, repository_id: Uuid) -> Result<AccessSettings, DatabaseError> {
-    let sql = "SELECT public_read, protected_branches FROM repositories WHERE repository_id = $1";
-    let row = database.session().await?.query_one(sql, &[&repository_id]).await?;
+    statement!(
+        READ_ACCESS_SETTINGS = "SELECT public_read, protected_branches FROM repositories WHERE repository_id = $1"
+    );
+    let row = database.session().await?.fetch_one(&READ_ACCESS_SETTINGS, &[&repository_id]).await?;
     Ok(AccessSettings { public_read: row.try_get(0)?, protected_branches: row.try_get(1)? })
 }
 
@@ -35,17 +38,18 @@ pub async fn authorize(
     if !tokens::is_well_formed(token) {
         return Ok((Verdict::Unknown, None));
     }
-    let sql = format!(
-        "SELECT token_id, note, is_admin, note_use, note_push, is_valid, granted,
-                repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-                last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at,
-                EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
-           FROM ({}) AS token
-           LEFT JOIN repositories AS r ON name = $2 AND state NOT IN ('deleted', 'detached')",
-        tokens::access_query()
+    statement!(
+        AUTHORIZE_REQUEST = "
+        SELECT token_id, note, is_admin, note_use, note_push, is_valid, granted,
+               {REPOSITORY_COLUMNS},
+               EXISTS (SELECT FROM remotes AS m WHERE m.repository_id = r.repository_id) AS is_mirror
+          FROM ({ACCESS_QUERY}) AS token
+          LEFT JOIN repositories AS r ON name = $2 AND state NOT IN ('deleted', 'detached')",
+        REPOSITORY_COLUMNS,
+        ACCESS_QUERY
     );
     let session = database.session().await?;
-    let row = session.query_opt(&sql, &[&tokens::hash(token), &name, &access.as_str()]).await?;
+    let row = session.fetch_optional(&AUTHORIZE_REQUEST, &[&tokens::hash(token), &name, &access.as_str()]).await?;
     let Some(row) = row else { return Ok((Verdict::Unknown, None)) };
     let verdict = tokens::judge_and_record_use(&session, &row).await?;
     if row.try_get::<_, Option<Uuid>>("repository_id")?.is_none() {
@@ -63,9 +67,16 @@ pub async fn update(
     public_read: Option<bool>,
     protected_branches: Option<Vec<String>>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories
-                  SET public_read = coalesce($2, public_read), protected_branches = coalesce($3, protected_branches)
-                WHERE repository_id = $1";
-    database.session().await?.execute(sql, &[&repository_id, &public_read, &protected_branches]).await?;
+    statement!(
+        UPDATE_ACCESS_SETTINGS = "
+        UPDATE repositories
+           SET public_read = coalesce($2, public_read), protected_branches = coalesce($3, protected_branches)
+         WHERE repository_id = $1"
+    );
+    database
+        .session()
+        .await?
+        .run(&UPDATE_ACCESS_SETTINGS, &[&repository_id, &public_read, &protected_branches])
+        .await?;
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! The table `repository_reason_codes`: the codes of a repository's stored messages.
 
 use surehook_core::model::message::ReasonCode;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -11,7 +12,10 @@ pub(crate) async fn save(
     code: ReasonCode,
     message: &str,
 ) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO repository_reason_codes (repository_id, code, message) VALUES ($1, $2, $3)
-               ON CONFLICT (repository_id, code) DO UPDATE SET message = excluded.message";
-    client.execute(sql, &[&repository_id, &code.as_str(), &message]).await.map(drop)
+    statement!(
+        SAVE_REASON_CODE = "
+        INSERT INTO repository_reason_codes (repository_id, code, message) VALUES ($1, $2, $3)
+        ON CONFLICT (repository_id, code) DO UPDATE SET message = excluded.message"
+    );
+    client.run(&SAVE_REASON_CODE, &[&repository_id, &code.as_str(), &message]).await.map(drop)
 }

@@ -2,11 +2,12 @@
 
 use gix::ObjectId;
 use surehook_core::model::repositories::cursor::HighWater;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Transaction};
 use uuid::Uuid;
 
 use super::RepositoryState;
-use super::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity};
+use super::identity::{self, DEFAULT_PUBLIC_URL, RepositoryIdentity, SELECT_IDENTITY};
 
 /// A repository whose row is locked.
 pub struct LockedRepository {
@@ -20,8 +21,8 @@ pub struct LockedRepository {
 
 /// Locks the repository's row until the transaction ends.
 pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, DatabaseError> {
-    let sql = format!("{} FOR NO KEY UPDATE OF r", identity::SELECT);
-    let row = transaction.query_one(&sql, &[&id, &DEFAULT_PUBLIC_URL]).await?;
+    statement!(LOCK_REPOSITORY = "{SELECT_IDENTITY} FOR NO KEY UPDATE OF r", SELECT_IDENTITY, REPOSITORY_ID = "$1");
+    let row = transaction.fetch_one(&LOCK_REPOSITORY, &[&id, &DEFAULT_PUBLIC_URL]).await?;
     Ok(LockedRepository {
         id,
         state: RepositoryState::parse(row.try_get("state")?),
@@ -38,13 +39,15 @@ pub async fn advance(
     last: HighWater,
     commit: Option<ObjectId>,
 ) -> Result<(), DatabaseError> {
+    statement!(
+        ADVANCE_SEQUENCE = "
+        UPDATE repositories
+           SET last_sequence = $2, sequence_epoch = $3, last_commit_sha = coalesce($4, last_commit_sha),
+               last_pushed_at = CASE WHEN $4::text IS NULL THEN last_pushed_at ELSE now() END, updated_at = now()
+         WHERE repository_id = $1"
+    );
     transaction
-        .execute(
-            "UPDATE repositories SET last_sequence = $2, sequence_epoch = $3, last_commit_sha = coalesce($4, last_commit_sha),
-                    last_pushed_at = CASE WHEN $4::text IS NULL THEN last_pushed_at ELSE now() END, updated_at = now()
-             WHERE repository_id = $1",
-            &[&id, &last.sequence, &last.epoch, &commit.map(|commit| commit.to_string())],
-        )
+        .run(&ADVANCE_SEQUENCE, &[&id, &last.sequence, &last.epoch, &commit.map(|commit| commit.to_string())])
         .await?;
     Ok(())
 }

@@ -10,11 +10,12 @@ use surehook_core::model::alerts::problem::Cause;
 use surehook_core::telemetry::watches::WatchGauges;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::{NewRepository, Repository};
+use super::{NewRepository, REPOSITORY_COLUMNS, Repository};
 use crate::alerts::{self, AlertKind};
 use crate::repositories;
 
@@ -73,10 +74,13 @@ pub struct Member {
 
 /// All watches, by path.
 pub async fn list(client: &impl Sql) -> Result<Vec<Watch>, DatabaseError> {
-    let sql = "SELECT watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, detected_url,
-                      unavailable_reason, skipped::text, is_tested, write_error, write_cause, created_at
-                 FROM watches ORDER BY path, storage_id";
-    client.query(sql, &[]).await?.iter().map(watch_from_row).collect()
+    statement!(
+        LIST_WATCHES = "
+        SELECT watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, detected_url,
+               unavailable_reason, skipped::text, is_tested, write_error, write_cause, created_at
+          FROM watches ORDER BY path, storage_id"
+    );
+    client.fetch_all(&LIST_WATCHES, &[]).await?.iter().map(watch_from_row).collect()
 }
 
 /// The watches of one storage, by path.
@@ -88,9 +92,11 @@ pub async fn of_storage(database: &Database, storage_id: Uuid) -> Result<Vec<Wat
 
 /// The number of repositories in each watch that has any.
 pub async fn sizes(client: &impl Sql) -> Result<HashMap<Uuid, i64>, DatabaseError> {
-    let sql =
-        "SELECT watch_id, count(*) FROM repositories WHERE watch_id IS NOT NULL AND state <> 'detached' GROUP BY 1";
-    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    statement!(
+        COUNT_MEMBERS = "
+        SELECT watch_id, count(*) FROM repositories WHERE watch_id IS NOT NULL AND state <> 'detached' GROUP BY 1"
+    );
+    client.fetch_all(&COUNT_MEMBERS, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// The totals for the metrics page.
@@ -107,12 +113,17 @@ pub async fn gauges(client: &impl Sql) -> Result<WatchGauges, DatabaseError> {
 /// Inserts a watch, or updates the settings that can change.
 pub async fn save(database: &Database, watch: &Watch) -> Result<(), DatabaseError> {
     let Watch { watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, created_at, .. } = watch;
-    let sql = "INSERT INTO watches (watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, created_at)
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
-               ON CONFLICT (watch_id) DO UPDATE SET exclude = $5, url = $7, ssh_url = $8";
+    statement!(
+        SAVE_WATCH = "
+        INSERT INTO watches (watch_id, storage_id, path, prefix, exclude, all_refs, url, ssh_url, created_at)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)
+        ON CONFLICT (watch_id) DO UPDATE SET exclude = $5, url = $7, ssh_url = $8"
+    );
     let session = database.session().await?;
     let path = path.as_os_str().as_bytes();
-    session.execute(sql, &[watch_id, storage_id, &path, prefix, exclude, all_refs, url, ssh_url, created_at]).await?;
+    session
+        .run(&SAVE_WATCH, &[watch_id, storage_id, &path, prefix, exclude, all_refs, url, ssh_url, created_at])
+        .await?;
     Ok(())
 }
 
@@ -127,11 +138,16 @@ pub async fn save_status(
     let reason = &status.unavailable_reason;
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let sql = "UPDATE repositories SET state = 'unavailable', state_reason = $2, updated_at = now()
-                WHERE repository_id = ANY ($1) AND state = 'active'";
-    transaction.execute(sql, &[&unreachable, reason]).await?;
-    let sql = "UPDATE watches SET unavailable_reason = $2, skipped = $3::text::jsonb WHERE watch_id = $1";
-    let exists = transaction.execute(sql, &[&watch.watch_id, reason, &skipped]).await? == 1;
+    statement!(
+        MARK_UNAVAILABLE = "
+        UPDATE repositories SET state = 'unavailable', state_reason = $2, updated_at = now()
+         WHERE repository_id = ANY ($1) AND state = 'active'"
+    );
+    transaction.run(&MARK_UNAVAILABLE, &[&unreachable, reason]).await?;
+    statement!(
+        SAVE_STATUS = "UPDATE watches SET unavailable_reason = $2, skipped = $3::text::jsonb WHERE watch_id = $1"
+    );
+    let exists = transaction.run(&SAVE_STATUS, &[&watch.watch_id, reason, &skipped]).await? == 1;
     let kind = AlertKind::StorageUnavailable;
     let subject = watch.watch_id.to_string();
     match reason {
@@ -145,11 +161,14 @@ pub async fn save_status(
 
 /// Makes the server test a watch again. Returns whether a server is running that could.
 pub async fn request_write_test(database: &Database, watch_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "UPDATE watches AS w SET is_tested = false WHERE watch_id = $1
-               RETURNING EXISTS (SELECT FROM storage_leases AS l
-                                  WHERE l.storage_id = w.storage_id AND l.server_id IS NOT NULL AND l.expires_at > now())
-                         AND NOT (SELECT is_paused FROM surehook_installation)";
-    match database.session().await?.query_opt(sql, &[&watch_id]).await? {
+    statement!(
+        REQUEST_WRITE_TEST = "
+        UPDATE watches AS w SET is_tested = false WHERE watch_id = $1
+        RETURNING EXISTS (SELECT FROM storage_leases AS l
+                           WHERE l.storage_id = w.storage_id AND l.server_id IS NOT NULL AND l.expires_at > now())
+                  AND NOT (SELECT is_paused FROM surehook_installation)"
+    );
+    match database.session().await?.fetch_optional(&REQUEST_WRITE_TEST, &[&watch_id]).await? {
         Some(row) => Ok(row.try_get(0)?),
         None => Ok(false),
     }
@@ -160,15 +179,20 @@ pub async fn save_write_test(database: &Database, watch_id: Uuid, test: &WriteTe
         WriteTest::Failed(failure) => (Some(&failure.reason), Some(failure.cause.to_string())),
         WriteTest::Untested | WriteTest::Passed => (None, None),
     };
-    let sql = "UPDATE watches SET is_tested = true, write_error = $2, write_cause = $3 WHERE watch_id = $1";
-    database.session().await?.execute(sql, &[&watch_id, &reason, &cause]).await.map(drop)
+    statement!(
+        SAVE_WRITE_TEST = "UPDATE watches SET is_tested = true, write_error = $2, write_cause = $3 WHERE watch_id = $1"
+    );
+    database.session().await?.run(&SAVE_WRITE_TEST, &[&watch_id, &reason, &cause]).await.map(drop)
 }
 
 /// The id and the name of each repository in a watch, by name.
 pub async fn member_names(database: &Database, watch_id: Uuid) -> Result<Vec<(Uuid, String)>, DatabaseError> {
-    let sql = "SELECT repository_id, name FROM repositories
-                WHERE watch_id = $1 AND state NOT IN ('creating', 'deleted', 'detached') ORDER BY name";
-    let rows = database.session().await?.query(sql, &[&watch_id]).await?;
+    statement!(
+        LIST_MEMBER_NAMES = "
+        SELECT repository_id, name FROM repositories
+         WHERE watch_id = $1 AND state NOT IN ('creating', 'deleted', 'detached') ORDER BY name"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_MEMBER_NAMES, &[&watch_id]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -176,7 +200,8 @@ pub async fn member_names(database: &Database, watch_id: Uuid) -> Result<Vec<(Uu
 pub async fn delete(database: &Database, watch_id: Uuid) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    transaction.execute("DELETE FROM watches WHERE watch_id = $1", &[&watch_id]).await?;
+    statement!(DELETE_WATCH = "DELETE FROM watches WHERE watch_id = $1");
+    transaction.run(&DELETE_WATCH, &[&watch_id]).await?;
     alerts::resolve(&transaction, &[AlertKind::StorageUnavailable], &watch_id.to_string()).await?;
     transaction.commit().await
 }
@@ -187,47 +212,62 @@ pub async fn members(
     storage_id: Uuid,
     watch_id: Option<Uuid>,
 ) -> Result<Vec<Member>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
-               state = 'unavailable' AS is_unavailable
+    statement!(
+        LIST_MEMBERS = "
+        SELECT {MEMBER_COLUMNS}
           FROM repositories
          WHERE watch_id IS NOT DISTINCT FROM $2 AND storage_id = $1 AND origin = 'imported'
-           AND state NOT IN ('creating', 'deleted', 'detached')";
-    database.session().await?.query(sql, &[&storage_id, &watch_id]).await?.iter().map(member_from_row).collect()
+           AND state NOT IN ('creating', 'deleted', 'detached')",
+        MEMBER_COLUMNS
+    );
+    let rows = database.session().await?.fetch_all(&LIST_MEMBERS, &[&storage_id, &watch_id]).await?;
+    rows.iter().map(member_from_row).collect()
 }
 
 /// A value that changes with the result of any call of [`members`] for this storage, but not with pushes.
 pub async fn members_digest(database: &Database, storage_id: Uuid) -> Result<String, DatabaseError> {
-    let sql = "SELECT coalesce(sum(uuid_hash(repository_id) # hashtext(state) # coalesce(uuid_hash(watch_id), 0)
-                                   # coalesce(hash_array(directory_ids), 0) # hash_array(ARRAY[path])), 0)::text
-                 FROM repositories WHERE storage_id = $1 AND origin = 'imported'";
-    Ok(database.session().await?.query_one(sql, &[&storage_id]).await?.try_get(0)?)
+    // `#` is exclusive or. The sum does not depend on the order of the rows.
+    statement!(
+        READ_MEMBERS_DIGEST = "
+        SELECT coalesce(sum(uuid_hash(repository_id) # hashtext(state) # coalesce(uuid_hash(watch_id), 0)
+                            # coalesce(hash_array(directory_ids), 0) # hash_array(ARRAY[path])), 0)::text
+          FROM repositories WHERE storage_id = $1 AND origin = 'imported'"
+    );
+    Ok(database.session().await?.fetch_one(&READ_MEMBERS_DIGEST, &[&storage_id]).await?.try_get(0)?)
 }
 
 /// The repositories that were removed from a watch's directory, and those that are still in it.
 pub async fn all_members(database: &Database, watch_id: Uuid) -> Result<Vec<Member>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
-               state = 'unavailable' AS is_unavailable
+    statement!(
+        LIST_ALL_MEMBERS = "
+        SELECT {MEMBER_COLUMNS}
           FROM repositories
-         WHERE watch_id = $1";
-    database.session().await?.query(sql, &[&watch_id]).await?.iter().map(member_from_row).collect()
+         WHERE watch_id = $1",
+        MEMBER_COLUMNS
+    );
+    database.session().await?.fetch_all(&LIST_ALL_MEMBERS, &[&watch_id]).await?.iter().map(member_from_row).collect()
 }
 
 /// The last known location of an imported repository in any state.
 pub async fn location(database: &Database, repository_id: Uuid) -> Result<Option<Member>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, path, coalesce(directory_ids, '{}') AS directory_ids,
-               state = 'unavailable' AS is_unavailable
+    statement!(
+        FIND_LOCATION = "
+        SELECT {MEMBER_COLUMNS}
           FROM repositories
-         WHERE repository_id = $1 AND origin = 'imported'";
-    database.session().await?.query_opt(sql, &[&repository_id]).await?.as_ref().map(member_from_row).transpose()
+         WHERE repository_id = $1 AND origin = 'imported'",
+        MEMBER_COLUMNS
+    );
+    let row = database.session().await?.fetch_optional(&FIND_LOCATION, &[&repository_id]).await?;
+    row.as_ref().map(member_from_row).transpose()
 }
 
 /// The path of the watch that manages a repository.
 pub async fn path_of(database: &Database, repository_id: Uuid) -> Result<Option<PathBuf>, DatabaseError> {
-    let sql = "SELECT w.path FROM repositories JOIN watches AS w USING (watch_id) WHERE repository_id = $1";
-    database.session().await?.query_opt(sql, &[&repository_id]).await?.as_ref().map(path_from_row).transpose()
+    statement!(
+        FIND_WATCH_PATH = "SELECT w.path FROM repositories JOIN watches AS w USING (watch_id) WHERE repository_id = $1"
+    );
+    let row = database.session().await?.fetch_optional(&FIND_WATCH_PATH, &[&repository_id]).await?;
+    row.as_ref().map(path_from_row).transpose()
 }
 
 /// The repository that an operator last detached from this directory. One that was never watched has no directory id,
@@ -238,25 +278,33 @@ pub async fn released(
     directory_id: i64,
     trust_path: bool,
 ) -> Result<Option<Repository>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, name, storage_id, path, origin, state, state_reason, object_format,
-               last_sequence, sequence_epoch, last_commit_sha, last_pushed_at, created_at, updated_at
-          FROM repositories
+    statement!(
+        FIND_RELEASED = "
+        SELECT {REPOSITORY_COLUMNS}
+          FROM repositories AS r
          WHERE state = 'detached' AND watch_id IS NULL AND storage_id = $1 AND path = $2 AND object_format = $3
            AND coalesce(directory_ids[1] = $4, $5)
          ORDER BY updated_at DESC
-         LIMIT 1";
+         LIMIT 1",
+        REPOSITORY_COLUMNS
+    );
     let session = database.session().await?;
-    let row =
-        session.query_opt(sql, &[&at.storage_id, &at.path, &at.object_format, &directory_id, &trust_path]).await?;
+    let row = session
+        .fetch_optional(&FIND_RELEASED, &[&at.storage_id, &at.path, &at.object_format, &directory_id, &trust_path])
+        .await?;
     row.as_ref().map(repositories::from_row).transpose()
 }
 
 /// Inserts a repository as `detached`, for the same transaction to activate. Does nothing if its id exists.
 pub async fn insert_member(transaction: &impl Sql, new: &NewRepository<'_>) -> Result<(), DatabaseError> {
-    let sql = "INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
-               VALUES ($1, $2, $3, $4, 'imported', 'detached', $5) ON CONFLICT (repository_id) DO NOTHING";
-    transaction.execute(sql, &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.object_format]).await?;
+    statement!(
+        INSERT_MEMBER = "
+        INSERT INTO repositories (repository_id, name, storage_id, path, origin, state, object_format)
+        VALUES ($1, $2, $3, $4, 'imported', 'detached', $5) ON CONFLICT (repository_id) DO NOTHING"
+    );
+    transaction
+        .run(&INSERT_MEMBER, &[&new.repository_id, &new.name, &new.storage_id, &new.path, &new.object_format])
+        .await?;
     Ok(())
 }
 
@@ -268,10 +316,13 @@ pub async fn join(
     directory_ids: &[i64],
     forge_path: &str,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories SET watch_id = $2, directory_ids = $3,
-                      forge_path = CASE WHEN detected_url IS NOT NULL AND lower(forge_path) = $4 THEN forge_path ELSE $4 END
-                WHERE repository_id = $1";
-    client.execute(sql, &[&repository_id, &watch_id, &directory_ids, &forge_path]).await.map(drop)
+    statement!(
+        JOIN_WATCH = "
+        UPDATE repositories SET watch_id = $2, directory_ids = $3,
+               forge_path = CASE WHEN detected_url IS NOT NULL AND lower(forge_path) = $4 THEN forge_path ELSE $4 END
+         WHERE repository_id = $1"
+    );
+    client.run(&JOIN_WATCH, &[&repository_id, &watch_id, &directory_ids, &forge_path]).await.map(drop)
 }
 
 /// Notes the path that a repository is leaving for a directory without `.git`, or forgets it with `None`.
@@ -280,8 +331,8 @@ pub async fn set_retired_from(
     repository_id: Uuid,
     path: Option<&[u8]>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories SET retired_from = $2 WHERE repository_id = $1";
-    client.execute(sql, &[&repository_id, &path]).await.map(drop)
+    statement!(SET_RETIRED_FROM = "UPDATE repositories SET retired_from = $2 WHERE repository_id = $1");
+    client.run(&SET_RETIRED_FROM, &[&repository_id, &path]).await.map(drop)
 }
 
 /// Gives a repository the endpoints of those that it replaces, except the `renamed` ones. Returns the endpoints' names.
@@ -291,8 +342,10 @@ pub async fn take_over_endpoints(
     watch_id: Uuid,
     renamed: &HashSet<Uuid>,
 ) -> Result<Vec<String>, DatabaseError> {
-    // Each branch has its own index.
-    let sql = "
+    // Each branch has its own index: `repositories_by_retired_path`, `repositories_detached_by_path` and
+    // `repositories_detached_by_name`.
+    statement!(
+        LIST_REPLACED = "
         SELECT repository_id
           FROM (SELECT repository_id, storage_id, origin FROM repositories WHERE retired_from = $3
                 UNION ALL
@@ -300,8 +353,11 @@ pub async fn take_over_endpoints(
                 UNION ALL
                 SELECT repository_id, storage_id, origin FROM repositories
                  WHERE state = 'detached' AND name = $4 AND watch_id = $5) AS former
-         WHERE storage_id = $1 AND origin = 'imported' AND repository_id <> $2";
-    let rows = transaction.query(sql, &[&new.storage_id, &new.repository_id, &new.path, &new.name, &watch_id]).await?;
+         WHERE storage_id = $1 AND origin = 'imported' AND repository_id <> $2"
+    );
+    let rows = transaction
+        .fetch_all(&LIST_REPLACED, &[&new.storage_id, &new.repository_id, &new.path, &new.name, &watch_id])
+        .await?;
     let former = rows.iter().map(|row| row.try_get(0)).collect::<Result<HashSet<Uuid>, _>>()?;
     let replaced = Vec::from_iter(former.difference(renamed).map(Uuid::to_string));
     if replaced.is_empty() {
@@ -312,10 +368,8 @@ pub async fn take_over_endpoints(
 
 /// Takes a repository out of its watch, if it has one.
 pub async fn leave(client: &impl Sql, repository_id: Uuid) -> Result<(), DatabaseError> {
-    client
-        .execute("UPDATE repositories SET watch_id = NULL WHERE repository_id = $1", &[&repository_id])
-        .await
-        .map(drop)
+    statement!(LEAVE_WATCH = "UPDATE repositories SET watch_id = NULL WHERE repository_id = $1");
+    client.run(&LEAVE_WATCH, &[&repository_id]).await.map(drop)
 }
 
 fn watch_from_row(row: &Row) -> Result<Watch, DatabaseError> {
@@ -335,6 +389,10 @@ fn watch_from_row(row: &Row) -> Result<Watch, DatabaseError> {
         awaits_test: !is_tested,
     }))
 }
+
+/// The columns of a [`Member`], from `repositories`.
+const MEMBER_COLUMNS: &str = "
+    repository_id, path, coalesce(directory_ids, '{}') AS directory_ids, state = 'unavailable' AS is_unavailable";
 
 fn member_from_row(row: &Row) -> Result<Member, DatabaseError> {
     Ok(read_row!(row => Member { repository_id, directory_ids, is_unavailable; path: path_from_row(row)? }))
