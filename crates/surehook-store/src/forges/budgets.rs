@@ -9,6 +9,7 @@ use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::budget::{Backlog, Budget, FETCH_REQUESTS, GIT_SPEEDUP, Interval, Priority};
 use surehook_forge::{Meter, MeterFuture};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -42,35 +43,43 @@ pub(super) struct ApiMeter {
 /// Computes the budget from the connection's settings and repositories, and stores it. `None` if it was removed.
 pub async fn plan(client: &impl Sql, id: Uuid) -> Result<Option<Budget>, DatabaseError> {
     let Some(budget) = compute(client, id).await? else { return Ok(None) };
-    let sql = "
+    statement!(
+        SAVE_BUDGET = "
         WITH previous AS (SELECT sweep_s FROM forge_budgets WHERE connection_id = $1)
         INSERT INTO forge_budgets (connection_id, is_interval_chosen, requests_per_hour, sweep_s, is_stretched)
         SELECT connection_id, false, $2::integer, $3::integer, $4::boolean FROM forges WHERE connection_id = $1
             ON CONFLICT (connection_id) DO UPDATE SET requests_per_hour = $2, sweep_s = $3, is_stretched = $4
-        RETURNING coalesce((SELECT sweep_s FROM previous) > $3, false) AS is_faster";
+        RETURNING coalesce((SELECT sweep_s FROM previous) > $3, false) AS is_faster"
+    );
     let [requests_per_hour, sweep_s] =
         [budget.requests_per_hour, budget.sweep_s].map(|number| i32::try_from(number).unwrap_or(i32::MAX));
-    let saved = client.query_opt(sql, &[&id, &requests_per_hour, &sweep_s, &budget.is_stretched]).await?;
+    let saved = client.fetch_optional(&SAVE_BUDGET, &[&id, &requests_per_hour, &sweep_s, &budget.is_stretched]).await?;
     if saved.map(|row| row.try_get::<_, bool>("is_faster")).transpose()? == Some(true) {
-        let sql = "
+        // Spreads the polls that are due after the new, shorter sweep over that sweep.
+        statement!(
+            ADVANCE_POLLS = "
             UPDATE remotes SET next_poll_at = now() + make_interval(secs => $2::integer * random())
              WHERE repository_id = ANY (ARRAY(
                    SELECT repository_id FROM remotes
-                    WHERE connection_id = $1 AND failures = 0 AND next_poll_at > now() + make_interval(secs => $2::integer)
-                      FOR NO KEY UPDATE SKIP LOCKED))";
-        client.execute(sql, &[&id, &sweep_s]).await?;
+                    WHERE connection_id = $1 AND failures = 0
+                      AND next_poll_at > now() + make_interval(secs => $2::integer)
+                      FOR NO KEY UPDATE SKIP LOCKED))"
+        );
+        client.run(&ADVANCE_POLLS, &[&id, &sweep_s]).await?;
     }
     Ok(Some(budget))
 }
 
 /// The budget that the connection's present settings and repositories call for. `None` if it was removed.
 pub async fn compute(client: &impl Sql, id: Uuid) -> Result<Option<Budget>, DatabaseError> {
-    let sql = "
+    statement!(
+        READ_BUDGET_INPUTS = "
         SELECT f.kind, f.interval_s,
                (SELECT count(*) FROM remotes AS m WHERE m.connection_id = $1 AND m.stopped IS NULL) AS repositories
           FROM forges AS f
-         WHERE connection_id = $1";
-    let Some(row) = client.query_opt(sql, &[&id]).await? else { return Ok(None) };
+         WHERE connection_id = $1"
+    );
+    let Some(row) = client.fetch_optional(&READ_BUDGET_INPUTS, &[&id]).await? else { return Ok(None) };
     let kind = row.try_get::<_, &str>("kind")?.parse();
     let kind = kind.map_err(|_| DatabaseError::Unsuitable("invalid kind in the table forges".into()))?;
     let interval_s: i32 = row.try_get("interval_s")?;
@@ -85,40 +94,48 @@ pub async fn compute(client: &impl Sql, id: Uuid) -> Result<Option<Budget>, Data
 
 /// Whether the user chose the connection's interval. Release 0.3.0 did not record that, so any but the default counts.
 pub async fn is_interval_chosen(client: &impl Sql, id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT EXISTS (SELECT FROM forges AS f LEFT JOIN forge_budgets AS b USING (connection_id)
-                               WHERE connection_id = $1 AND (b.is_interval_chosen OR f.interval_s <> $2))";
-    Ok(client.query_one(sql, &[&id, &AUTOMATIC_INTERVAL_S]).await?.try_get(0)?)
+    statement!(
+        IS_INTERVAL_CHOSEN = "
+        SELECT EXISTS (SELECT FROM forges AS f LEFT JOIN forge_budgets AS b USING (connection_id)
+                        WHERE connection_id = $1 AND (b.is_interval_chosen OR f.interval_s <> $2))"
+    );
+    Ok(client.fetch_one(&IS_INTERVAL_CHOSEN, &[&id, &AUTOMATIC_INTERVAL_S]).await?.try_get(0)?)
 }
 
 /// Applies saved settings, and ends any hold. `is_interval_chosen` is `None` if the request did not mention the interval.
 ///
 /// Call [`plan`] before the settings change. It creates the row, whose previous sweep shows whether polls must move.
 pub async fn configure(client: &impl Sql, id: Uuid, is_interval_chosen: Option<bool>) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_budgets
-                  SET is_interval_chosen = coalesce($2, is_interval_chosen), held_until = NULL
-                WHERE connection_id = $1";
-    client.execute(sql, &[&id, &is_interval_chosen]).await?;
+    statement!(
+        CONFIGURE_BUDGET = "
+        UPDATE forge_budgets
+           SET is_interval_chosen = coalesce($2, is_interval_chosen), held_until = NULL
+         WHERE connection_id = $1"
+    );
+    client.run(&CONFIGURE_BUDGET, &[&id, &is_interval_chosen]).await?;
     set_token_rejected(client, id, false).await?;
     plan(client, id).await.map(drop)
 }
 
 /// `None` until the connection's first listing or poll by this release.
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Account>, DatabaseError> {
-    let sql = "
+    statement!(
+        FIND_ACCOUNT = "
         SELECT requests_per_hour, sweep_s, is_stretched, is_token_rejected,
                CASE WHEN held_until > now() THEN held_until END AS held_until,
                extract(epoch FROM spent_until - now())::float8 AS total_s,
                extract(epoch FROM git_spent_until - now())::float8 AS git_s
-          FROM forge_budgets WHERE connection_id = $1";
-    client.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
+          FROM forge_budgets WHERE connection_id = $1"
+    );
+    client.fetch_optional(&FIND_ACCOUNT, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Reserves the requests of a poll. `None` if the poll must wait.
 pub async fn reserve(database: &Database, id: Uuid, priority: Priority) -> Result<Option<Reservation>, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let lock = "SELECT FROM forge_budgets WHERE connection_id = $1 FOR NO KEY UPDATE";
-    if transaction.execute(lock, &[&id]).await? == 0 {
+    statement!(LOCK_BUDGET = "SELECT FROM forge_budgets WHERE connection_id = $1 FOR NO KEY UPDATE");
+    if transaction.run(&LOCK_BUDGET, &[&id]).await? == 0 {
         plan(&transaction, id).await?;
     }
     let is_admitted = find(&transaction, id).await?.is_none_or(|account| {
@@ -127,7 +144,8 @@ pub async fn reserve(database: &Database, id: Uuid, priority: Priority) -> Resul
     if is_admitted {
         charge_git(&transaction, id, FETCH_REQUESTS.into()).await?;
     } else {
-        transaction.execute("UPDATE forge_budgets SET deferred_at = now() WHERE connection_id = $1", &[&id]).await?;
+        statement!(MARK_DEFERRED = "UPDATE forge_budgets SET deferred_at = now() WHERE connection_id = $1");
+        transaction.run(&MARK_DEFERRED, &[&id]).await?;
     }
     transaction.commit().await?;
     Ok(is_admitted.then_some(Reservation { connection_id: id }))
@@ -142,50 +160,65 @@ impl Reservation {
 
 /// Charges requests of Git, or returns them if the number is negative.
 pub async fn charge_git(client: &impl Sql, id: Uuid, requests: i64) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        CHARGE_GIT = "
         UPDATE forge_budgets
-           SET spent_until = least(greatest(spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour),
-                                   now() + interval '1 hour'),
-               git_spent_until = least(greatest(git_spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour / $3::float8),
-                                       now() + interval '1 hour')
-         WHERE connection_id = $1";
-    client.execute(sql, &[&id, &requests, &GIT_SPEEDUP]).await.map(drop)
+           SET spent_until = least(
+                   greatest(spent_until, now()) + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour),
+                   now() + interval '1 hour'),
+               git_spent_until = least(
+                   greatest(git_spent_until, now())
+                   + make_interval(secs => $2::bigint * 3600.0 / requests_per_hour / $3::float8),
+                   now() + interval '1 hour')
+         WHERE connection_id = $1"
+    );
+    client.run(&CHARGE_GIT, &[&id, &requests, &GIT_SPEEDUP]).await.map(drop)
 }
 
 /// Sends no request of the connection for this long, except for a poll that a command asks for.
 pub async fn hold(client: &impl Sql, id: Uuid, wait: Duration) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_budgets SET held_until = greatest(held_until, now() + make_interval(secs => $2))
-                WHERE connection_id = $1";
-    client.execute(sql, &[&id, &wait.as_secs_f64()]).await.map(drop)
+    statement!(
+        HOLD_REQUESTS = "
+        UPDATE forge_budgets SET held_until = greatest(held_until, now() + make_interval(secs => $2))
+         WHERE connection_id = $1"
+    );
+    client.run(&HOLD_REQUESTS, &[&id, &wait.as_secs_f64()]).await.map(drop)
 }
 
 /// Holds or resumes the polls. A forge may ban an address whose logins keep failing.
 pub async fn set_token_rejected(client: &impl Sql, id: Uuid, is_rejected: bool) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_budgets SET is_token_rejected = $2 WHERE connection_id = $1 AND is_token_rejected <> $2";
-    if client.execute(sql, &[&id, &is_rejected]).await? == 0 || is_rejected {
+    statement!(
+        SET_TOKEN_REJECTED = "
+        UPDATE forge_budgets SET is_token_rejected = $2 WHERE connection_id = $1 AND is_token_rejected <> $2"
+    );
+    if client.run(&SET_TOKEN_REJECTED, &[&id, &is_rejected]).await? == 0 || is_rejected {
         return Ok(());
     }
     // The held polls are late only from now on. Otherwise replacing the token would open an alert about them.
-    let sql = "
+    statement!(
+        RESCHEDULE_HELD_POLLS = "
         UPDATE remotes SET next_poll_at = now()
          WHERE repository_id = ANY (ARRAY(
                SELECT repository_id FROM remotes WHERE connection_id = $1 AND next_poll_at < now()
-                  FOR NO KEY UPDATE SKIP LOCKED))";
-    client.execute(sql, &[&id]).await.map(drop)
+                  FOR NO KEY UPDATE SKIP LOCKED))"
+    );
+    client.run(&RESCHEDULE_HELD_POLLS, &[&id]).await.map(drop)
 }
 
 impl ApiMeter {
     /// Charges one request unless the connection is held, and returns how long it must wait.
     async fn charge(&self) -> Result<Result<Duration, ForgeError>, DatabaseError> {
-        let sql = "
+        statement!(
+            CHARGE_API_REQUEST = "
             UPDATE forge_budgets
                SET spent_until = CASE WHEN held_until > now() THEN spent_until ELSE least(
                        greatest(spent_until, now()) + make_interval(secs => 3600.0 / requests_per_hour),
                        now() + interval '1 hour') END
              WHERE connection_id = $1
             RETURNING extract(epoch FROM spent_until - now())::float8 AS total_s,
-                      coalesce(extract(epoch FROM held_until - now()), 0)::float8 AS held_s";
-        let row = self.database.session().await?.query_opt(sql, &[&self.connection_id]).await?;
+                      coalesce(extract(epoch FROM held_until - now()), 0)::float8 AS held_s"
+        );
+        let row = self.database.session().await?.fetch_optional(&CHARGE_API_REQUEST, &[&self.connection_id]).await?;
         let Some(row) = row else { return Ok(Ok(Duration::ZERO)) };
         let held = remaining(&row, "held_s")?;
         let backlog = Backlog { total: remaining(&row, "total_s")?, ..Backlog::default() };

@@ -3,6 +3,7 @@
 //! If both are stored, the token counts. Release 0.4.0 has then replaced the credential, and left the app's rows.
 
 use surehook_forge::{AppKey, Credential};
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
@@ -24,7 +25,8 @@ pub async fn write(transaction: &Transaction<'_>, id: Uuid, credential: &Credent
         Credential::Token(_) => (SecretKind::Credential, SecretKind::AppKey),
         Credential::App(_) => (SecretKind::AppKey, SecretKind::Credential),
     };
-    transaction.execute("UPDATE forges SET app_id = $2 WHERE connection_id = $1", &[&id, &credential.app_id()]).await?;
+    statement!(SET_APP_ID = "UPDATE forges SET app_id = $2 WHERE connection_id = $1");
+    transaction.run(&SET_APP_ID, &[&id, &credential.app_id()]).await?;
     Table::FORGES.store(transaction, id, other_kind.as_ref(), None).await?;
     Table::FORGES.store(transaction, id, kind.as_ref(), Some(credential.secret())).await
 }
@@ -37,6 +39,6 @@ pub async fn app_id(client: &impl Sql, id: Uuid) -> Result<Option<i64>, Database
 }
 
 async fn stored_app_id(client: &impl Sql, id: Uuid) -> Result<Option<i64>, DatabaseError> {
-    let sql = "SELECT (SELECT app_id FROM forges WHERE connection_id = $1)";
-    Ok(client.query_one(sql, &[&id]).await?.try_get(0)?)
+    statement!(READ_APP_ID = "SELECT (SELECT app_id FROM forges WHERE connection_id = $1)");
+    Ok(client.fetch_one(&READ_APP_ID, &[&id]).await?.try_get(0)?)
 }

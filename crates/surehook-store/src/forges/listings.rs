@@ -8,11 +8,12 @@ use jiff::Timestamp;
 use surehook_core::model::forges::budget::EXTRA_LISTING_BACKLOG_MAX;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::Streak;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use uuid::Uuid;
 
 use super::remotes::waits;
-use super::{Forge, Unfollowed, from_row, members, pull_reads};
+use super::{FORGE_COLUMNS, Forge, Unfollowed, from_row, members, pull_reads};
 
 pub const CLAIM_DURATION: Duration = Duration::from_secs(15);
 
@@ -32,60 +33,46 @@ pub struct Listed {
 }
 
 /// Claims the connection `id`, due or not, or else the one that has been due for longest.
-///
-/// Signals cause at most one listing per second and per 100 repositories, and none while the budget is short.
 pub async fn claim(client: &impl Sql, id: Option<Uuid>) -> Result<Option<Claim>, DatabaseError> {
-    let sql = "
-        UPDATE forges AS f
-           SET claim_id = $2, claimed_until = now() + make_interval(secs => $3)
-         WHERE connection_id = (
-               SELECT connection_id FROM forges
-                WHERE claimed_until < now()
-                  AND coalesce(connection_id = $1, NOT paused AND (
-                          next_listing_at <= now()
-                          OR (signals > 0 AND last_listing_at < now() - make_interval(secs => 1 + listed / 100)
-                              AND NOT EXISTS (SELECT FROM forge_budgets AS b WHERE b.connection_id = forges.connection_id
-                                                 AND b.spent_until > now() + make_interval(secs => $4)))))
-                ORDER BY next_listing_at
-                LIMIT 1
-                  FOR NO KEY UPDATE SKIP LOCKED)
-        RETURNING f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.push_body_from,
-               f.paused, f.signals, f.failures, f.failure_persists, f.problem, f.last_error,
-               f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
-               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
-               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                 WHERE s.public_url IS NOT NULL
-                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url";
+    statement!(CLAIM_LISTING = include_str!("sql/listings_claim.sql"), FORGE_COLUMNS);
     let claim_id = Uuid::new_v4();
     let backlog_max_s = EXTRA_LISTING_BACKLOG_MAX.as_secs_f64();
-    let row = client.query_opt(sql, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64(), &backlog_max_s]).await?;
+    let row =
+        client.fetch_optional(&CLAIM_LISTING, &[&id, &claim_id, &CLAIM_DURATION.as_secs_f64(), &backlog_max_s]).await?;
     row.map(|row| Ok(Claim { forge: from_row(&row)?, claim_id })).transpose()
 }
 
 /// Makes a failed listing due, unless it waits for a rate limit.
 pub(crate) async fn retry_failed(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forges SET signals = signals + 1
-                WHERE connection_id = $1 AND failures > 0 AND last_error_cause <> 'rate_limited'";
-    client.execute(sql, &[&id]).await.map(drop)
+    statement!(
+        RETRY_FAILED = "
+        UPDATE forges SET signals = signals + 1
+         WHERE connection_id = $1 AND failures > 0 AND last_error_cause <> 'rate_limited'"
+    );
+    client.run(&RETRY_FAILED, &[&id]).await.map(drop)
 }
 
 impl Claim {
     /// Returns false if another process has taken over, or the connection was removed.
     pub async fn renew(&self, database: &Database) -> Result<bool, DatabaseError> {
-        let sql = "UPDATE forges SET claimed_until = now() + make_interval(secs => $2) WHERE claim_id = $1";
-        Ok(database.session().await?.execute(sql, &[&self.claim_id, &CLAIM_DURATION.as_secs_f64()]).await? == 1)
+        statement!(
+            RENEW_CLAIM = "UPDATE forges SET claimed_until = now() + make_interval(secs => $2) WHERE claim_id = $1"
+        );
+        Ok(database.session().await?.run(&RENEW_CLAIM, &[&self.claim_id, &CLAIM_DURATION.as_secs_f64()]).await? == 1)
     }
 
     /// Ends the claim, and schedules the next listing. If the forge has recovered, its failed polls and reads are retried at once.
     pub async fn record_success(&self, database: &Database, result: &Listed) -> Result<(), DatabaseError> {
-        let sql = "
-            UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
+        statement!(
+            RECORD_SUCCESS = "
+            UPDATE forges
+               SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(),
+                   signals = greatest(signals - $2, 0),
                    last_success_at = $3, listed_at = $4, listed = $5, missing = $6, unfollowed = $7::text::jsonb,
                    failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL,
                    next_listing_at = now() + make_interval(secs => $8)
-             WHERE claim_id = $1";
+             WHERE claim_id = $1"
+        );
         let Self { forge, claim_id } = self;
         let Listed { listed_at, listed, missing, unfollowed } = result;
         let unfollowed = serde_json::json!(unfollowed).to_string();
@@ -93,7 +80,10 @@ impl Claim {
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         transaction
-            .execute(sql, &[claim_id, &forge.signals, &forge.as_of, listed_at, listed, missing, &unfollowed, &wait_s])
+            .run(
+                &RECORD_SUCCESS,
+                &[claim_id, &forge.signals, &forge.as_of, listed_at, listed, missing, &unfollowed, &wait_s],
+            )
             .await?;
         if forge.failures > 0 {
             members::retry_failing(&transaction, forge.connection_id).await?;
@@ -112,12 +102,17 @@ impl Claim {
         requested: Option<Duration>,
         alert_after: Duration,
     ) -> Result<(), DatabaseError> {
-        let sql = "
-            UPDATE forges SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(), signals = greatest(signals - $2, 0),
-                   failures = failures + 1, failing_since = coalesce(failing_since, now()), problem = $3::text, last_error = $4,
+        statement!(
+            RECORD_FAILURE = "
+            UPDATE forges
+               SET claim_id = NULL, claimed_until = '-infinity', last_listing_at = now(),
+                   signals = greatest(signals - $2, 0),
+                   failures = failures + 1, failing_since = coalesce(failing_since, now()),
+                   problem = $3::text, last_error = $4,
                    last_error_cause = $6, next_listing_at = now() + make_interval(secs => $5)
              WHERE claim_id = $1
-            RETURNING extract(epoch FROM now() - failing_since)::float8 AS failing_s";
+            RETURNING extract(epoch FROM now() - failing_since)::float8 AS failing_s"
+        );
         let Self { forge, claim_id } = self;
         let schedule = forge.schedule().with_alert_after(alert_after);
         let problem = error.problem.as_str();
@@ -127,7 +122,10 @@ impl Claim {
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
         let row = transaction
-            .query_opt(sql, &[claim_id, &forge.signals, &problem, &error.to_string(), &retry_s, &cause])
+            .fetch_optional(
+                &RECORD_FAILURE,
+                &[claim_id, &forge.signals, &problem, &error.to_string(), &retry_s, &cause],
+            )
             .await?;
         let Some(row) = row else { return Ok(()) };
         let streak = Streak {
@@ -136,13 +134,16 @@ impl Claim {
         };
         if requested.is_none() {
             let limit = schedule.backoff_limit(streak, waits::for_listing(&transaction, forge.connection_id).await?);
-            let sql = "UPDATE forges SET next_listing_at = least(next_listing_at, now() + make_interval(secs => $2))
-                        WHERE connection_id = $1";
-            transaction.execute(sql, &[&forge.connection_id, &limit.as_secs_f64()]).await?;
+            statement!(
+                LIMIT_BACKOFF = "
+                UPDATE forges SET next_listing_at = least(next_listing_at, now() + make_interval(secs => $2))
+                 WHERE connection_id = $1"
+            );
+            transaction.run(&LIMIT_BACKOFF, &[&forge.connection_id, &limit.as_secs_f64()]).await?;
         }
         if schedule.has_lasted(streak) {
-            let sql = "UPDATE forges SET failure_persists = true WHERE connection_id = $1";
-            transaction.execute(sql, &[&forge.connection_id]).await?;
+            statement!(MARK_FAILURE_PERSISTENT = "UPDATE forges SET failure_persists = true WHERE connection_id = $1");
+            transaction.run(&MARK_FAILURE_PERSISTENT, &[&forge.connection_id]).await?;
         }
         transaction.commit().await
     }

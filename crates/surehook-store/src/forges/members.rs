@@ -5,6 +5,7 @@ use surehook_core::model::forges::ForgeRepository;
 use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_outbox::internal::endpoints::resubscribe;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -50,18 +51,7 @@ pub struct Member {
 
 /// The repositories of these connections, by name.
 pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, m.connection_id, m.upstream_id, r.name, m.url, m.web_url, m.ssh_url, m.stopped,
-               coalesce(m.removal_hook_at + interval '5 minutes' > f.last_success_at, false) AS is_removed,
-               coalesce(m.stopped_at > now() - interval '1 minute', false) AND f.last_hook_at IS NOT NULL AS awaits_hook,
-               NOT (m.is_cloned OR m.paused OR m.failures > 0) AS is_pending,
-               CASE WHEN m.problem <> 'refs_missing' AND NOT m.paused THEN m.last_error END AS last_error, m.last_error_cause,
-               coalesce(m.failure_persists AND m.failing_since < f.last_success_at, false) AS failure_persists
-          FROM forges AS f, remotes AS m
-          JOIN repositories AS r USING (repository_id)
-         WHERE r.state IN ('active', 'unavailable', 'held')
-           AND f.connection_id = m.connection_id AND m.connection_id = ANY ($1)
-         ORDER BY r.name";
+    statement!(LIST_MEMBERS = include_str!("sql/members_list.sql"));
     let read = |row: &Row| {
         Ok(read_row!(row => Member {
             repository_id, connection_id, upstream_id, name, url, web_url, ssh_url, is_removed, awaits_hook, is_pending,
@@ -70,20 +60,23 @@ pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member
             stopped: row.try_get::<_, Option<&str>>("stopped")?.and_then(|name| name.parse().ok()),
         }))
     };
-    client.query(sql, &[&connection_ids]).await?.iter().map(read).collect()
+    client.fetch_all(&LIST_MEMBERS, &[&connection_ids]).await?.iter().map(read).collect()
 }
 
 /// The mirror of this repository that a removed connection to the forge at `base_url` left.
 pub async fn find_released(client: &impl Sql, base_url: &str, upstream_id: i64) -> Result<Option<Uuid>, DatabaseError> {
-    let sql = "
+    statement!(
+        FIND_RELEASED = "
         SELECT repository_id
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
          WHERE r.state IN ('active', 'unavailable', 'held')
            AND m.connection_id IS NULL AND m.upstream_id = $2 AND starts_with(m.url, $1 || '/')
          ORDER BY r.created_at DESC
-         LIMIT 1";
-    Ok(client.query_opt(sql, &[&base_url, &upstream_id]).await?.map(|row| row.try_get(0)).transpose()?)
+         LIMIT 1"
+    );
+    let row = client.fetch_optional(&FIND_RELEASED, &[&base_url, &upstream_id]).await?;
+    Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
 /// Inserts a repository without files, for [`link`] in the same transaction. Its first poll clones it.
@@ -91,9 +84,8 @@ pub async fn insert_repository(transaction: &Transaction<'_>, new: &NewRepositor
     if repositories::insert(transaction, new).await? != Inserted::Created {
         return Ok(false);
     }
-    transaction
-        .execute("UPDATE repositories SET state = 'active' WHERE repository_id = $1", &[&new.repository_id])
-        .await?;
+    statement!(ACTIVATE_REPOSITORY = "UPDATE repositories SET state = 'active' WHERE repository_id = $1");
+    transaction.run(&ACTIVATE_REPOSITORY, &[&new.repository_id]).await?;
     Ok(true)
 }
 
@@ -106,32 +98,22 @@ pub async fn link(
     upstream: &ForgeRepository,
     first_fetch: Option<&FirstFetch>,
 ) -> Result<bool, DatabaseError> {
-    if transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR SHARE", &[&connection_id]).await? == 0 {
+    statement!(LOCK_FORGE_SHARED = "SELECT FROM forges WHERE connection_id = $1 FOR SHARE");
+    if transaction.run(&LOCK_FORGE_SHARED, &[&connection_id]).await? == 0 {
         return Ok(false);
     }
     // A mirror in the trash may have had this id.
-    let sql = "UPDATE remotes SET connection_id = NULL, stopped = NULL, paused = true
-                WHERE connection_id = $1 AND upstream_id = $2 AND repository_id <> $3";
-    transaction.execute(sql, &[&connection_id, &upstream.id, &id]).await?;
-    let sql = "
-        INSERT INTO remotes AS m (repository_id, connection_id, upstream_id, url, web_url, ssh_url, first_fetch, is_cloned,
-                                  ca_certificates, allow_private, interval_s, paused)
-        SELECT $1, connection_id, $3, $4, $5, $6, $7::text::jsonb, $7::text IS NULL,
-               ca_certificates, allow_private, interval_s, paused
-          FROM forges
-         WHERE connection_id = $2
-            ON CONFLICT (repository_id) DO UPDATE
-           SET connection_id = $2, upstream_id = $3, url = $4, web_url = $5, ssh_url = $6,
-               username = NULL, known_hosts = NULL,
-               first_fetch = coalesce(excluded.first_fetch, m.first_fetch), is_cloned = m.is_cloned AND excluded.is_cloned,
-               ca_certificates = excluded.ca_certificates, allow_private = excluded.allow_private,
-               interval_s = excluded.interval_s, paused = excluded.paused,
-               stopped = NULL, removal_hook_at = NULL, next_poll_at = now(), signals = m.signals + 1,
-               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL";
+    statement!(
+        UNLINK_FORMER_MIRROR = "
+        UPDATE remotes SET connection_id = NULL, stopped = NULL, paused = true
+         WHERE connection_id = $1 AND upstream_id = $2 AND repository_id <> $3"
+    );
+    transaction.run(&UNLINK_FORMER_MIRROR, &[&connection_id, &upstream.id, &id]).await?;
+    statement!(LINK_MIRROR = include_str!("sql/members_link.sql"));
     let first_fetch = first_fetch.map(|first| serde_json::json!(first).to_string());
     let ForgeRepository { id: upstream_id, clone_url, web_url, ssh_url, .. } = upstream;
     transaction
-        .execute(sql, &[&id, &connection_id, upstream_id, &clone_url.as_str(), web_url, ssh_url, &first_fetch])
+        .run(&LINK_MIRROR, &[&id, &connection_id, upstream_id, &clone_url.as_str(), web_url, ssh_url, &first_fetch])
         .await?;
     super::identities::save(transaction, id, upstream).await?;
     secrets::write(transaction, id, SecretKind::Credential, None).await?;
@@ -142,13 +124,16 @@ pub async fn link(
 /// Gives a repository the endpoints of the deleted mirrors that had its name, in any case if they belonged to its
 /// connection. Returns the endpoints' names.
 pub async fn take_over_endpoints(transaction: &Transaction<'_>, id: Uuid) -> Result<Vec<String>, DatabaseError> {
-    let sql = r#"
+    // The expression with `COLLATE` is that of the index `repositories_by_lowercase_name`.
+    statement!(
+        LIST_REPLACED_MIRRORS = r#"
         SELECT repository_id::text FROM remotes AS m JOIN repositories AS r USING (repository_id)
          WHERE r.state = 'deleted' AND m.upstream_id IS NOT NULL
            AND lower(r.name COLLATE "C") = (SELECT lower(name COLLATE "C") FROM repositories WHERE repository_id = $1)
            AND (r.name = (SELECT name FROM repositories WHERE repository_id = $1)
-                OR m.connection_id = (SELECT connection_id FROM remotes WHERE repository_id = $1))"#;
-    let rows = transaction.query(sql, &[&id]).await?;
+                OR m.connection_id = (SELECT connection_id FROM remotes WHERE repository_id = $1))"#
+    );
+    let rows = transaction.fetch_all(&LIST_REPLACED_MIRRORS, &[&id]).await?;
     let replaced = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<String>, _>>()?;
     if replaced.is_empty() {
         return Ok(Vec::new());
@@ -158,53 +143,60 @@ pub async fn take_over_endpoints(transaction: &Transaction<'_>, id: Uuid) -> Res
 
 /// Stops polling a repository and resolves its alerts, unless another connection has taken it.
 pub async fn stop(client: &impl Sql, member: &Member, reason: Stopped) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        STOP_MEMBER = "
         UPDATE remotes
            SET stopped = $3, stopped_at = now(), paused = true,
                failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
-         WHERE repository_id = $1 AND connection_id = $2";
+         WHERE repository_id = $1 AND connection_id = $2"
+    );
     resolve_alerts(client, member.repository_id, None).await?;
     if reason != Stopped::Hidden {
         crate::repositories::evidence::skip(client, member.repository_id).await?;
     }
-    client.execute(sql, &[&member.repository_id, &member.connection_id, &<&str>::from(reason)]).await.map(drop)
+    client.run(&STOP_MEMBER, &[&member.repository_id, &member.connection_id, &<&str>::from(reason)]).await.map(drop)
 }
 
 /// Marks a repository as gone, if it is hidden.
 pub async fn confirm_gone(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET stopped = 'gone' WHERE repository_id = $1 AND stopped = 'hidden'";
-    client.execute(sql, &[&id]).await.map(drop)
+    statement!(CONFIRM_GONE = "UPDATE remotes SET stopped = 'gone' WHERE repository_id = $1 AND stopped = 'hidden'");
+    client.run(&CONFIRM_GONE, &[&id]).await.map(drop)
 }
 
 /// Records that a webhook has reported the deletion or transfer of a repository. A listing acts on it.
 pub async fn record_removal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    client.execute("UPDATE remotes SET removal_hook_at = now() WHERE repository_id = $1", &[&id]).await.map(drop)
+    statement!(RECORD_REMOVAL = "UPDATE remotes SET removal_hook_at = now() WHERE repository_id = $1");
+    client.run(&RECORD_REMOVAL, &[&id]).await.map(drop)
 }
 
 /// Sets what the next fetch that finds refs sends. `None`: all changes, as usual.
 pub async fn set_first_fetch(client: &impl Sql, id: Uuid, next: Option<&FirstFetch>) -> Result<(), DatabaseError> {
     let next = next.map(|first| serde_json::json!(first).to_string());
-    client
-        .execute("UPDATE remotes SET first_fetch = $2::text::jsonb WHERE repository_id = $1", &[&id, &next])
-        .await
-        .map(drop)
+    statement!(SET_FIRST_FETCH = "UPDATE remotes SET first_fetch = $2::text::jsonb WHERE repository_id = $1");
+    client.run(&SET_FIRST_FETCH, &[&id, &next]).await.map(drop)
 }
 
 /// Sets the object format of a mirror that has never had a ref.
 pub async fn set_object_format(client: &impl Sql, id: Uuid, format: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repositories SET object_format = $2
-                WHERE repository_id = $1 AND NOT EXISTS (SELECT FROM repository_refs WHERE repository_id = $1)";
-    client.execute(sql, &[&id, &format]).await.map(drop)
+    statement!(
+        SET_OBJECT_FORMAT = "
+        UPDATE repositories SET object_format = $2
+         WHERE repository_id = $1 AND NOT EXISTS (SELECT FROM repository_refs WHERE repository_id = $1)"
+    );
+    client.run(&SET_OBJECT_FORMAT, &[&id, &format]).await.map(drop)
 }
 
 /// The connection's budget reschedules the polls for a shorter interval.
 pub(super) async fn copy_settings(transaction: &Transaction<'_>, connection_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes AS m
-                  SET ca_certificates = f.ca_certificates, allow_private = f.allow_private, interval_s = f.interval_s,
-                      paused = f.paused OR m.stopped IS NOT NULL,
-                      next_poll_at = CASE WHEN m.paused THEN now() ELSE m.next_poll_at END
-                 FROM forges AS f WHERE f.connection_id = $1 AND m.connection_id = $1 RETURNING m.repository_id, m.paused";
-    for row in transaction.query(sql, &[&connection_id]).await? {
+    statement!(
+        COPY_SETTINGS = "
+        UPDATE remotes AS m
+           SET ca_certificates = f.ca_certificates, allow_private = f.allow_private, interval_s = f.interval_s,
+               paused = f.paused OR m.stopped IS NOT NULL,
+               next_poll_at = CASE WHEN m.paused THEN now() ELSE m.next_poll_at END
+          FROM forges AS f WHERE f.connection_id = $1 AND m.connection_id = $1 RETURNING m.repository_id, m.paused"
+    );
+    for row in transaction.fetch_all(&COPY_SETTINGS, &[&connection_id]).await? {
         if row.try_get(1)? {
             resolve_alerts(transaction, row.try_get(0)?, None).await?;
         }
@@ -214,12 +206,14 @@ pub(super) async fn copy_settings(transaction: &Transaction<'_>, connection_id: 
 
 /// Forgets the failed polls that the connection's own failure explains, and makes them due.
 pub(super) async fn retry_failing(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RETRY_FAILING = "
         UPDATE remotes
            SET next_poll_at = now(),
                failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
-         WHERE connection_id = $1 AND problem <> 'refs_missing' AND NOT rate_limited";
-    client.execute(sql, &[&connection_id]).await.map(drop)
+         WHERE connection_id = $1 AND problem <> 'refs_missing' AND NOT rate_limited"
+    );
+    client.run(&RETRY_FAILING, &[&connection_id]).await.map(drop)
 }
 
 /// Turns the repositories of a connection into paused remotes without a credential, and returns their ids.
@@ -228,12 +222,14 @@ pub(super) async fn release_all(
     connection_id: Uuid,
 ) -> Result<Vec<Uuid>, DatabaseError> {
     let released = Vec::from_iter(of(transaction, &[connection_id]).await?.iter().map(|member| member.repository_id));
-    let sql = "
+    statement!(
+        RELEASE_MEMBERS = "
         UPDATE remotes
            SET connection_id = NULL, stopped = NULL, paused = true,
                failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
-         WHERE connection_id = $1";
-    transaction.execute(sql, &[&connection_id]).await?;
+         WHERE connection_id = $1"
+    );
+    transaction.run(&RELEASE_MEMBERS, &[&connection_id]).await?;
     for id in &released {
         resolve_alerts(transaction, *id, None).await?;
     }

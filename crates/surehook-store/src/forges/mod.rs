@@ -41,6 +41,7 @@ use surehook_core::model::forges::schedule::{Schedule, Work};
 use surehook_core::model::forges::{ForgeError, ForgeSettings, ForgeUrl};
 use surehook_forge::Client;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -130,59 +131,26 @@ impl Forge {
 }
 
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
-    let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.push_body_from,
-               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
-               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
-               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
-               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                 WHERE s.public_url IS NOT NULL
-                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
-          FROM forges AS f
-         WHERE f.connection_id = $1";
-    client.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
+    statement!(FIND_FORGE = "SELECT {FORGE_COLUMNS} FROM forges AS f WHERE f.connection_id = $1", FORGE_COLUMNS);
+    client.fetch_optional(&FIND_FORGE, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 pub async fn find_by_name(client: &impl Sql, name: &str) -> Result<Option<Forge>, DatabaseError> {
-    let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.push_body_from,
-               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
-               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
-               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
-               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                 WHERE s.public_url IS NOT NULL
-                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
-          FROM forges AS f
-         WHERE f.name = $1";
-    client.query_opt(sql, &[&name]).await?.as_ref().map(from_row).transpose()
+    statement!(FIND_FORGE_BY_NAME = "SELECT {FORGE_COLUMNS} FROM forges AS f WHERE f.name = $1", FORGE_COLUMNS);
+    client.fetch_optional(&FIND_FORGE_BY_NAME, &[&name]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Like [`find`], and locks the connection until the transaction ends.
 pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Forge>, DatabaseError> {
-    transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR NO KEY UPDATE", &[&id]).await?;
+    statement!(LOCK_FORGE = "SELECT FROM forges WHERE connection_id = $1 FOR NO KEY UPDATE");
+    transaction.run(&LOCK_FORGE, &[&id]).await?;
     find(transaction, id).await
 }
 
 /// All connections, by name, without their CA certificates. Use [`find`] before contacting a forge.
 pub async fn list(client: &impl Sql) -> Result<Vec<Forge>, DatabaseError> {
-    let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-               NULL::text AS ca_certificates,
-               f.clone_url_from, f.push_body_from,
-               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
-               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
-               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
-               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                 WHERE s.public_url IS NOT NULL
-                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url
-          FROM forges AS f
-         ORDER BY f.name";
-    client.query(sql, &[]).await?.iter().map(from_row).collect()
+    statement!(LIST_FORGES = "SELECT {LISTED_FORGE_COLUMNS} FROM forges AS f ORDER BY f.name", LISTED_FORGE_COLUMNS);
+    client.fetch_all(&LIST_FORGES, &[]).await?.iter().map(from_row).collect()
 }
 
 /// `None` if it was discarded with a lost master key.
@@ -207,11 +175,13 @@ pub async fn insert(
     listed_at: Timestamp,
     existing: &BTreeMap<i64, Unfollowed>,
 ) -> Result<bool, DatabaseError> {
-    let sql =
-        "INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
-                                   paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from, includes)
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14, $15)
-                   ON CONFLICT DO NOTHING";
+    statement!(
+        INSERT_FORGE = "
+        INSERT INTO forges (connection_id, name, kind, url, org, interval_s, excludes, allow_private, ca_certificates,
+                            paused, listed_at, first_listed_at, unfollowed, clone_url_from, push_body_from, includes)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $11, $12::text::jsonb, $13, $14, $15)
+            ON CONFLICT DO NOTHING"
+    );
     let ForgeSettings {
         kind,
         url,
@@ -231,8 +201,8 @@ pub async fn insert(
     let url = url.as_str();
     let existing = serde_json::json!(existing).to_string();
     let inserted = client
-        .execute(
-            sql,
+        .run(
+            &INSERT_FORGE,
             &[
                 &id,
                 &name,
@@ -257,17 +227,21 @@ pub async fn insert(
 
 /// Saves the settings that can change, also in the connection's remotes. Makes a listing due, and forgets failures.
 pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSettings) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forges SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
-                      clone_url_from = $8, push_body_from = $9, includes = $10,
-                      next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
-                      failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
-                WHERE connection_id = $1";
+    statement!(
+        UPDATE_FORGE = "
+        UPDATE forges
+           SET org = $2, interval_s = $3, excludes = $4, allow_private = $5, ca_certificates = $6, paused = $7,
+               clone_url_from = $8, push_body_from = $9, includes = $10,
+               next_listing_at = now(), signals = signals + 1, hooks_rejected = 0, last_hook_error = NULL,
+               failures = 0, failing_since = NULL, failure_persists = false, problem = NULL, last_error = NULL
+         WHERE connection_id = $1"
+    );
     let ForgeSettings { org, interval_s, includes, allow_private, ca_certificates, paused, .. } = settings;
     let clone_url_from = settings.clone_url_from.as_str();
     let push_body_from = settings.push_body_from.as_str();
     transaction
-        .execute(
-            sql,
+        .run(
+            &UPDATE_FORGE,
             &[
                 &id,
                 org,
@@ -290,39 +264,49 @@ pub async fn update(transaction: &Transaction<'_>, id: Uuid, settings: &ForgeSet
 
 /// The name and the `retained_settings`, as JSON, of each connection that has any.
 pub async fn retained_settings(client: &impl Sql) -> Result<Vec<(String, String)>, DatabaseError> {
-    let sql = "SELECT name, retained_settings::text FROM forges WHERE retained_settings <> '{}'";
-    client.query(sql, &[]).await?.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    statement!(
+        LIST_RETAINED_SETTINGS = "SELECT name, retained_settings::text FROM forges WHERE retained_settings <> '{}'"
+    );
+    let rows = client.fetch_all(&LIST_RETAINED_SETTINGS, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Only commands and messages use the name; everything else refers to the id.
 pub async fn rename(client: &impl Sql, id: Uuid, name: &str) -> Result<(), DatabaseError> {
-    client.execute("UPDATE forges SET name = $2 WHERE connection_id = $1", &[&id, &name]).await.map(drop)
+    statement!(RENAME_FORGE = "UPDATE forges SET name = $2 WHERE connection_id = $1");
+    client.run(&RENAME_FORGE, &[&id, &name]).await.map(drop)
 }
 
 /// Deletes a connection with its secrets. Returns the repositories that it followed, which remain as paused remotes.
 pub async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<Vec<Uuid>, DatabaseError> {
-    transaction.execute("SELECT FROM forges WHERE connection_id = $1 FOR UPDATE", &[&id]).await?;
+    statement!(LOCK_FORGE_FOR_REMOVAL = "SELECT FROM forges WHERE connection_id = $1 FOR UPDATE");
+    transaction.run(&LOCK_FORGE_FOR_REMOVAL, &[&id]).await?;
     identities::keep_connection_urls(transaction, id).await?;
     let released = members::release_all(transaction, id).await?;
-    transaction.execute("DELETE FROM forges WHERE connection_id = $1", &[&id]).await?;
+    statement!(DELETE_FORGE = "DELETE FROM forges WHERE connection_id = $1");
+    transaction.run(&DELETE_FORGE, &[&id]).await?;
     Ok(released)
 }
 
 /// Makes a listing due.
 pub async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    client.execute("UPDATE forges SET signals = signals + 1 WHERE connection_id = $1", &[&id]).await.map(drop)
+    statement!(REQUEST_LISTING = "UPDATE forges SET signals = signals + 1 WHERE connection_id = $1");
+    client.run(&REQUEST_LISTING, &[&id]).await.map(drop)
 }
 
 /// Makes the poll of one repository due. Returns whether it is followed or left out on purpose; if not, call [`signal`].
 pub async fn signal_repository(client: &impl Sql, id: Uuid, upstream_id: i64) -> Result<bool, DatabaseError> {
-    let sql = r#"
+    statement!(
+        SIGNAL_REPOSITORY = r#"
         WITH signalled AS (
             UPDATE remotes AS m SET signals = signals + 1, last_hook_at = now() FROM repositories AS r
              WHERE m.connection_id = $1 AND m.upstream_id = $2::bigint AND m.stopped IS NULL
                AND r.repository_id = m.repository_id AND r.state <> 'deleted' RETURNING 1)
         SELECT EXISTS (SELECT FROM signalled) OR EXISTS (
-            SELECT FROM forges WHERE connection_id = $1 AND unfollowed -> $2::bigint::text IN ('"excluded"', '"elsewhere"'))"#;
-    Ok(client.query_one(sql, &[&id, &upstream_id]).await?.try_get(0)?)
+            SELECT FROM forges
+             WHERE connection_id = $1 AND unfollowed -> $2::bigint::text IN ('"excluded"', '"elsewhere"'))"#
+    );
+    Ok(client.fetch_one(&SIGNAL_REPOSITORY, &[&id, &upstream_id]).await?.try_get(0)?)
 }
 
 /// The id and name of the mirror of a forge's repository. It may no longer be polled.
@@ -331,33 +315,29 @@ pub async fn repository_of(
     id: Uuid,
     upstream_id: i64,
 ) -> Result<Option<(Uuid, String)>, DatabaseError> {
-    let sql = "
+    statement!(
+        FIND_MIRROR = "
         SELECT repository_id, r.name
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
          WHERE r.state IN ('active', 'unavailable', 'held')
-           AND m.connection_id = $1 AND m.upstream_id = $2";
-    let row = client.query_opt(sql, &[&id, &upstream_id]).await?;
+           AND m.connection_id = $1 AND m.upstream_id = $2"
+    );
+    let row = client.fetch_optional(&FIND_MIRROR, &[&id, &upstream_id]).await?;
     row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
 }
 
 /// The connection that follows a repository, and the repository's id in the forge.
 pub async fn of_repository(client: &impl Sql, repository_id: Uuid) -> Result<Option<(Forge, i64)>, DatabaseError> {
-    let sql = "
-        SELECT f.connection_id, f.name, f.kind, f.url, f.org, f.interval_s, f.includes, f.excludes, f.allow_private,
-               f.ca_certificates, f.clone_url_from, f.push_body_from,
-               f.paused, f.signals, f.failures, f.failure_persists, f.problem,
-               f.last_error, f.first_listed_at, f.listed_at, f.missing, f.unfollowed::text AS unfollowed_json,
-               f.last_error_cause, f.hooks_rejected, f.last_hook_error, f.last_hook_at,
-               f.last_listing_at, f.last_success_at, f.next_listing_at, f.created_at, now() AS as_of,
-               (SELECT s.public_url FROM storages AS s LEFT JOIN storage_leases AS l USING (storage_id)
-                 WHERE s.public_url IS NOT NULL
-                 ORDER BY coalesce(l.expires_at > now(), false) DESC, s.updated_at DESC LIMIT 1) AS public_url,
-               m.upstream_id
+    statement!(
+        FIND_FORGE_OF_REPOSITORY = "
+        SELECT {FORGE_COLUMNS}, m.upstream_id
           FROM remotes AS m
           JOIN forges AS f USING (connection_id)
-         WHERE m.repository_id = $1";
-    let row = client.query_opt(sql, &[&repository_id]).await?;
+         WHERE m.repository_id = $1",
+        FORGE_COLUMNS
+    );
+    let row = client.fetch_optional(&FIND_FORGE_OF_REPOSITORY, &[&repository_id]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("upstream_id")?))).transpose()
 }
 
@@ -369,18 +349,24 @@ pub async fn record_hook(
     id: Uuid,
     site_headers: Option<&surehook_forge::hooks::SiteHeaders>,
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forges SET last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL,
-                                 site_headers = coalesce($2::text::jsonb, site_headers)
-                WHERE connection_id = $1";
+    statement!(
+        RECORD_HOOK = "
+        UPDATE forges SET last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL,
+                          site_headers = coalesce($2::text::jsonb, site_headers)
+         WHERE connection_id = $1"
+    );
     let site_headers = site_headers.map(|headers| serde_json::json!(headers).to_string());
-    client.execute(sql, &[&id, &site_headers]).await.map(drop)
+    client.run(&RECORD_HOOK, &[&id, &site_headers]).await.map(drop)
 }
 
 /// Counts a rejected inbound webhook. Anyone can send one, so nothing is written once the count has reached its limit.
 pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forges SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
-                WHERE connection_id = $1 AND hooks_rejected < $3";
-    client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
+    statement!(
+        COUNT_REJECTED_HOOK = "
+        UPDATE forges SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
+         WHERE connection_id = $1 AND hooks_rejected < $3"
+    );
+    client.run(&COUNT_REJECTED_HOOK, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
 fn chosen_excludes(row: &Row) -> Result<Vec<String>, DatabaseError> {
@@ -388,7 +374,12 @@ fn chosen_excludes(row: &Row) -> Result<Vec<String>, DatabaseError> {
     Ok(excludes.strip_suffix(&IGNORED_EXCLUDES.map(String::from)).unwrap_or(&excludes).to_vec())
 }
 
-/// Reads a row of [`find`], [`find_by_name`], [`list`], [`of_repository`] or [`listings::claim`].
+/// The columns of a [`Forge`]. Needs `forges AS f`.
+const FORGE_COLUMNS: &str = fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "f.ca_certificates");
+/// The same without the certificates, which can be large.
+const LISTED_FORGE_COLUMNS: &str =
+    fragment!(include_str!("sql/forges_columns.sql"), CA_CERTIFICATES = "NULL::text AS ca_certificates");
+
 fn from_row(row: &Row) -> Result<Forge, DatabaseError> {
     let invalid = |column: &str| DatabaseError::Unsuitable(format!("invalid {column} in the table forges"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());

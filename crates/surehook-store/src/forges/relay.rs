@@ -4,6 +4,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::HookDelivery;
 use surehook_core::model::forges::schedule::Work;
 use surehook_forge::Profile;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::internal::{endpoints, read_row};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
@@ -60,10 +61,14 @@ pub struct RelayHealth {
 
 /// Stores the id of a webhook. Returns `false` for a duplicate, after waiting for the transaction that stores the original.
 pub async fn store_id(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<bool, DatabaseError> {
-    let sql = "INSERT INTO forge_hooks AS h (connection_id, delivery_id, state) VALUES ($1, $2, 'stored')
-               ON CONFLICT (connection_id, delivery_id) DO UPDATE SET state = 'stored', is_dropped = false, changed_at = now()
-               WHERE h.state <> 'stored' OR h.is_dropped";
-    Ok(client.execute(sql, &[&connection_id, &delivery_id]).await? == 1)
+    statement!(
+        STORE_HOOK_ID = "
+        INSERT INTO forge_hooks AS h (connection_id, delivery_id, state) VALUES ($1, $2, 'stored')
+            ON CONFLICT (connection_id, delivery_id) DO UPDATE
+           SET state = 'stored', is_dropped = false, changed_at = now()
+         WHERE h.state <> 'stored' OR h.is_dropped"
+    );
+    Ok(client.run(&STORE_HOOK_ID, &[&connection_id, &delivery_id]).await? == 1)
 }
 
 /// Counts an event from the forge's webhook at `level`. Returns `false` for a copy: the webhook at another level has
@@ -74,72 +79,71 @@ pub async fn store_arrival(
     event_hash: &str,
     level: &str,
 ) -> Result<bool, DatabaseError> {
-    let sql = "
+    statement!(
+        STORE_ARRIVAL = "
         INSERT INTO forge_hooks AS h (connection_id, delivery_id, state, arrivals)
         VALUES ($1, 'event ' || $2::text, 'stored', jsonb_build_object($3::text, 1))
             ON CONFLICT (connection_id, delivery_id) DO UPDATE
            SET arrivals = h.arrivals || jsonb_build_object($3::text, coalesce((h.arrivals -> $3)::integer, 0) + 1),
                changed_at = now()
-        RETURNING NOT EXISTS (SELECT FROM jsonb_each(h.arrivals - $3) AS other WHERE other.value >= h.arrivals -> $3)";
-    Ok(client.query_one(sql, &[&connection_id, &event_hash, &level]).await?.try_get(0)?)
+        RETURNING NOT EXISTS (SELECT FROM jsonb_each(h.arrivals - $3) AS other WHERE other.value >= h.arrivals -> $3)"
+    );
+    Ok(client.fetch_one(&STORE_ARRIVAL, &[&connection_id, &event_hash, &level]).await?.try_get(0)?)
 }
 
 /// Marks a stored id whose event was not kept, so that a redelivery is judged again.
 pub async fn mark_dropped(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_hooks SET is_dropped = true WHERE connection_id = $1 AND delivery_id = $2";
-    client.execute(sql, &[&connection_id, &delivery_id]).await.map(drop)
+    statement!(MARK_DROPPED = "UPDATE forge_hooks SET is_dropped = true WHERE connection_id = $1 AND delivery_id = $2");
+    client.run(&MARK_DROPPED, &[&connection_id, &delivery_id]).await.map(drop)
 }
 
 /// Deletes the ids that are older than the retention period, and too old for a forge to repeat, and expired reports.
 pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "DELETE FROM forge_hooks WHERE ctid = ANY (ARRAY(
-             SELECT ctid FROM forge_hooks WHERE changed_at < now() - make_interval(days => $1)
-              LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))"
+    // DELETE has no LIMIT, so a subquery picks the rows.
+    statement!(
+        DELETE_EXPIRED = "
+        DELETE FROM forge_hooks WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM forge_hooks WHERE changed_at < now() - make_interval(days => $1)
+             LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))",
+        EXPIRED_PER_STATEMENT
     );
     let days = i32::from(retention_days).clamp(KEPT_DAYS_MIN, 36_500);
-    while client.execute(&sql, &[&days]).await? == EXPIRED_PER_STATEMENT {}
+    while client.run(&DELETE_EXPIRED, &[&days]).await? == EXPIRED_PER_STATEMENT {}
     crate::forges::reports::remove_expired(client, retention_days).await
 }
 
 /// Records that a server accepts the webhooks of the forges that cannot repeat any. If none did for a while, records that
 /// as a gap. It extends one whose alert is still open, so that the alert names both.
 pub async fn beat(client: &impl Sql) -> Result<(), DatabaseError> {
-    let is_outage = format!("r.listed_until < now() - interval '{OUTAGE_MIN_S} seconds'");
-    let sql = format!(
-        "INSERT INTO forge_recovery AS r (connection_id, listed_until)
-         SELECT connection_id, now() FROM forges WHERE kind <> ALL($1) ORDER BY connection_id
-             ON CONFLICT (connection_id) DO UPDATE
-            SET listed_until = now(), gap_found_at = CASE WHEN {is_outage} THEN now() ELSE r.gap_found_at END,
-                gap_since = CASE WHEN {is_outage} AND coalesce(r.gap_found_at < now() - interval '1 day', true)
-                                 THEN r.listed_until ELSE r.gap_since END"
+    statement!(
+        RECORD_HEARTBEAT = "
+        INSERT INTO forge_recovery AS r (connection_id, listed_until)
+        SELECT connection_id, now() FROM forges WHERE kind <> ALL($1) ORDER BY connection_id
+            ON CONFLICT (connection_id) DO UPDATE
+           SET listed_until = now(),
+               gap_found_at = CASE WHEN r.listed_until < now() - interval '{OUTAGE_MIN_S} seconds'
+                                   THEN now() ELSE r.gap_found_at END,
+               gap_since = CASE WHEN r.listed_until < now() - interval '{OUTAGE_MIN_S} seconds'
+                                 AND coalesce(r.gap_found_at < now() - interval '1 day', true)
+                                THEN r.listed_until ELSE r.gap_since END",
+        OUTAGE_MIN_S
     );
-    client.execute(&sql, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
+    client.run(&RECORD_HEARTBEAT, &[&Profile::kinds_with(|profile| profile.redelivers_hooks)]).await.map(drop)
 }
 
 /// Starts a run for each GitHub connection that is due.
 pub async fn start_runs(client: &impl Sql, is_forced: bool) -> Result<Vec<Run>, DatabaseError> {
-    let interval = schedule::interval(Work::Recovery, "f.interval_s");
-    let sql = format!(
-        "
-        WITH started AS (
-            INSERT INTO forge_recovery AS r (connection_id, listed_until)
-            SELECT f.connection_id, f.created_at FROM forges AS f LEFT JOIN forge_recovery AS o USING (connection_id)
-             WHERE f.kind = ANY($2) AND NOT f.paused
-               AND ($1 OR o.connection_id IS NULL OR o.started_at <= now() - {interval})
-             ORDER BY f.connection_id
-            ON CONFLICT (connection_id) DO UPDATE SET started_at = now()
-            RETURNING r.connection_id, r.hook_id, r.repointed_at, r.listed_until, r.page_cursor, r.page_until)
-        SELECT s.connection_id, s.hook_id, s.repointed_at, s.listed_until, s.page_cursor, s.page_until,
-               f.created_at AS connected_at, f.last_hook_at, now() AS now
-          FROM started AS s JOIN forges AS f USING (connection_id)"
-    );
+    statement! {
+        fn start_due_runs() = include_str!("sql/relay_start_runs.sql"),
+            RECOVERY_INTERVAL = schedule::interval(Work::Recovery, "f.interval_s");
+        shapes = [start_due_runs()];
+    }
     let read = |row: &tokio_postgres::Row| -> Result<Run, DatabaseError> {
         let position = read_row!(row => Position { hook_id, repointed_at, listed_until, page_cursor, page_until });
         Ok(read_row!(row => Run { connection_id, connected_at, last_hook_at, now; position }))
     };
     let kinds = Profile::kinds_with(|profile| profile.redelivers_hooks);
-    client.query(&sql, &[&is_forced, &kinds]).await?.iter().map(read).collect()
+    client.fetch_all(&start_due_runs(), &[&is_forced, &kinds]).await?.iter().map(read).collect()
 }
 
 /// Records those of `deliveries` that are not stored as missing, together with the position after them.
@@ -149,21 +153,24 @@ pub async fn save_page(
     deliveries: &[&HookDelivery],
     position: &Position,
 ) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        SAVE_PAGE = "
         WITH missing AS (
             INSERT INTO forge_hooks (connection_id, delivery_id, state, attempt_id, sent_at)
             SELECT $1, id, 'missing', attempt_id, sent_at
-              FROM unnest($2::text[], $3::bigint[], $4::timestamptz[]) AS d (id, attempt_id, sent_at) ORDER BY id, sent_at
+              FROM unnest($2::text[], $3::bigint[], $4::timestamptz[]) AS d (id, attempt_id, sent_at)
+             ORDER BY id, sent_at
             ON CONFLICT DO NOTHING)
         UPDATE forge_recovery SET hook_id = $5, repointed_at = $6, listed_until = $7, page_cursor = $8, page_until = $9
-         WHERE connection_id = $1";
+         WHERE connection_id = $1"
+    );
     let ids = Vec::from_iter(deliveries.iter().map(|delivery| delivery.guid.as_str()));
     let attempts = Vec::from_iter(deliveries.iter().map(|delivery| delivery.id));
     let times = Vec::from_iter(deliveries.iter().map(|delivery| delivery.delivered_at));
     let Position { hook_id, repointed_at, listed_until, page_cursor, page_until } = position;
     client
-        .execute(
-            sql,
+        .run(
+            &SAVE_PAGE,
             &[&connection_id, &ids, &attempts, &times, hook_id, repointed_at, listed_until, page_cursor, page_until],
         )
         .await
@@ -172,8 +179,8 @@ pub async fn save_page(
 
 /// Records that deliveries since this time expired before they were listed.
 pub async fn record_gap(client: &impl Sql, connection_id: Uuid, since: Timestamp) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_recovery SET gap_since = $2, gap_found_at = now() WHERE connection_id = $1";
-    client.execute(sql, &[&connection_id, &since]).await.map(drop)
+    statement!(RECORD_GAP = "UPDATE forge_recovery SET gap_since = $2, gap_found_at = now() WHERE connection_id = $1");
+    client.run(&RECORD_GAP, &[&connection_id, &since]).await.map(drop)
 }
 
 /// Gives up the missing webhooks that were sent before this time, and have been requested. Returns their ids.
@@ -182,10 +189,13 @@ pub async fn give_up(
     connection_id: Uuid,
     sent_before: Timestamp,
 ) -> Result<Vec<String>, DatabaseError> {
-    let sql = "UPDATE forge_hooks SET state = 'lost', changed_at = now()
-                WHERE connection_id = $1 AND state = 'missing' AND sent_at < $2 AND requested_at < now() - interval '1 minute'
-               RETURNING delivery_id";
-    client.query(sql, &[&connection_id, &sent_before]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    statement!(
+        MARK_LOST = "
+        UPDATE forge_hooks SET state = 'lost', changed_at = now()
+         WHERE connection_id = $1 AND state = 'missing' AND sent_at < $2 AND requested_at < now() - interval '1 minute'
+        RETURNING delivery_id"
+    );
+    client.fetch_all(&MARK_LOST, &[&connection_id, &sent_before]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The delivery and attempt ids of the missing webhooks to request now, oldest first. Each has its own backoff.
@@ -195,73 +205,80 @@ pub async fn due_requests(
     connection_id: Uuid,
     requests_max: i64,
 ) -> Result<Vec<(String, i64)>, DatabaseError> {
-    let backoff = schedule::backoff(Work::Redelivery, "requests");
-    let sql = format!("
-        SELECT delivery_id, attempt_id FROM forge_hooks
-         WHERE connection_id = $1 AND state = 'missing'
-           AND (requests = 0 OR requested_at <= now() - {backoff})
-         ORDER BY requests, sent_at, attempt_id
-         LIMIT (SELECT greatest($2 - count(*), 0) FROM forge_hooks WHERE connection_id = $1 AND requested_at > now() - interval '3 minutes')");
-    let rows = client.query(&sql, &[&connection_id, &requests_max]).await?;
+    // The limit on the exponent prevents an overflow.
+    statement! {
+        fn list_due_requests() = "
+            SELECT delivery_id, attempt_id FROM forge_hooks
+             WHERE connection_id = $1 AND state = 'missing'
+               AND (requests = 0
+                    OR requested_at <= now()
+                       - (least({FIRST_RETRY_S} * 2 ^ least(requests - 1, 20), {BACKOFF_MAX_S}) * interval '1 second'))
+             ORDER BY requests, sent_at, attempt_id
+             LIMIT (SELECT greatest($2 - count(*), 0) FROM forge_hooks
+                     WHERE connection_id = $1 AND requested_at > now() - interval '3 minutes')",
+            FIRST_RETRY_S = Work::Redelivery.rules().first_retry_max.as_secs(),
+            BACKOFF_MAX_S = Work::Redelivery.rules().backoff_max.as_secs();
+        shapes = [list_due_requests()];
+    }
+    let rows = client.fetch_all(&list_due_requests(), &[&connection_id, &requests_max]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 pub async fn count_request(client: &impl Sql, connection_id: Uuid, delivery_id: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_hooks SET requests = requests + 1, requested_at = now() WHERE connection_id = $1 AND delivery_id = $2";
-    client.execute(sql, &[&connection_id, &delivery_id]).await.map(drop)
+    statement!(
+        COUNT_REQUEST = "
+        UPDATE forge_hooks SET requests = requests + 1, requested_at = now()
+         WHERE connection_id = $1 AND delivery_id = $2"
+    );
+    client.run(&COUNT_REQUEST, &[&connection_id, &delivery_id]).await.map(drop)
 }
 
 /// Records the end of a run. A listing that keeps failing starts again, because its cursor may have expired.
 pub async fn finish_run(client: &impl Sql, connection_id: Uuid, error: Option<&str>) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_recovery
-                  SET last_error = $2::text, failures = CASE WHEN $2::text IS NULL THEN 0 ELSE failures + 1 END,
-                      page_cursor = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_cursor END,
-                      page_until = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_until END
-                WHERE connection_id = $1 AND (failures > 0 OR $2::text IS NOT NULL)";
-    client.execute(sql, &[&connection_id, &error]).await.map(drop)
+    statement!(
+        FINISH_RUN = "
+        UPDATE forge_recovery
+           SET last_error = $2::text, failures = CASE WHEN $2::text IS NULL THEN 0 ELSE failures + 1 END,
+               page_cursor = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_cursor END,
+               page_until = CASE WHEN $2::text IS NULL OR failures % 3 < 2 THEN page_until END
+         WHERE connection_id = $1 AND (failures > 0 OR $2::text IS NOT NULL)"
+    );
+    client.run(&FINISH_RUN, &[&connection_id, &error]).await.map(drop)
 }
 
 /// Keeps a recovery from being overdue because its connection was paused.
 pub(crate) async fn forget_delay(client: &impl Sql, connection_id: Uuid) -> Result<(), DatabaseError> {
-    let interval = schedule::interval(Work::Recovery, "f.interval_s");
-    let sql = format!(
-        "UPDATE forge_recovery AS r SET started_at = greatest(r.started_at, now() - {interval})
-           FROM forges AS f WHERE r.connection_id = $1 AND f.connection_id = $1"
-    );
-    client.execute(&sql, &[&connection_id]).await.map(drop)
+    statement! {
+        fn limit_delay() = "
+            UPDATE forge_recovery AS r SET started_at = greatest(r.started_at, now() - {RECOVERY_INTERVAL})
+              FROM forges AS f WHERE r.connection_id = $1 AND f.connection_id = $1",
+            RECOVERY_INTERVAL = schedule::interval(Work::Recovery, "f.interval_s");
+        shapes = [limit_delay()];
+    }
+    client.run(&limit_delay(), &[&connection_id]).await.map(drop)
 }
 
 pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError> {
-    let has_recovery_lasted = schedule::has_lasted(Work::Recovery, "r.failures");
-    let has_redelivery_lasted = schedule::has_lasted(Work::Redelivery, "requests");
-    let recovery_interval = schedule::interval(Work::Recovery, "f.interval_s");
-    let listing_late_max_s = Work::Listing.rules().overdue_after.as_secs();
-    let sql = format!(
-        "SELECT f.connection_id, f.name, f.kind, f.last_hook_at IS NOT NULL AS has_received_hooks, h.overdue, h.lost, r.gap_found_at,
-                CASE WHEN {has_recovery_lasted} AND f.failures = 0 AND NOT f.paused THEN r.last_error END AS error,
-                CASE WHEN r.gap_found_at > now() - interval '1 day' THEN r.gap_since END AS gap_since,
-                coalesce(extract(epoch FROM served.now - c.next_run_at), 0)::bigint AS comparison_late_s,
-                coalesce(extract(epoch FROM served.now - r.started_at - {recovery_interval}), 0)::bigint AS recovery_late_s
-           FROM forges AS f LEFT JOIN forge_recovery AS r USING (connection_id) LEFT JOIN forge_comparisons AS c USING (connection_id),
-                LATERAL (SELECT count(*) FILTER (WHERE state = 'missing' AND {has_redelivery_lasted}) AS overdue,
-                                count(*) FILTER (WHERE state = 'lost' AND changed_at > now() - interval '1 day') AS lost
-                           FROM forge_hooks WHERE connection_id = f.connection_id AND state <> 'stored') AS h,
-                LATERAL (SELECT CASE WHEN NOT f.paused AND f.next_listing_at > now() - interval '{listing_late_max_s} seconds'
-                                      AND EXISTS (SELECT FROM storage_leases WHERE expires_at > now())
-                                     THEN now() END AS now) AS served
-          ORDER BY f.name"
-    );
+    statement! {
+        fn read_health() = include_str!("sql/relay_health.sql"),
+            RECOVERY_FAILURES_MIN = Work::Recovery.rules().alert_after_failures,
+            RECOVERY_INTERVAL = schedule::interval(Work::Recovery, "f.interval_s"),
+            REQUESTS_MIN = Work::Redelivery.rules().alert_after_failures,
+            LISTING_LATE_MAX_S = Work::Listing.rules().overdue_after.as_secs();
+        shapes = [read_health()];
+    }
     let read = |row: &tokio_postgres::Row| -> Result<RelayHealth, DatabaseError> {
         Ok(read_row!(row => RelayHealth {
             connection_id, name, kind, has_received_hooks, error, overdue, lost, gap_since, gap_found_at,
             comparison_late_s, recovery_late_s
         }))
     };
-    client.query(&sql, &[]).await?.iter().map(read).collect()
+    client.fetch_all(&read_health(), &[]).await?.iter().map(read).collect()
 }
 
 pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {
-    Ok(client.query_one("SELECT EXISTS (SELECT FROM forges WHERE kind = $1)", &[&kind]).await?.try_get(0)?)
+    statement!(HAS_CONNECTION = "SELECT EXISTS (SELECT FROM forges WHERE kind = $1)");
+    Ok(client.fetch_one(&HAS_CONNECTION, &[&kind]).await?.try_get(0)?)
 }
 
 /// Whether this endpoint, or another one with the same URL, selects ref updates.
@@ -276,10 +293,12 @@ pub async fn has_only_other_repositories(
     kind: &str,
     event_type: &str,
 ) -> Result<bool, DatabaseError> {
-    let sql = "
+    statement!(
+        HAS_ONLY_OTHER_REPOSITORIES = "
         SELECT coalesce(bool_and(f.kind IS DISTINCT FROM $2), false) AND EXISTS (SELECT FROM forges WHERE kind = $2)
           FROM repositories AS r CROSS JOIN LATERAL outbox_matching_endpoints($3, r.repository_id::text, r.name) AS e
           LEFT JOIN remotes AS m USING (repository_id) LEFT JOIN forges AS f USING (connection_id)
-         WHERE e.endpoint_id = $1 AND r.state NOT IN ('deleted', 'detached')";
-    Ok(client.query_one(sql, &[&endpoint_id, &kind, &event_type]).await?.try_get(0)?)
+         WHERE e.endpoint_id = $1 AND r.state NOT IN ('deleted', 'detached')"
+    );
+    Ok(client.fetch_one(&HAS_ONLY_OTHER_REPOSITORIES, &[&endpoint_id, &kind, &event_type]).await?.try_get(0)?)
 }

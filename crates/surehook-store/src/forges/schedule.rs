@@ -10,19 +10,6 @@ pub(crate) fn interval(work: Work, interval_s: &str) -> String {
     format!("(least(greatest({intervals} * {interval_s}, {min_s}), {max_s}) * interval '1 second')")
 }
 
-/// The wait after one or more failures, for work that has no interval.
-pub(crate) fn backoff(work: Work, failures: &str) -> String {
-    let Rules { first_retry_max, backoff_max, .. } = work.rules();
-    let [first_s, max_s] = [first_retry_max.as_secs(), backoff_max.as_secs()];
-    // The limit on the exponent prevents an overflow.
-    format!("(least({first_s} * 2 ^ least({failures} - 1, 20), {max_s}) * interval '1 second')")
-}
-
-/// Whether this many failures in a row call for an alert.
-pub(crate) fn has_lasted(work: Work, failures: &str) -> String {
-    format!("({failures} >= {})", work.rules().alert_after_failures)
-}
-
 /// An interval that no wait of the work exceeds. A due time beyond it shows that the clock was set back.
 pub(crate) fn longest_wait(work: Work, interval_s: &str, repositories: &str, may_have_failed: &str) -> String {
     let Rules { repositories_per_interval, backoff_max, rate_limited_wait_max, .. } = work.rules();

@@ -2,17 +2,21 @@
 
 use surehook_core::model::forges::ForgeKind;
 use surehook_forge::hooks::SiteHeaders;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
 /// The headers of a connection of this kind. `id` is that of the connection, or of one of its repositories.
 /// Empty if there is no such connection.
 pub async fn find(client: &impl Sql, kind: ForgeKind, id: Uuid) -> Result<SiteHeaders, DatabaseError> {
-    let sql = "
+    statement!(
+        FIND_SITE_HEADERS = "
         SELECT header.key, header.value FROM forges AS f, jsonb_each_text(f.site_headers) AS header
-         WHERE f.kind = $1 AND f.connection_id = coalesce((SELECT connection_id FROM remotes WHERE repository_id = $2), $2)";
+         WHERE f.kind = $1
+           AND f.connection_id = coalesce((SELECT connection_id FROM remotes WHERE repository_id = $2), $2)"
+    );
     let mut headers = SiteHeaders::new();
-    for row in client.query(sql, &[&kind.as_str(), &id]).await? {
+    for row in client.fetch_all(&FIND_SITE_HEADERS, &[&kind.as_str(), &id]).await? {
         headers.insert(row.try_get("key")?, row.try_get("value")?);
     }
     Ok(headers)

@@ -1,6 +1,7 @@
 //! The table `forge_waiting_events`, which keeps a relayed event behind the pushes that were reported before it.
 
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::enqueue::NewEvent;
 use surehook_outbox::store::routing::{Router, enqueue_routed};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
@@ -21,39 +22,49 @@ pub async fn insert_if_behind(
     event: &NewEvent<'_>,
 ) -> Result<bool, DatabaseError> {
     let UpstreamKey { connection_id, upstream_id } = key;
-    let sql = format!(
-        "SELECT (SELECT max(p.report_id) FROM {DELAYING}),
-                EXISTS (SELECT FROM forge_waiting_events WHERE connection_id = $1 AND upstream_id = $2)"
+    statement!(
+        FIND_PREDECESSORS = "
+        SELECT (SELECT max(p.report_id) FROM {DELAYING}),
+               EXISTS (SELECT FROM forge_waiting_events WHERE connection_id = $1 AND upstream_id = $2)",
+        DELAYING
     );
-    let row = client.query_one(&sql, &[&connection_id, &upstream_id]).await?;
+    let row = client.fetch_one(&FIND_PREDECESSORS, &[&connection_id, &upstream_id]).await?;
     let report_id: Option<i64> = row.try_get(0)?;
     if report_id.is_none() && !row.try_get::<_, bool>(1)? {
         return Ok(false);
     }
-    let sql = "
+    statement!(
+        INSERT_WAITING_EVENT = "
         INSERT INTO forge_waiting_events (connection_id, upstream_id, after_report_id,
                                           event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)"
+    );
     let NewEvent { event_id, event_type, aggregate_id: id, aggregate_name: name, ordering_key: lane, payload, .. } =
         event;
     client
-        .execute(sql, &[&connection_id, &upstream_id, &report_id, event_id, event_type, id, name, lane, payload])
+        .run(
+            &INSERT_WAITING_EVENT,
+            &[&connection_id, &upstream_id, &report_id, event_id, event_type, id, name, lane, payload],
+        )
         .await?;
     Ok(true)
 }
 
 /// Moves the events of a repository whose wait has ended to the outbox. Returns whether there were any.
 pub async fn release_ready(database: &Database, router: &dyn Router, key: UpstreamKey) -> Result<bool, DatabaseError> {
-    let sql = format!(
-        "SELECT w.waiting_id
-           FROM (SELECT waiting_id, after_report_id FROM forge_waiting_events
-                  WHERE connection_id = $1 AND upstream_id = $2 ORDER BY waiting_id LIMIT 1) AS w
-          WHERE NOT EXISTS (SELECT FROM {DELAYING} AND p.report_id <= w.after_report_id)"
+    // `LIMIT 1` comes before the test, so that no event overtakes the oldest.
+    statement!(
+        FIND_READY_EVENT = "
+        SELECT w.waiting_id
+          FROM (SELECT waiting_id, after_report_id FROM forge_waiting_events
+                 WHERE connection_id = $1 AND upstream_id = $2 ORDER BY waiting_id LIMIT 1) AS w
+         WHERE NOT EXISTS (SELECT FROM {DELAYING} AND p.report_id <= w.after_report_id)",
+        DELAYING
     );
     let mut session = database.session().await?;
     let mut has_released = false;
     loop {
-        let first = session.query_opt(&sql, &[&key.connection_id, &key.upstream_id]).await?;
+        let first = session.fetch_optional(&FIND_READY_EVENT, &[&key.connection_id, &key.upstream_id]).await?;
         let Some(first) = first else { return Ok(has_released) };
         let transaction = session.transaction().await?;
         release(&transaction, router, first.try_get(0)?).await?;
@@ -69,9 +80,12 @@ pub async fn release_all(
     connection_id: Uuid,
     upstream_id: Option<i64>,
 ) -> Result<(), DatabaseError> {
-    let sql = "SELECT waiting_id FROM forge_waiting_events
-                WHERE connection_id = $1 AND upstream_id = coalesce($2, upstream_id) ORDER BY waiting_id FOR UPDATE";
-    for row in transaction.query(sql, &[&connection_id, &upstream_id]).await? {
+    statement!(
+        LOCK_WAITING_EVENTS = "
+        SELECT waiting_id FROM forge_waiting_events
+         WHERE connection_id = $1 AND upstream_id = coalesce($2, upstream_id) ORDER BY waiting_id FOR UPDATE"
+    );
+    for row in transaction.fetch_all(&LOCK_WAITING_EVENTS, &[&connection_id, &upstream_id]).await? {
         release(transaction, router, row.try_get(0)?).await?;
     }
     Ok(())
@@ -79,15 +93,19 @@ pub async fn release_all(
 
 /// The repositories that have waiting events.
 pub async fn repositories(client: &impl Sql) -> Result<Vec<UpstreamKey>, DatabaseError> {
-    let rows = client.query("SELECT DISTINCT connection_id, upstream_id FROM forge_waiting_events", &[]).await?;
+    statement!(LIST_WAITING_REPOSITORIES = "SELECT DISTINCT connection_id, upstream_id FROM forge_waiting_events");
+    let rows = client.fetch_all(&LIST_WAITING_REPOSITORIES, &[]).await?;
     rows.iter().map(|row| Ok(read_row!(row => UpstreamKey { connection_id, upstream_id }))).collect()
 }
 
 /// If another transaction is moving the event, this waits for it, which keeps the order.
 async fn release(transaction: &Transaction<'_>, router: &dyn Router, waiting_id: i64) -> Result<(), DatabaseError> {
-    let sql = "DELETE FROM forge_waiting_events WHERE waiting_id = $1
-               RETURNING event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload";
-    let Some(row) = transaction.query_opt(sql, &[&waiting_id]).await? else { return Ok(()) };
+    statement!(
+        TAKE_WAITING_EVENT = "
+        DELETE FROM forge_waiting_events WHERE waiting_id = $1
+        RETURNING event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload"
+    );
+    let Some(row) = transaction.fetch_optional(&TAKE_WAITING_EVENT, &[&waiting_id]).await? else { return Ok(()) };
     let event = read_row!(row => NewEvent {
         event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload;
         idempotency_key: None,

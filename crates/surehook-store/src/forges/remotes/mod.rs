@@ -11,6 +11,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::first_fetch::FirstFetch;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem, RemoteSettings, RemoteUrl};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{DatabaseError, Sql, Transaction};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -18,7 +19,7 @@ use uuid::Uuid;
 use super::members::Stopped;
 use crate::alerts;
 use crate::repositories::identity::DEFAULT_PUBLIC_URL;
-use crate::repositories::{self, Repository};
+use crate::repositories::{self, REPOSITORY_COLUMNS, Repository};
 
 /// This many consecutive rejected inbound webhooks are a problem. Fewer may be stray requests.
 pub(crate) const HOOKS_REJECTED_MAX: i32 = 3;
@@ -63,28 +64,22 @@ pub struct Remote {
 }
 
 pub async fn find(client: &impl Sql, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
-    let sql = "
-        SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
-               r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
-               m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
-               m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
-               m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
-               m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
-               now() AS as_of,
-               (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
-               (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
-               coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
-                        (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
+    statement!(
+        FIND_REMOTE = "
+        SELECT {REMOTE_COLUMNS}
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
          WHERE r.state IN ('active', 'unavailable', 'held')
-           AND repository_id = $1";
-    client.query_opt(sql, &[&id]).await?.as_ref().map(from_row).transpose()
+           AND repository_id = $1",
+        REMOTE_COLUMNS
+    );
+    client.fetch_optional(&FIND_REMOTE, &[&id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Like [`find`], and locks the remote until the transaction ends.
 pub async fn lock(transaction: &Transaction<'_>, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
-    transaction.execute("SELECT FROM remotes WHERE repository_id = $1 FOR NO KEY UPDATE", &[&id]).await?;
+    statement!(LOCK_REMOTE = "SELECT FROM remotes WHERE repository_id = $1 FOR NO KEY UPDATE");
+    transaction.run(&LOCK_REMOTE, &[&id]).await?;
     find(transaction, id).await
 }
 
@@ -96,27 +91,20 @@ pub async fn page(
     after: &str,
     limit: i64,
 ) -> Result<Vec<Remote>, DatabaseError> {
-    let sql = "
-        SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
-               r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
-               m.url, m.username, NULL::text AS known_hosts, NULL::text AS ca_certificates,
-               m.allow_private, m.interval_s, m.paused,
-               m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
-               m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
-               m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
-               now() AS as_of,
-               (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
-               (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
-               coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
-                        (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
+    statement!(
+        LIST_REMOTES = "
+        SELECT {LISTED_REMOTE_COLUMNS}
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
          WHERE r.state IN ('active', 'unavailable', 'held')
            AND r.name > $2
            AND (NOT $1 OR (NOT m.paused AND (m.failures > 0 OR m.set_aside IS NOT NULL OR m.hooks_rejected >= $4)))
          ORDER BY r.name
-         LIMIT $3";
-    client.query(sql, &[&only_failing, &after, &limit, &HOOKS_REJECTED_MAX]).await?.iter().map(from_row).collect()
+         LIMIT $3",
+        LISTED_REMOTE_COLUMNS
+    );
+    let rows = client.fetch_all(&LIST_REMOTES, &[&only_failing, &after, &limit, &HOOKS_REJECTED_MAX]).await?;
+    rows.iter().map(from_row).collect()
 }
 
 /// Whether a repository mirrors a remote.
@@ -125,26 +113,31 @@ pub async fn is_mirror(client: &impl Sql, id: Uuid) -> Result<bool, DatabaseErro
 }
 
 pub async fn mirrors_among(client: &impl Sql, ids: &[Uuid]) -> Result<HashSet<Uuid>, DatabaseError> {
-    let rows = client.query("SELECT repository_id FROM remotes WHERE repository_id = ANY ($1)", &[&ids]).await?;
+    statement!(LIST_MIRRORS_AMONG = "SELECT repository_id FROM remotes WHERE repository_id = ANY ($1)");
+    let rows = client.fetch_all(&LIST_MIRRORS_AMONG, &[&ids]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Inserts or updates a remote, makes a poll due and forgets rejected webhooks. Pausing resolves its alerts.
 pub async fn save(transaction: &Transaction<'_>, id: Uuid, settings: &RemoteSettings) -> Result<(), DatabaseError> {
-    let sql = "
-        INSERT INTO remotes (repository_id, url, web_url, ssh_url, username, known_hosts, ca_certificates, allow_private, interval_s, paused)
+    statement!(
+        SAVE_REMOTE = "
+        INSERT INTO remotes (repository_id, url, web_url, ssh_url, username,
+                             known_hosts, ca_certificates, allow_private, interval_s, paused)
         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)
             ON CONFLICT (repository_id) DO UPDATE
-           SET url = $2, web_url = $3, ssh_url = $4, username = $5, known_hosts = $6, ca_certificates = $7, allow_private = $8,
-               interval_s = $9, paused = $10, next_poll_at = now(), signals = remotes.signals + 1,
-               hooks_rejected = 0, last_hook_error = NULL, upstream_id = CASE WHEN remotes.url = $2 THEN remotes.upstream_id END";
+           SET url = $2, web_url = $3, ssh_url = $4, username = $5, known_hosts = $6, ca_certificates = $7,
+               allow_private = $8, interval_s = $9, paused = $10, next_poll_at = now(), signals = remotes.signals + 1,
+               hooks_rejected = 0, last_hook_error = NULL,
+               upstream_id = CASE WHEN remotes.url = $2 THEN remotes.upstream_id END"
+    );
     let RemoteSettings { url, username, known_hosts, ca_certificates, allow_private, interval_s, paused } = settings;
     let web = url.web_url();
     let ssh = url.ssh_url();
     let url = url.as_str();
     transaction
-        .execute(
-            sql,
+        .run(
+            &SAVE_REMOTE,
             &[&id, &url, &web, &ssh, username, known_hosts, ca_certificates, allow_private, interval_s, paused],
         )
         .await?;
@@ -153,7 +146,8 @@ pub async fn save(transaction: &Transaction<'_>, id: Uuid, settings: &RemoteSett
 
 /// Deletes a remote with its secrets, and resolves its alerts.
 pub async fn remove(transaction: &Transaction<'_>, id: Uuid) -> Result<(), DatabaseError> {
-    transaction.execute("DELETE FROM remotes WHERE repository_id = $1", &[&id]).await?;
+    statement!(DELETE_REMOTE = "DELETE FROM remotes WHERE repository_id = $1");
+    transaction.run(&DELETE_REMOTE, &[&id]).await?;
     resolve_alerts(transaction, id, None).await
 }
 
@@ -167,7 +161,19 @@ pub(crate) async fn resolve_alerts(
     alerts::resolve_named(client, &kinds, &id.to_string()).await.map(drop)
 }
 
-/// Reads a row of [`find`], [`page`] or [`polls::find_due`], which select the same columns.
+/// The columns of a [`Remote`]. Needs `remotes AS m` and `repositories AS r`.
+const REMOTE_COLUMNS: &str = fragment!(
+    include_str!("sql/remotes_columns.sql"),
+    REPOSITORY_COLUMNS,
+    TRUST_COLUMNS = "m.known_hosts, m.ca_certificates"
+);
+/// The same without the known hosts and certificates, which can be large.
+const LISTED_REMOTE_COLUMNS: &str = fragment!(
+    include_str!("sql/remotes_columns.sql"),
+    REPOSITORY_COLUMNS,
+    TRUST_COLUMNS = "NULL::text AS known_hosts, NULL::text AS ca_certificates"
+);
+
 fn from_row(row: &Row) -> Result<Remote, DatabaseError> {
     let invalid = |reason| DatabaseError::Unsuitable(format!("invalid URL in the table remotes: {reason}"));
     let problem = row.try_get::<_, Option<&str>>("problem")?.and_then(|name| name.parse().ok());

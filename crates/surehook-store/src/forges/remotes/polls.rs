@@ -8,12 +8,13 @@ use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
 use surehook_core::telemetry::remotes::RemoteGauges;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::waits::{self, PUSH_WAITS};
-use super::{HOOKS_REJECTED_MAX, Remote, from_row, poll_periods, resolve_alerts};
+use super::{HOOKS_REJECTED_MAX, REMOTE_COLUMNS, Remote, from_row, poll_periods, resolve_alerts};
 use crate::alerts;
 use crate::forges;
 use crate::forges::hints::{self, IS_HOOKED};
@@ -23,36 +24,17 @@ use crate::repositories::reason_codes;
 pub(super) const HOST: &str = r"substring(m.url FROM '^(?:\w+://)?(?:[^@/]*@)?((?:\[[^]]*\]|[^:/]*)(?::\d+(?=/))?)')";
 /// When the poll of a remote is due. Signals cause at most one poll per second. Those of a connection may cause three,
 /// because its budget limits them too. [`list_due`], [`find_due`] and [`until_due`] must agree on this rule.
+/// Needs `remotes` joined with `repositories`, under any aliases.
 const DUE_AT: &str = "least(next_poll_at, last_poll_at + CASE
     WHEN rate_limited THEN NULL
     WHEN signals > 0 AND failures = 0 AND connection_id IS NOT NULL THEN interval '300 milliseconds'
     WHEN signals > 0 OR (state = 'unavailable' AND failures = 0) THEN interval '1 second' END)";
-/// Whether the server of the storage `$1` polls a remote.
+/// Whether the server of the storage `$1` polls a remote. Needs the same tables.
 const IS_POLLED: &str = "storage_id = $1 AND NOT paused";
 /// The most working, and the most failing, remotes of one forge connection and priority that are listed at a time.
 const LISTED_MAX: usize = 500;
 /// A poll may have been for a push, so its first retries precede the sweep.
 const URGENT_RETRIES_MAX: i32 = 3;
-/// Each remote has a fixed phase within its interval or its connection's sweep, so polls are spread evenly and do not drift.
-const RECORD: &str = "
-    UPDATE remotes AS m
-       SET last_poll_at = now(), signals = greatest(signals - $2, 0), problem = $3::text, last_error = $4, rate_limited = $6,
-           last_error_cause = $8,
-           failures = CASE WHEN $3 IS NULL THEN 0 ELSE failures + 1 END,
-           is_cloned = is_cloned OR $3 IS NULL, failure_persists = failure_persists AND $3 IS NOT NULL,
-           deletions_held = $3 IS NOT NULL AND (deletions_held OR $3 = 'refs_missing'),
-           failing_since = CASE WHEN $3 IS NOT NULL THEN coalesce(failing_since, now()) END,
-           last_success_at = CASE WHEN $3 IS NULL AND NOT $9 THEN now() ELSE last_success_at END,
-           next_poll_at = coalesce(
-               now() + make_interval(secs => $5::float8),
-               (SELECT date_bin(p.length, now() + p.length, p.origin + make_interval(secs => hashtext(m.repository_id::text) / 1000.0))
-                  FROM (SELECT make_interval(secs => greatest(m.interval_s, max(b.sweep_s))) AS length,
-                               coalesce(max(f.created_at), 'epoch') AS origin
-                          FROM forge_budgets AS b JOIN forges AS f USING (connection_id)
-                         WHERE b.connection_id = m.connection_id) AS p))
-      FROM repositories AS r
-     WHERE m.repository_id = $1 AND r.repository_id = $1 AND r.storage_id = $7 AND r.state IN ('active', 'unavailable', 'held')
-    RETURNING paused, extract(epoch FROM now() - failing_since)::float8 AS failing_s";
 
 /// A remote that is due for a poll.
 pub struct Due {
@@ -68,30 +50,16 @@ pub struct Due {
 
 /// The due remotes of a storage, the most urgent first. This reads all remotes, so it must not run for each poll.
 pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, DatabaseError> {
-    let sql = format!(
-        "SELECT repository_id, is_failing, connection_id, priority, {HOST} AS host FROM (
-             SELECT repository_id, is_failing, connection_id, priority, url, since,
-                    row_number() OVER (PARTITION BY coalesce(connection_id, repository_id), is_failing, priority
-                                       ORDER BY since) AS nth
-               FROM (SELECT repository_id, m.connection_id, m.url, failures > 0 AS is_failing,
-                            CASE WHEN signals > 0 THEN last_poll_at ELSE next_poll_at END AS since,
-                            CASE WHEN {IS_HOOKED} THEN 'hook'
-                                 WHEN waiting_since IS NOT NULL THEN 'changed'
-                                 WHEN failures > {URGENT_RETRIES_MAX} THEN 'sweep'
-                                 WHEN (SELECT h.changed_at FROM remote_hints AS h WHERE h.repository_id = m.repository_id)
-                                      IS NOT NULL THEN 'changed'
-                                 WHEN NOT is_cloned THEN 'first_fetch'
-                                 WHEN signals > 0 OR failures > 0 THEN 'changed'
-                                 WHEN EXISTS (SELECT FROM forge_awaited_refs AS a
-                                               WHERE a.repository_id = m.repository_id) THEN 'changed'
-                                 ELSE 'sweep' END AS priority
-                       FROM remotes AS m
-                       JOIN repositories AS r USING (repository_id)
-                      WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}
-                        AND {DUE_AT} <= now()) AS due) AS m
-          WHERE nth <= {LISTED_MAX} ORDER BY since"
+    statement!(
+        LIST_DUE = include_str!("sql/polls_list_due.sql"),
+        HOST,
+        IS_HOOKED,
+        URGENT_RETRIES_MAX,
+        IS_POLLED,
+        DUE_AT,
+        LISTED_MAX
     );
-    let rows = client.query(&sql, &[&storage_id]).await?;
+    let rows = client.fetch_all(&LIST_DUE, &[&storage_id]).await?;
     let read = |row: &Row| {
         Ok(read_row!(row => Due {
             repository_id, is_failing, host, connection_id;
@@ -103,71 +71,78 @@ pub async fn list_due(client: &impl Sql, storage_id: Uuid) -> Result<Vec<Due>, D
 
 /// A listed remote, unless it is no longer due.
 pub async fn find_due(client: &impl Sql, storage_id: Uuid, id: Uuid) -> Result<Option<Remote>, DatabaseError> {
-    let sql = format!(
-        "SELECT r.repository_id, r.name, r.storage_id, r.path, r.origin, r.state, r.state_reason, r.object_format,
-                r.last_sequence, r.sequence_epoch, r.last_commit_sha, r.last_pushed_at, r.created_at, r.updated_at,
-                m.url, m.username, m.known_hosts, m.ca_certificates, m.allow_private, m.interval_s, m.paused,
-                m.connection_id, m.upstream_id, m.stopped, m.is_cloned, m.first_fetch::text AS first_fetch_json,
-                m.signals, m.failures, m.problem, m.last_error, m.rate_limited, m.deletions_held, m.set_aside,
-                m.hooks_rejected, m.last_hook_error, m.last_hook_at, m.last_poll_at, m.last_success_at, m.next_poll_at,
-                now() AS as_of,
-                (SELECT f.name FROM forges AS f WHERE f.connection_id = m.connection_id) AS forge,
-                (SELECT public_url FROM storages WHERE storage_id = r.storage_id) AS public_url,
-                coalesce((SELECT expires_at > now() FROM storage_leases WHERE storage_id = r.storage_id),
-                         (SELECT public_url IS NOT NULL FROM storages WHERE storage_id = r.storage_id)) AS has_server
-           FROM remotes AS m
-           JOIN repositories AS r USING (repository_id)
-          WHERE r.state IN ('active', 'unavailable', 'held')
-            AND {IS_POLLED} AND {DUE_AT} <= now()
-            AND repository_id = $2"
+    statement!(
+        FIND_DUE = "
+        SELECT {REMOTE_COLUMNS}
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held')
+           AND {IS_POLLED} AND {DUE_AT} <= now()
+           AND repository_id = $2",
+        REMOTE_COLUMNS,
+        IS_POLLED,
+        DUE_AT
     );
-    client.query_opt(&sql, &[&storage_id, &id]).await?.as_ref().map(from_row).transpose()
+    client.fetch_optional(&FIND_DUE, &[&storage_id, &id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// The time until the next poll of a storage is due, or `limit` if that is shorter. This reads all remotes.
 ///
 /// The triggers of `remotes` and `repositories` send a notification when a write shortens it.
 pub async fn until_due(client: &impl Sql, storage_id: Uuid, limit: Duration) -> Result<Duration, DatabaseError> {
-    let sql = format!(
-        "SELECT extract(epoch FROM least(min({DUE_AT}), now() + make_interval(secs => $2)) - now())::float8
-           FROM remotes AS m
-           JOIN repositories AS r USING (repository_id)
-          WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}"
+    statement!(
+        READ_TIME_UNTIL_DUE = "
+        SELECT extract(epoch FROM least(min({DUE_AT}), now() + make_interval(secs => $2)) - now())::float8
+          FROM remotes AS m
+          JOIN repositories AS r USING (repository_id)
+         WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}",
+        DUE_AT,
+        IS_POLLED
     );
-    let seconds = client.query_one(&sql, &[&storage_id, &limit.as_secs_f64()]).await?.try_get(0)?;
+    let seconds = client.fetch_one(&READ_TIME_UNTIL_DUE, &[&storage_id, &limit.as_secs_f64()]).await?.try_get(0)?;
     Ok(Duration::try_from_secs_f64(seconds).unwrap_or_default())
 }
 
 /// Records an inbound webhook, which makes a poll due.
 pub async fn signal(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    let sql =
-        "UPDATE remotes SET signals = signals + 1, last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL
-                WHERE repository_id = $1";
-    client.execute(sql, &[&id]).await.map(drop)
+    statement!(
+        RECORD_HOOK = "
+        UPDATE remotes SET signals = signals + 1, last_hook_at = now(), hooks_rejected = 0, last_hook_error = NULL
+         WHERE repository_id = $1"
+    );
+    client.run(&RECORD_HOOK, &[&id]).await.map(drop)
 }
 
 /// Makes a poll due.
 pub async fn request(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    client.execute("UPDATE remotes SET signals = signals + 1 WHERE repository_id = $1", &[&id]).await.map(drop)
+    statement!(REQUEST_POLL = "UPDATE remotes SET signals = signals + 1 WHERE repository_id = $1");
+    client.run(&REQUEST_POLL, &[&id]).await.map(drop)
 }
 
 /// Counts a rejected inbound webhook. Anyone can send one, so nothing is written once the count has reached its limit.
 pub async fn count_rejected_hook(client: &impl Sql, id: Uuid, reason: &str) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
-                WHERE repository_id = $1 AND hooks_rejected < $3";
-    client.execute(sql, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
+    statement!(
+        COUNT_REJECTED_HOOK = "
+        UPDATE remotes SET hooks_rejected = hooks_rejected + 1, last_hook_error = $2
+         WHERE repository_id = $1 AND hooks_rejected < $3"
+    );
+    client.run(&COUNT_REJECTED_HOOK, &[&id, &reason, &HOOKS_REJECTED_MAX]).await.map(drop)
 }
 
 /// Saves the description of the upstream refs that cannot be stored.
 pub async fn save_set_aside(client: &impl Sql, id: Uuid, refs: Option<&str>) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET set_aside = $2 WHERE repository_id = $1 AND set_aside IS DISTINCT FROM $2";
-    client.execute(sql, &[&id, &refs]).await.map(drop)
+    statement!(
+        SAVE_SET_ASIDE = "UPDATE remotes SET set_aside = $2 WHERE repository_id = $1 AND set_aside IS DISTINCT FROM $2"
+    );
+    client.run(&SAVE_SET_ASIDE, &[&id, &refs]).await.map(drop)
 }
 
 /// Makes deletions need confirmation until a poll succeeds.
 pub async fn hold_deletions(database: &Database, id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET deletions_held = true WHERE repository_id = $1 AND NOT deletions_held";
-    database.session().await?.execute(sql, &[&id]).await.map(drop)
+    statement!(
+        HOLD_DELETIONS = "UPDATE remotes SET deletions_held = true WHERE repository_id = $1 AND NOT deletions_held"
+    );
+    database.session().await?.run(&HOLD_DELETIONS, &[&id]).await.map(drop)
 }
 
 /// Records a poll that started from the state `polled`, and schedules the next one. Does nothing unless the
@@ -206,9 +181,10 @@ pub async fn record(
     let cause = error.map(PollError::cause).unwrap_or_default();
     let code = cause.to_string();
     let awaits_report = report_wait.is_some();
+    statement!(RECORD_POLL = include_str!("sql/polls_record.sql"));
     let row = transaction
-        .query_opt(
-            RECORD,
+        .fetch_optional(
+            &RECORD_POLL,
             &[&id, &polled.signals, &problem, &message, &wait_s, &is_rate_limited, &storage_id, &code, &awaits_report],
         )
         .await?;
@@ -256,16 +232,20 @@ async fn handle_failure(
         Streak { duration: failing_for, is_rejected_again: is_repeated && error.problem == RemoteProblem::Rejected };
     let push_wait = if are_refs_missing { None } else { waits::record_failure(transaction, id).await? };
     if !are_refs_missing && !error.is_rate_limited {
-        let sql = "UPDATE remotes SET next_poll_at = least(next_poll_at, now() + make_interval(secs => $2))
-                    WHERE repository_id = $1";
-        transaction.execute(sql, &[&id, &schedule.backoff_limit(streak, push_wait).as_secs_f64()]).await?;
+        statement!(
+            LIMIT_BACKOFF = "
+            UPDATE remotes SET next_poll_at = least(next_poll_at, now() + make_interval(secs => $2))
+             WHERE repository_id = $1"
+        );
+        transaction.run(&LIMIT_BACKOFF, &[&id, &schedule.backoff_limit(streak, push_wait).as_secs_f64()]).await?;
     }
     let has_lasted = schedule.has_lasted(streak) || (are_refs_missing && is_repeated);
     if !has_lasted {
         return Ok(());
     }
     if polled.connection_id.is_some() && !are_refs_missing {
-        transaction.execute("UPDATE remotes SET failure_persists = true WHERE repository_id = $1", &[&id]).await?;
+        statement!(MARK_FAILURE_PERSISTENT = "UPDATE remotes SET failure_persists = true WHERE repository_id = $1");
+        transaction.run(&MARK_FAILURE_PERSISTENT, &[&id]).await?;
     } else {
         let details =
             if push_wait.is_some() { format!("{name}: {PUSH_WAITS}: {error}") } else { format!("{name}: {error}") };
@@ -275,42 +255,32 @@ async fn handle_failure(
     resolve_alerts(transaction, id, Some(error.problem)).await
 }
 
-/// When the poll of a remote became late. This leaves out first fetches, which queue up, and the polls that have another
-/// alert: those of a failing forge, and a slow one for which a push waits.
-///
-/// A poll that waits for its connection's budget is late only after a whole sweep, and at least an hour.
-const LATE_SINCE: &str = "
-    SELECT repository_id, r.name, paused, failures,
-           CASE WHEN paused OR NOT is_cloned OR (is_poll_slow AND waiting_since IS NOT NULL AND first_fetch IS NULL)
-                  OR EXISTS (SELECT FROM forges AS f WHERE f.connection_id = m.connection_id AND f.failures > 0) THEN NULL
-                WHEN b.deferred_at > next_poll_at
-                THEN least(b.deferred_at, next_poll_at + make_interval(secs => greatest(b.sweep_s, 3600)))
-                ELSE next_poll_at END AS late_since
-      FROM remotes AS m
-      JOIN repositories AS r USING (repository_id)
-      LEFT JOIN forge_budgets AS b ON b.connection_id = m.connection_id
-     WHERE r.state IN ('active', 'unavailable', 'held')
-       AND stopped IS NULL";
+/// A subquery of the remotes, with the time at which the poll of each became late.
+const LATE_SINCE: &str = fragment!(include_str!("sql/polls_late_since.sql"));
 
 pub async fn gauges(client: &impl Sql) -> Result<RemoteGauges, DatabaseError> {
-    let sql = format!(
-        "SELECT count(*) AS followed,
-                count(*) FILTER (WHERE paused) AS paused,
-                count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
-                greatest(extract(epoch FROM now() - min(late_since)), 0)::bigint AS lag_s
-           FROM ({LATE_SINCE}) AS polled"
+    statement!(
+        READ_GAUGES = "
+        SELECT count(*) AS followed,
+               count(*) FILTER (WHERE paused) AS paused,
+               count(*) FILTER (WHERE failures > 0 AND NOT paused) AS failing,
+               greatest(extract(epoch FROM now() - min(late_since)), 0)::bigint AS lag_s
+          FROM ({LATE_SINCE}) AS polled",
+        LATE_SINCE
     );
-    let row = client.query_one(&sql, &[]).await?;
+    let row = client.fetch_one(&READ_GAUGES, &[]).await?;
     Ok(read_row!(row => RemoteGauges { followed, paused, failing, lag_s }))
 }
 
 /// The repositories whose poll is overdue, by name.
 pub async fn overdue(client: &impl Sql) -> Result<Vec<Member>, DatabaseError> {
-    let lag_s = Work::Poll.rules().overdue_after.as_secs();
-    let sql = format!(
-        "SELECT repository_id, name FROM ({LATE_SINCE}) AS polled
-          WHERE late_since < now() - interval '{lag_s} seconds' ORDER BY name"
-    );
+    statement! {
+        fn list_overdue() = "
+            SELECT repository_id, name FROM ({LATE_SINCE}) AS polled
+             WHERE late_since < now() - interval '{LATE_MAX_S} seconds' ORDER BY name",
+            LATE_SINCE, LATE_MAX_S = Work::Poll.rules().overdue_after.as_secs();
+        shapes = [list_overdue()];
+    }
     let read = |row: &Row| Ok(Member::new(row.try_get::<_, Uuid>(0)?, row.try_get::<_, String>(1)?));
-    client.query(&sql, &[]).await?.iter().map(read).collect()
+    client.fetch_all(&list_overdue(), &[]).await?.iter().map(read).collect()
 }

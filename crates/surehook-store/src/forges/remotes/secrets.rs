@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use secrecy::{ExposeSecret as _, SecretString};
 use surehook_outbox::internal::admission;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::encryption::{Cipher, IfUnreadable};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
@@ -48,23 +49,29 @@ pub async fn write(
     Table::REMOTES.store(client, id, kind.as_ref(), secret).await
 }
 
+/// Selects the secrets `s` with the names of their owners. The placeholders are the fields of a [`Table`].
+const SELECT_SECRETS: &str = "
+    SELECT {KEY}, s.kind, s.key_id, s.secret, o.name FROM {TABLE} AS s JOIN {OWNERS} AS o USING ({KEY})";
+
 /// A key can have 512 KiB.
 const VERIFIED_AT_ONCE: usize = 32;
 
 /// Fails unless every secret in both tables can be decrypted.
 pub async fn verify(client: &impl Sql) -> Result<(), DatabaseError> {
-    for table in [Table::REMOTES, Table::FORGES] {
-        let key = table.key;
-        let sql = format!(
-            "{} WHERE ({key}, s.kind) > ($1, $2) ORDER BY {key}, s.kind LIMIT {VERIFIED_AT_ONCE}",
-            table.select_all()
-        );
+    statement! {
+        fn list_secrets_after(table: Table) = "
+            {SELECT_SECRETS} WHERE ({KEY}, s.kind) > ($1, $2) ORDER BY {KEY}, s.kind LIMIT {VERIFIED_AT_ONCE}",
+            SELECT_SECRETS, VERIFIED_AT_ONCE, KEY = table.key, TABLE = table.name, OWNERS = table.owners;
+        shapes = Table::ALL.map(list_secrets_after);
+    }
+    for table in Table::ALL {
         let mut after = (Uuid::nil(), String::new());
         loop {
-            let rows = admission::transient(client.query(&sql, &[&after.0, &after.1])).await?;
+            let rows =
+                admission::transient(client.fetch_all(&list_secrets_after(table), &[&after.0, &after.1])).await?;
             rows.iter().try_for_each(|row| table.decrypt(client, row).map(drop))?;
             let Some(last) = rows.get(VERIFIED_AT_ONCE - 1) else { break };
-            after = (last.try_get(key)?, last.try_get("kind")?);
+            after = (last.try_get(table.key)?, last.try_get("kind")?);
         }
     }
     Ok(())
@@ -74,6 +81,7 @@ impl Table {
     pub const REMOTES: Self =
         Self { name: "remote_secrets", key: "repository_id", owners: "repositories", noun: "repository" };
     pub const FORGES: Self = Self { name: "forge_secrets", key: "connection_id", owners: "forges", noun: "forge" };
+    const ALL: [Self; 2] = [Self::REMOTES, Self::FORGES];
 
     /// Converts every secret to the key that this transaction has set. Returns the names of the owners that lost one.
     pub async fn rekey(
@@ -82,7 +90,12 @@ impl Table {
         if_unreadable: IfUnreadable,
     ) -> Result<BTreeSet<String>, DatabaseError> {
         let mut discarded = BTreeSet::new();
-        for row in transaction.query(&format!("{} FOR UPDATE OF s", self.select_all()), &[]).await? {
+        statement! {
+            fn lock_secrets(table: Table) = "{SELECT_SECRETS} FOR UPDATE OF s",
+                SELECT_SECRETS, KEY = table.key, TABLE = table.name, OWNERS = table.owners;
+            shapes = Table::ALL.map(lock_secrets);
+        }
+        for row in transaction.fetch_all(&lock_secrets(self), &[]).await? {
             let secret = match self.decrypt(transaction, &row) {
                 Err(_) if if_unreadable == IfUnreadable::Discard => {
                     discarded.insert(row.try_get("name")?);
@@ -103,16 +116,23 @@ impl Table {
         id: Uuid,
         kind: SecretKind,
     ) -> Result<Option<SecretString>, DatabaseError> {
-        let Self { name, key, .. } = self;
-        let sql = format!("SELECT {key}, kind, key_id, secret FROM {name} WHERE {key} = $1 AND kind = $2");
-        let row = client.query_opt(&sql, &[&id, &kind.as_ref()]).await?;
+        statement! {
+            fn find_secret(table: Table) = "
+                SELECT {KEY}, kind, key_id, secret FROM {TABLE} WHERE {KEY} = $1 AND kind = $2",
+                KEY = table.key, TABLE = table.name;
+            shapes = Table::ALL.map(find_secret);
+        }
+        let row = client.fetch_optional(&find_secret(self), &[&id, &kind.as_ref()]).await?;
         row.map(|row| self.decrypt(client, &row)).transpose()
     }
 
     pub(crate) async fn contains(self, client: &impl Sql, id: Uuid, kind: SecretKind) -> Result<bool, DatabaseError> {
-        let Self { name, key, .. } = self;
-        let sql = format!("SELECT FROM {name} WHERE {key} = $1 AND kind = $2");
-        Ok(client.query_opt(&sql, &[&id, &kind.as_ref()]).await?.is_some())
+        statement! {
+            fn has_secret(table: Table) = "SELECT FROM {TABLE} WHERE {KEY} = $1 AND kind = $2",
+                TABLE = table.name, KEY = table.key;
+            shapes = Table::ALL.map(has_secret);
+        }
+        Ok(client.fetch_optional(&has_secret(self), &[&id, &kind.as_ref()]).await?.is_some())
     }
 
     pub(crate) async fn store(
@@ -122,23 +142,24 @@ impl Table {
         kind: &str,
         secret: Option<&SecretString>,
     ) -> Result<(), DatabaseError> {
-        let Self { name, key, .. } = self;
         let cipher = Cipher::current(client).await?;
         let Some(secret) = secret else {
-            let sql = format!("DELETE FROM {name} WHERE {key} = $1 AND kind = $2");
-            return client.execute(&sql, &[&id, &kind]).await.map(drop);
+            statement! {
+                fn delete_secret(table: Table) = "DELETE FROM {TABLE} WHERE {KEY} = $1 AND kind = $2",
+                    TABLE = table.name, KEY = table.key;
+                shapes = Table::ALL.map(delete_secret);
+            }
+            return client.run(&delete_secret(self), &[&id, &kind]).await.map(drop);
         };
-        let sql = format!(
-            "INSERT INTO {name} ({key}, kind, secret, key_id) VALUES ($1, $2, $3, $4)
-             ON CONFLICT ({key}, kind) DO UPDATE SET secret = excluded.secret, key_id = excluded.key_id"
-        );
+        statement! {
+            fn save_secret(table: Table) = "
+                INSERT INTO {TABLE} ({KEY}, kind, secret, key_id) VALUES ($1, $2, $3, $4)
+                ON CONFLICT ({KEY}, kind) DO UPDATE SET secret = excluded.secret, key_id = excluded.key_id",
+                TABLE = table.name, KEY = table.key;
+            shapes = Table::ALL.map(save_secret);
+        }
         let stored = cipher.encrypt(&self.owner(id, kind), secret.expose_secret())?;
-        client.execute(&sql, &[&id, &kind, &stored, &cipher.key_id()]).await.map(drop)
-    }
-
-    fn select_all(self) -> String {
-        let Self { name, key, owners, .. } = self;
-        format!("SELECT {key}, s.kind, s.key_id, s.secret, o.name FROM {name} AS s JOIN {owners} AS o USING ({key})")
+        client.run(&save_secret(self), &[&id, &kind, &stored, &cipher.key_id()]).await.map(drop)
     }
 
     fn decrypt(self, client: &impl Sql, row: &Row) -> Result<SecretString, DatabaseError> {

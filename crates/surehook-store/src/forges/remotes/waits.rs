@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -28,67 +29,60 @@ pub struct WaitingPush {
 
 /// Lists them by name, without those that wait for the end of a rate limit.
 pub async fn list(client: &impl Sql) -> Result<Vec<WaitingPush>, DatabaseError> {
-    let sql = "
-        SELECT repository_id, r.name, m.connection_id, m.first_fetch IS NOT NULL AS is_first_fetch,
-               nullif(m.problem, 'refs_missing') AS problem, m.last_error, m.last_error_cause,
-               extract(epoch FROM now() - m.waiting_since)::float8 AS waited_s,
-               extract(epoch FROM m.last_poll_at - m.waiting_since)::float8 AS polled_after_s
-          FROM remotes AS m
-          JOIN repositories AS r USING (repository_id)
-         WHERE r.state IN ('active', 'unavailable', 'held')
-           AND m.waiting_since IS NOT NULL AND (m.problem <> 'refs_missing' OR m.is_poll_slow)
-           AND NOT m.rate_limited
-           AND NOT EXISTS (SELECT FROM forge_budgets AS b
-                            WHERE b.connection_id = m.connection_id
-                              AND b.held_until > greatest(m.last_poll_at, now() - interval '1 minute'))
-         ORDER BY r.name";
-    client.query(sql, &[]).await?.iter().map(from_row).collect()
+    statement!(LIST_WAITING_PUSHES = include_str!("sql/waits_list.sql"));
+    client.fetch_all(&LIST_WAITING_PUSHES, &[]).await?.iter().map(from_row).collect()
 }
 
 /// The longest wait of a push that needs a listing: its repository has no mirror yet, or a rejected token holds the polls.
 pub async fn for_listing(client: &impl Sql, connection_id: Uuid) -> Result<Option<Duration>, DatabaseError> {
-    let sql = "
+    statement!(
+        READ_WAIT_FOR_LISTING = "
         SELECT extract(epoch FROM now() - min(p.received_at))::float8
           FROM forges AS f
           JOIN forge_reports AS p USING (connection_id)
          WHERE connection_id = $1 AND p.is_pending AND p.received_at > f.last_success_at
            AND (EXISTS (SELECT FROM forge_budgets AS b WHERE b.connection_id = $1 AND b.is_token_rejected)
-                OR NOT EXISTS (SELECT FROM remotes AS m WHERE m.connection_id = $1 AND m.upstream_id = p.upstream_id))";
-    let waited_s: Option<f64> = client.query_one(sql, &[&connection_id]).await?.try_get(0)?;
+                OR NOT EXISTS (SELECT FROM remotes AS m WHERE m.connection_id = $1 AND m.upstream_id = p.upstream_id))"
+    );
+    let waited_s: Option<f64> = client.fetch_one(&READ_WAIT_FOR_LISTING, &[&connection_id]).await?.try_get(0)?;
     Ok(waited_s.map(duration))
 }
 
 /// Records that the poll that started from the state `polled` is still running.
 pub async fn mark_slow(client: &impl Sql, polled: &Remote) -> Result<(), DatabaseError> {
-    let sql = "UPDATE remotes SET is_poll_slow = true WHERE repository_id = $1 AND last_poll_at = $2";
-    client.execute(sql, &[&polled.repository.repository_id, &polled.last_poll_at]).await.map(drop)
+    statement!(MARK_SLOW = "UPDATE remotes SET is_poll_slow = true WHERE repository_id = $1 AND last_poll_at = $2");
+    client.run(&MARK_SLOW, &[&polled.repository.repository_id, &polled.last_poll_at]).await.map(drop)
 }
 
 /// Returns how long a push has waited for a remote whose poll has just failed. A wait starts now for a report that is
 /// older than the mirror, and for an update that an earlier poll has left for this one.
 pub(super) async fn record_failure(client: &impl Sql, id: Uuid) -> Result<Option<Duration>, DatabaseError> {
-    let sql = "
+    statement!(
+        START_WAIT = "
         UPDATE remotes AS m SET waiting_since = coalesce(waiting_since, now())
          WHERE repository_id = $1 AND NOT paused
            AND (waiting_since IS NOT NULL
                 OR EXISTS (SELECT FROM forge_awaited_refs AS a WHERE a.repository_id = $1)
                 OR EXISTS (SELECT FROM forge_reports AS p
                             WHERE p.connection_id = m.connection_id AND p.upstream_id = m.upstream_id AND p.is_pending))
-        RETURNING extract(epoch FROM now() - waiting_since)::float8";
-    client.query_opt(sql, &[&id]).await?.map(|row| Ok(duration(row.try_get(0)?))).transpose()
+        RETURNING extract(epoch FROM now() - waiting_since)::float8"
+    );
+    client.fetch_optional(&START_WAIT, &[&id]).await?.map(|row| Ok(duration(row.try_get(0)?))).transpose()
 }
 
 /// Makes the waiting pushes of a host due. `id` is a repository or a connection that has just reached that host.
 pub(crate) async fn retry_on_host_of(client: &impl Sql, id: Uuid) -> Result<(), DatabaseError> {
-    let sql = format!(
-        "UPDATE remotes SET next_poll_at = now()
-          WHERE repository_id = ANY (ARRAY(
-                SELECT repository_id FROM remotes AS m
-                 WHERE waiting_since IS NOT NULL AND failures > 0 AND NOT rate_limited AND next_poll_at > now()
-                   AND (connection_id = $1 OR {HOST} = (SELECT {HOST} FROM remotes AS m WHERE repository_id = $1))
-                   FOR NO KEY UPDATE SKIP LOCKED))"
+    statement!(
+        RETRY_ON_HOST = "
+        UPDATE remotes SET next_poll_at = now()
+         WHERE repository_id = ANY (ARRAY(
+               SELECT repository_id FROM remotes AS m
+                WHERE waiting_since IS NOT NULL AND failures > 0 AND NOT rate_limited AND next_poll_at > now()
+                  AND (connection_id = $1 OR {HOST} = (SELECT {HOST} FROM remotes AS m WHERE repository_id = $1))
+                  FOR NO KEY UPDATE SKIP LOCKED))",
+        HOST
     );
-    client.execute(&sql, &[&id]).await.map(drop)
+    client.run(&RETRY_ON_HOST, &[&id]).await.map(drop)
 }
 
 fn from_row(row: &Row) -> Result<WaitingPush, DatabaseError> {

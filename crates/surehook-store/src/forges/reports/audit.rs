@@ -10,6 +10,7 @@ use surehook_core::model::forges::reports::{
 };
 use surehook_git::remote::RefValues;
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -42,18 +43,8 @@ pub struct Reporter {
 
 /// `None` for a repository without a connection.
 pub async fn reporter(client: &impl Sql, repository_id: Uuid) -> Result<Option<Reporter>, DatabaseError> {
-    let sql = format!(
-        "SELECT connection_id, own.upstream_id, f.kind, f.push_body_from = 'forge' AS passes_bodies,
-                f.last_hook_at IS NOT NULL AND f.hooks_rejected < {HOOKS_REJECTED_MAX}
-                AND (SELECT count(*) < {UNREPORTED_MIN} FROM forge_unreported_changes AS u
-                      WHERE u.connection_id = f.connection_id AND u.upstream_id = own.upstream_id
-                        AND u.found_at BETWEEN f.last_hook_at AND now() - interval '1 minute') AS is_working,
-                EXISTS (SELECT FROM {PENDING})
-                OR EXISTS (SELECT FROM forge_awaited_refs WHERE repository_id = $1) AS has_evidence
-           FROM remotes AS own JOIN forges AS f USING (connection_id)
-          WHERE own.repository_id = $1"
-    );
-    let Some(row) = client.query_opt(&sql, &[&repository_id]).await? else { return Ok(None) };
+    statement!(FIND_REPORTER = include_str!("sql/audit_reporter.sql"), HOOKS_REJECTED_MAX, UNREPORTED_MIN, PENDING);
+    let Some(row) = client.fetch_optional(&FIND_REPORTER, &[&repository_id]).await? else { return Ok(None) };
     let kind = row.try_get::<_, &str>("kind")?.parse();
     Ok(Some(read_row!(row => Reporter {
         passes_bodies, is_working, has_evidence;
@@ -67,11 +58,13 @@ pub async fn evidence(client: &impl Sql, repository: &Repository) -> Result<Evid
     let null = repository.hash_kind().null();
     let value = |bytes: &[u8]| ObjectId::try_from(bytes).unwrap_or(null);
     let mut found = EvidenceByRef::new();
-    let sql = format!(
-        "SELECT p.report_id, p.ref, p.kind, p.old_value, p.new_value, p.received_at, p.claims::text AS claims
-           FROM {PENDING} ORDER BY p.report_id"
+    statement!(
+        LIST_PENDING_REPORTS = "
+        SELECT p.report_id, p.ref, p.kind, p.old_value, p.new_value, p.received_at, p.claims::text AS claims
+          FROM {PENDING} ORDER BY p.report_id",
+        PENDING
     );
-    for row in client.query(&sql, &[&id]).await? {
+    for row in client.fetch_all(&LIST_PENDING_REPORTS, &[&id]).await? {
         let claims = row.try_get::<_, Option<&str>>("claims")?.map(parse_claims).transpose()?.unwrap_or_default();
         found.entry(row.try_get("ref")?).or_default().reports.push(read_row!(row => RefReport {
             report_id, received_at;
@@ -81,15 +74,17 @@ pub async fn evidence(client: &impl Sql, repository: &Repository) -> Result<Evid
             commits: claims.commits().filter_map(|hex| ObjectId::from_hex(hex.as_bytes()).ok()).collect(),
         }));
     }
-    let sql = format!(
-        "SELECT n.ref, c.event_id, c.old_value, c.new_value, c.is_gap, c.kinds
-           FROM unnest($2::bytea[]) AS n (ref),
-                LATERAL (SELECT seq, event_id, old_value, new_value, is_gap, kinds FROM forge_captured_updates
-                          WHERE repository_id = $1 AND ref = n.ref ORDER BY seq DESC LIMIT {CAPTURED_PER_REF_MAX}) AS c
-          ORDER BY c.seq"
+    statement!(
+        LIST_CAPTURED_UPDATES = "
+        SELECT n.ref, c.event_id, c.old_value, c.new_value, c.is_gap, c.kinds
+          FROM unnest($2::bytea[]) AS n (ref),
+               LATERAL (SELECT seq, event_id, old_value, new_value, is_gap, kinds FROM forge_captured_updates
+                         WHERE repository_id = $1 AND ref = n.ref ORDER BY seq DESC LIMIT {CAPTURED_PER_REF_MAX}) AS c
+         ORDER BY c.seq",
+        CAPTURED_PER_REF_MAX
     );
     let names = Vec::from_iter(found.keys().cloned());
-    for row in client.query(&sql, &[&id, &names]).await? {
+    for row in client.fetch_all(&LIST_CAPTURED_UPDATES, &[&id, &names]).await? {
         found.entry(row.try_get("ref")?).or_default().captured.push(read_row!(row => CapturedUpdate {
             event_id, is_gap;
             before: value(row.try_get("old_value")?),
@@ -97,8 +92,11 @@ pub async fn evidence(client: &impl Sql, repository: &Repository) -> Result<Evid
             kinds: row.try_get::<_, Vec<&str>>("kinds")?.into_iter().map(parse_kind).collect::<Result<_, _>>()?,
         }));
     }
-    let sql = "SELECT ref, value, found_at, awaited_since FROM forge_awaited_refs WHERE repository_id = $1";
-    for row in client.query(sql, &[&id]).await? {
+    statement!(
+        LIST_AWAITED_REFS = "
+        SELECT ref, value, found_at, awaited_since FROM forge_awaited_refs WHERE repository_id = $1"
+    );
+    for row in client.fetch_all(&LIST_AWAITED_REFS, &[&id]).await? {
         let awaited = read_row!(row => AwaitedValue { found_at, awaited_since; value: value(row.try_get("value")?) });
         found.entry(row.try_get("ref")?).or_default().awaited = Some(awaited);
     }
@@ -111,28 +109,36 @@ pub async fn selected_kinds(
     repository: &Repository,
     forge: ForgeKind,
 ) -> Result<Vec<ReportKind>, DatabaseError> {
-    // The subquery hides the values from the planner, which would otherwise plan every call anew.
-    let sql = "
+    // `OFFSET 0` hides the values from the planner, which would otherwise plan every call anew.
+    statement!(
+        LIST_SELECTED_KINDS = "
         SELECT DISTINCT given.kind
-          FROM (SELECT unnest(ARRAY['create', 'delete']) AS kind, $1::uuid::text AS id, $2::text AS name OFFSET 0) AS given,
+          FROM (SELECT unnest(ARRAY['create', 'delete']) AS kind,
+                       $1::uuid::text AS id, $2::text AS name OFFSET 0) AS given,
                outbox_subscribed_endpoints(given.kind, given.id, given.name) AS s
-         WHERE s.format = $3";
-    let rows = client.query(sql, &[&repository.repository_id, &repository.name, &forge.as_str()]).await?;
+         WHERE s.format = $3"
+    );
+    let rows =
+        client.fetch_all(&LIST_SELECTED_KINDS, &[&repository.repository_id, &repository.name, &forge.as_str()]).await?;
     rows.iter().map(|row| parse_kind(row.try_get(0)?)).collect()
 }
 
 /// Whether a webhook has shown a pull request from a fork, whose commits the forge then stores in the repository.
 pub async fn has_fork_commits(client: &impl Sql, repository_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = "SELECT EXISTS (SELECT FROM pull_request_changes WHERE repository_id = $1 AND is_from_fork)";
-    Ok(client.query_one(sql, &[&repository_id]).await?.try_get(0)?)
+    statement!(
+        HAS_FORK_COMMITS = "SELECT EXISTS (SELECT FROM pull_request_changes WHERE repository_id = $1 AND is_from_fork)"
+    );
+    Ok(client.fetch_one(&HAS_FORK_COMMITS, &[&repository_id]).await?.try_get(0)?)
 }
 
 /// Whether a report that is known to be about the mirror's repository has arrived within the last minute.
 pub async fn has_identified_report(client: &impl Sql, repository_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = format!(
-        "SELECT EXISTS (SELECT FROM {PENDING} WHERE p.is_identified AND p.received_at > now() - interval '1 minute')"
+    statement!(
+        HAS_IDENTIFIED_REPORT = "
+        SELECT EXISTS (SELECT FROM {PENDING} WHERE p.is_identified AND p.received_at > now() - interval '1 minute')",
+        PENDING
     );
-    Ok(client.query_one(&sql, &[&repository_id]).await?.try_get(0)?)
+    Ok(client.fetch_one(&HAS_IDENTIFIED_REPORT, &[&repository_id]).await?.try_get(0)?)
 }
 
 /// Whether webhooks of the mirror's repository have reported each of these updates, from the ref's captured value.
@@ -143,32 +149,39 @@ pub async fn are_identified(
     repository_id: Uuid,
     updates: &RefValues,
 ) -> Result<bool, DatabaseError> {
-    let sql = format!(
-        "SELECT count(DISTINCT p.ref) = cardinality($2::bytea[])
-           FROM {PENDING}
-           JOIN unnest($2::bytea[], $3::bytea[]) AS found (ref, value) ON found.ref = p.ref AND found.value = p.new_value
-          WHERE p.is_identified AND p.old_value = coalesce(
-                (SELECT r.value FROM repository_refs AS r WHERE r.repository_id = $1 AND r.ref = p.ref), '')"
+    statement!(
+        ARE_IDENTIFIED = "
+        SELECT count(DISTINCT p.ref) = cardinality($2::bytea[])
+          FROM {PENDING}
+          JOIN unnest($2::bytea[], $3::bytea[]) AS found (ref, value) ON found.ref = p.ref AND found.value = p.new_value
+         WHERE p.is_identified AND p.old_value = coalesce(
+               (SELECT r.value FROM repository_refs AS r WHERE r.repository_id = $1 AND r.ref = p.ref), '')",
+        PENDING
     );
     let names = Vec::from_iter(updates.keys());
     let values = Vec::from_iter(updates.values().map(ObjectId::as_slice));
-    Ok(client.query_one(&sql, &[&repository_id, &names, &values]).await?.try_get(0)?)
+    Ok(client.fetch_one(&ARE_IDENTIFIED, &[&repository_id, &names, &values]).await?.try_get(0)?)
 }
 
 /// The refs that a poll was about to delete from the mirror because of a report.
 pub async fn assigned_deletions(client: &impl Sql, repository_id: Uuid) -> Result<BTreeSet<Vec<u8>>, DatabaseError> {
-    let sql = format!("SELECT p.ref FROM {PENDING} WHERE p.event_id IS NOT NULL AND p.new_value = ''");
-    client.query(&sql, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    statement!(
+        LIST_ASSIGNED_DELETIONS = "SELECT p.ref FROM {PENDING} WHERE p.event_id IS NOT NULL AND p.new_value = ''",
+        PENDING
+    );
+    client.fetch_all(&LIST_ASSIGNED_DELETIONS, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The held refs whose creation has been reported since.
 pub async fn reported_held_refs(client: &impl Sql, repository_id: Uuid) -> Result<Vec<Vec<u8>>, DatabaseError> {
-    let sql = format!(
-        "SELECT DISTINCT p.ref FROM {PENDING}
-           JOIN repository_refs AS r ON r.repository_id = $1 AND r.ref = p.ref
-          WHERE r.hold = 'held' AND p.old_value = ''"
+    statement!(
+        LIST_REPORTED_HELD_REFS = "
+        SELECT DISTINCT p.ref FROM {PENDING}
+          JOIN repository_refs AS r ON r.repository_id = $1 AND r.ref = p.ref
+         WHERE r.hold = 'held' AND p.old_value = ''",
+        PENDING
     );
-    client.query(&sql, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    client.fetch_all(&LIST_REPORTED_HELD_REFS, &[&repository_id]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Resets the cursors of held refs, as if no fetch had found them.
@@ -177,26 +190,34 @@ pub async fn forget_held_refs(
     repository: &Repository,
     names: &[Vec<u8>],
 ) -> Result<(), DatabaseError> {
-    let sql = "UPDATE repository_refs SET hold = NULL, value = $3
-                WHERE repository_id = $1 AND ref = ANY ($2) AND hold = 'held'";
+    statement!(
+        FORGET_HELD_REFS = "
+        UPDATE repository_refs SET hold = NULL, value = $3
+         WHERE repository_id = $1 AND ref = ANY ($2) AND hold = 'held'"
+    );
     let null = repository.hash_kind().null();
-    client.execute(sql, &[&repository.repository_id, &names, &null.as_slice()]).await.map(drop)
+    client.run(&FORGET_HELD_REFS, &[&repository.repository_id, &names, &null.as_slice()]).await.map(drop)
 }
 
 /// Gives the reports of a step the id that its event will have. The capture finds them by it, also after a crash.
 pub async fn assign(client: &impl Sql, step: &ReplayStep, event_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_reports SET event_id = $2, is_verified = $3 WHERE report_id = ANY ($1) AND is_pending";
-    client.execute(sql, &[&step.report_ids, &event_id, &step.is_verified]).await.map(drop)
+    statement!(
+        ASSIGN_EVENT = "
+        UPDATE forge_reports SET event_id = $2, is_verified = $3 WHERE report_id = ANY ($1) AND is_pending"
+    );
+    client.run(&ASSIGN_EVENT, &[&step.report_ids, &event_id, &step.is_verified]).await.map(drop)
 }
 
 /// Deletes the reports that send nothing, and records the arrival of the late ones.
 pub async fn remove_unused(client: &impl Sql, repository_id: Uuid, plan: &ReplayPlan) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RECORD_LATE_REPORT = "
         WITH late AS (DELETE FROM forge_reports WHERE report_id = $2 AND is_pending RETURNING ref, kind)
         UPDATE forge_captured_updates AS c SET kinds = c.kinds || late.kind FROM late
-         WHERE c.repository_id = $1 AND c.ref = late.ref AND c.event_id = $3";
+         WHERE c.repository_id = $1 AND c.ref = late.ref AND c.event_id = $3"
+    );
     for (report_id, event_id) in &plan.late {
-        client.execute(sql, &[&repository_id, report_id, event_id]).await?;
+        client.run(&RECORD_LATE_REPORT, &[&repository_id, report_id, event_id]).await?;
     }
     discard(client, &plan.discarded).await
 }
@@ -205,10 +226,8 @@ pub async fn discard(client: &impl Sql, report_ids: &[i64]) -> Result<(), Databa
     if report_ids.is_empty() {
         return Ok(());
     }
-    client
-        .execute("DELETE FROM forge_reports WHERE report_id = ANY ($1) AND is_pending", &[&report_ids])
-        .await
-        .map(drop)
+    statement!(DISCARD_REPORTS = "DELETE FROM forge_reports WHERE report_id = ANY ($1) AND is_pending");
+    client.run(&DISCARD_REPORTS, &[&report_ids]).await.map(drop)
 }
 
 /// Starts and ends the waits of a plan. `found_at` is the start of its fetch.
@@ -223,13 +242,15 @@ pub async fn save_awaited(
     if names.is_empty() {
         return Ok(());
     }
-    let sql = "
+    statement!(
+        SAVE_AWAITED = "
         WITH given AS (SELECT ref, value FROM unnest($2::bytea[], $3::bytea[]) AS n (ref, value)),
              ended AS (DELETE FROM forge_awaited_refs
                         WHERE repository_id = $1 AND ref = ANY (ARRAY(SELECT ref FROM given WHERE value IS NULL)))
         INSERT INTO forge_awaited_refs (repository_id, ref, value, found_at)
         SELECT $1::uuid, ref, value, $4::timestamptz FROM given WHERE value IS NOT NULL
             ON CONFLICT (repository_id, ref) DO UPDATE
-           SET value = excluded.value, found_at = excluded.found_at, awaited_since = now()";
-    client.execute(sql, &[&repository_id, &names, &values, &found_at]).await.map(drop)
+           SET value = excluded.value, found_at = excluded.found_at, awaited_since = now()"
+    );
+    client.run(&SAVE_AWAITED, &[&repository_id, &names, &values, &found_at]).await.map(drop)
 }

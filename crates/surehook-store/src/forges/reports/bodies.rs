@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::reports::ReportKind;
 use surehook_core::model::forges::{ForgeKind, RepositoryFacts};
 use surehook_outbox::internal::read_row;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -55,15 +56,17 @@ pub struct ReportedWebhook {
 }
 
 pub async fn source(client: &impl Sql, repository_id: Uuid) -> Result<Option<BodySource>, DatabaseError> {
-    let sql = "
+    statement!(
+        FIND_BODY_SOURCE = "
         SELECT f.kind, coalesce(i.facts, '{}')::text AS facts,
                CASE WHEN r.web_url IS NULL AND r.clone_url IS NULL THEN m.url END AS fetch_url
           FROM remotes AS m
           JOIN repositories AS r USING (repository_id)
           JOIN forges AS f USING (connection_id)
           LEFT JOIN forge_identities AS i USING (repository_id)
-         WHERE m.repository_id = $1 AND f.push_body_from = 'forge'";
-    let Some(row) = client.query_opt(sql, &[&repository_id]).await? else { return Ok(None) };
+         WHERE m.repository_id = $1 AND f.push_body_from = 'forge'"
+    );
+    let Some(row) = client.fetch_optional(&FIND_BODY_SOURCE, &[&repository_id]).await? else { return Ok(None) };
     let facts = serde_json::from_str(row.try_get("facts")?).unwrap_or_default();
     let fetch_url = row.try_get("fetch_url")?;
     Ok(row.try_get::<_, &str>("kind")?.parse().ok().map(|kind| BodySource { kind, facts, fetch_url }))
@@ -76,15 +79,18 @@ pub async fn of_event(
     repository: &RepositoryIdentity,
     source: &BodySource,
 ) -> Result<EventReports, DatabaseError> {
-    let sql = "
+    // The subquery picks the first report of each kind, preferably a verified one, without sorting the bodies.
+    statement!(
+        LIST_EVENT_REPORTS = "
         SELECT report_id, kind, is_verified, body, claims::text AS claims FROM forge_reports
          WHERE report_id = ANY (ARRAY(
                SELECT DISTINCT ON (kind) report_id FROM forge_reports WHERE event_id = $1
                 ORDER BY kind, is_verified DESC, report_id))
-         ORDER BY report_id";
+         ORDER BY report_id"
+    );
     let addresses = repository.addresses(source.fetch_url.as_deref());
     let mut reports = EventReports::default();
-    for row in client.query(sql, &[&event_id]).await? {
+    for row in client.fetch_all(&LIST_EVENT_REPORTS, &[&event_id]).await? {
         let kind = parse_kind(row.try_get("kind")?)?;
         let is_verified: bool = row.try_get("is_verified")?;
         let reason = match row.try_get::<_, Option<&str>>("claims")?.map(parse_claims).transpose()? {
@@ -107,22 +113,27 @@ pub async fn of_event(
 
 /// Records that an endpoint gets a rendered body in place of this one.
 pub async fn record_replacement(client: &impl Sql, body: &RefusedBody) -> Result<(), DatabaseError> {
-    let sql = "UPDATE forge_reports SET replaced_because = $2 WHERE report_id = $1 AND replaced_because IS NULL";
-    client.execute(sql, &[&body.report_id, &body.reason]).await.map(drop)
+    statement!(
+        RECORD_REPLACEMENT = "
+        UPDATE forge_reports SET replaced_because = $2 WHERE report_id = $1 AND replaced_because IS NULL"
+    );
+    client.run(&RECORD_REPLACEMENT, &[&body.report_id, &body.reason]).await.map(drop)
 }
 
 /// The last replacement in each repository, among the latest of a connection.
 pub async fn replacements(client: &impl Sql, connection_id: Uuid) -> Result<Vec<BodyReplacement>, DatabaseError> {
-    let sql = format!(
-        "SELECT DISTINCT ON (r.name) r.name AS repository, p.received_at, p.replaced_because AS reason
-           FROM (SELECT report_id, upstream_id, received_at, replaced_because FROM forge_reports
-                  WHERE connection_id = $1 AND replaced_because IS NOT NULL
-                  ORDER BY report_id DESC LIMIT {REPLACEMENTS_READ_MAX}) AS p
-           JOIN remotes AS m ON m.connection_id = $1 AND m.upstream_id = p.upstream_id
-           JOIN repositories AS r USING (repository_id)
-          ORDER BY r.name, p.report_id DESC"
+    statement!(
+        LIST_REPLACEMENTS = "
+        SELECT DISTINCT ON (r.name) r.name AS repository, p.received_at, p.replaced_because AS reason
+          FROM (SELECT report_id, upstream_id, received_at, replaced_because FROM forge_reports
+                 WHERE connection_id = $1 AND replaced_because IS NOT NULL
+                 ORDER BY report_id DESC LIMIT {REPLACEMENTS_READ_MAX}) AS p
+          JOIN remotes AS m ON m.connection_id = $1 AND m.upstream_id = p.upstream_id
+          JOIN repositories AS r USING (repository_id)
+         ORDER BY r.name, p.report_id DESC",
+        REPLACEMENTS_READ_MAX
     );
-    let rows = client.query(&sql, &[&connection_id]).await?;
+    let rows = client.fetch_all(&LIST_REPLACEMENTS, &[&connection_id]).await?;
     rows.iter().map(|row| Ok(read_row!(row => BodyReplacement { repository, received_at, reason }))).collect()
 }
 
@@ -135,16 +146,21 @@ pub(crate) async fn listed_commits(
     let mut listed = HashMap::new();
     let Some(BodySource { kind, fetch_url, .. }) = source(client, repository_id).await? else { return Ok(listed) };
     let Some(repository) = identity::resolve(client, repository_id).await? else { return Ok(listed) };
-    let sql = "
+    // `OFFSET 0` hides the values from the planner, which would otherwise plan every call anew.
+    statement!(
+        READ_LISTED_COMMITS = "
         SELECT event_id, claims::text AS claims,
                ARRAY(SELECT s.endpoint_id
                        FROM (SELECT $2::uuid::text AS id, $3::text AS name OFFSET 0) AS given,
                             outbox_subscribed_endpoints('RepositoryPushed', given.id, given.name) AS s
                       WHERE s.format = $4) AS endpoint_ids
           FROM forge_reports
-         WHERE event_id = ANY ($1) AND kind = 'push' AND is_verified AND claims IS NOT NULL";
+         WHERE event_id = ANY ($1) AND kind = 'push' AND is_verified AND claims IS NOT NULL"
+    );
     let addresses = repository.addresses(fetch_url.as_deref());
-    for row in client.query(sql, &[&event_ids, &repository_id, &repository.name, &kind.as_str()]).await? {
+    let rows =
+        client.fetch_all(&READ_LISTED_COMMITS, &[&event_ids, &repository_id, &repository.name, &kind.as_str()]).await?;
+    for row in rows {
         let claims = parse_claims(row.try_get("claims")?)?;
         let Some(commits) = claims.listed_commits.as_ref().filter(|_| claims.foreign_value(addresses).is_none()) else {
             continue;

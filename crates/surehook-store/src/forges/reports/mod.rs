@@ -10,6 +10,7 @@ use gix::ObjectId;
 use surehook_core::model::forges::reports::ReportKind;
 use surehook_forge::hooks::{BodyClaims, PushHook};
 use surehook_git::remote::is_mirrored;
+use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 
@@ -49,20 +50,23 @@ pub async fn insert(client: &impl Sql, key: UpstreamKey, report: &NewReport<'_>)
     if !is_update || !is_mirrored(name) || name.len() > REF_NAME_BYTES_MAX {
         return Ok(());
     }
-    let sql = format!(
-        "INSERT INTO forge_reports (connection_id, upstream_id, ref, kind, old_value, new_value,
-                                    pusher_name, pusher_id, pusher_email, is_identified, body, claims)
-         SELECT $1::uuid, $2::bigint, $3::bytea, $4::text, $5::bytea, $6::bytea,
-                $7::text, $8::bigint, $9::text, $10::boolean,
-                CASE WHEN has_room THEN $11::bytea END, CASE WHEN has_room THEN $12::text::jsonb END
-           FROM (SELECT count(*) AS reports, coalesce(sum(octet_length(body)), 0) < {PENDING_BYTES_MAX} AS has_room
-                   FROM forge_reports WHERE connection_id = $1 AND upstream_id = $2 AND is_pending) AS pending
-          WHERE reports < {PENDING_MAX}"
+    statement!(
+        INSERT_REPORT = "
+        INSERT INTO forge_reports (connection_id, upstream_id, ref, kind, old_value, new_value,
+                                   pusher_name, pusher_id, pusher_email, is_identified, body, claims)
+        SELECT $1::uuid, $2::bigint, $3::bytea, $4::text, $5::bytea, $6::bytea,
+               $7::text, $8::bigint, $9::text, $10::boolean,
+               CASE WHEN has_room THEN $11::bytea END, CASE WHEN has_room THEN $12::text::jsonb END
+          FROM (SELECT count(*) AS reports, coalesce(sum(octet_length(body)), 0) < {PENDING_BYTES_MAX} AS has_room
+                  FROM forge_reports WHERE connection_id = $1 AND upstream_id = $2 AND is_pending) AS pending
+         WHERE reports < {PENDING_MAX}",
+        PENDING_BYTES_MAX,
+        PENDING_MAX
     );
     let pusher = push.pusher.as_ref();
     client
-        .execute(
-            &sql,
+        .run(
+            &INSERT_REPORT,
             &[
                 &key.connection_id,
                 &key.upstream_id,
@@ -84,16 +88,26 @@ pub async fn insert(client: &impl Sql, key: UpstreamKey, report: &NewReport<'_>)
 
 /// Deletes the reports that are older than the retention period, and the updates of over an hour ago.
 pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<(), DatabaseError> {
+    // DELETE has no LIMIT, so a subquery picks the rows. Its order selects the index `{TABLE}_by_age`.
+    const DELETE_EXPIRED: &str = "
+        DELETE FROM {TABLE} WHERE ctid = ANY (ARRAY(
+            SELECT ctid FROM {TABLE} WHERE {COLUMN} < now() - make_interval(hours => $1)
+             ORDER BY {COLUMN} LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))";
+    statement!(
+        DELETE_EXPIRED_REPORTS = DELETE_EXPIRED,
+        TABLE = "forge_reports",
+        COLUMN = "received_at",
+        EXPIRED_PER_STATEMENT
+    );
+    statement!(
+        DELETE_EXPIRED_UPDATES = DELETE_EXPIRED,
+        TABLE = "forge_captured_updates",
+        COLUMN = "captured_at",
+        EXPIRED_PER_STATEMENT
+    );
     let retention_hours = i32::from(retention_days.max(1)) * 24;
-    for (table, column, hours) in
-        [("forge_reports", "received_at", retention_hours), ("forge_captured_updates", "captured_at", 1)]
-    {
-        let sql = format!(
-            "DELETE FROM {table} WHERE ctid = ANY (ARRAY(
-                 SELECT ctid FROM {table} WHERE {column} < now() - make_interval(hours => $1)
-                  ORDER BY {column} LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))"
-        );
-        while client.execute(&sql, &[&hours]).await? == EXPIRED_PER_STATEMENT {}
+    for (statement, hours) in [(&DELETE_EXPIRED_REPORTS, retention_hours), (&DELETE_EXPIRED_UPDATES, 1)] {
+        while client.run(statement, &[&hours]).await? == EXPIRED_PER_STATEMENT {}
     }
     Ok(())
 }
@@ -106,7 +120,8 @@ async fn renew_waits(
     name: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(), DatabaseError> {
-    let sql = "
+    statement!(
+        RENEW_WAITS = "
         UPDATE forge_awaited_refs SET awaited_since = now() WHERE ctid = ANY (ARRAY(
             SELECT other.ctid
               FROM remotes AS m
@@ -115,8 +130,9 @@ async fn renew_waits(
              WHERE m.connection_id = $1 AND m.upstream_id = $2 AND reported.ref = $3 AND reported.value = $4
                AND other.ref <> $3 AND other.found_at >= reported.found_at
                AND other.awaited_since < now() - interval '1 second'
-               FOR NO KEY UPDATE OF other SKIP LOCKED))";
-    client.execute(sql, &[&key.connection_id, &key.upstream_id, &name, &value]).await.map(drop)
+               FOR NO KEY UPDATE OF other SKIP LOCKED))"
+    );
+    client.run(&RENEW_WAITS, &[&key.connection_id, &key.upstream_id, &name, &value]).await.map(drop)
 }
 
 /// Empty for a ref that does not exist, because a webhook may not show the object format.
