@@ -7,7 +7,9 @@ use super::claim::{self, Range};
 use super::metered::refused;
 use super::operate::events::{Event, find_event, show_event};
 use super::operate::{DeadLetter, show_dead_letter};
+use super::planned::fetch_planned;
 use super::session::{LARGE_MESSAGE_BYTES, expect_large_message};
+use super::sql::{RunStatement as _, fragment, statement};
 use super::{Database, DatabaseError, Plan, Session, Sql};
 use crate::model::admission;
 use crate::model::delivery::Delivery;
@@ -17,63 +19,30 @@ use crate::model::routing;
 const PAGE_EVENTS: usize = 64;
 const PAGE_BYTES: i64 = 2 * 1024 * 1024;
 
-/// The body of a delivery: that of its dead letter, or else its event's payload or rendering.
-macro_rules! stored_body {
-    (letter: $letter:literal, event: $event:literal, created_at: $at:literal, format: $format:literal, name: $name:literal) => {
-        concat!(
-            "coalesce((SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = ",
-            $letter,
-            "),
-                      CASE WHEN ",
-            $format,
-            " = 'native'
-                           THEN (SELECT v.payload FROM outbox_events AS v WHERE NOT v.is_erased AND v.event_id = ",
-            $event,
-            " AND v.created_at = ",
-            $at,
-            ")
-                           ELSE (SELECT b.body FROM outbox_bodies AS b WHERE b.event_id = ",
-            $event,
-            " AND b.created_at = ",
-            $at,
-            "
-                                    AND b.format = ",
-            $format,
-            " AND b.webhook_name = ",
-            $name,
-            ") END)"
-        )
-    };
-}
+/// The body of a delivery: that of the dead letter `{LETTER}`, or else the payload of `{EVENT}` from `{CREATED_AT}`, or
+/// its rendering `{NAME}` in `{FORMAT}`. The values cannot use the aliases `q`, `v` and `b`.
+pub(super) const STORED_BODY: &str = "
+    coalesce((SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = {LETTER}),
+             CASE WHEN {FORMAT} = 'native'
+                  THEN (SELECT v.payload FROM outbox_events AS v
+                         WHERE NOT v.is_erased AND v.event_id = {EVENT} AND v.created_at = {CREATED_AT})
+                  ELSE (SELECT b.body FROM outbox_bodies AS b
+                         WHERE b.event_id = {EVENT} AND b.created_at = {CREATED_AT}
+                           AND b.format = {FORMAT} AND b.webhook_name = {NAME}) END)";
 
-/// Whether a payload is read to find its ref or subject. A forge's webhook can have 25 MiB, but none that large is a push
-/// or an alert.
-macro_rules! is_inspected {
-    ($payload:literal, $event_type:literal) => {
-        concat!("(octet_length(", $payload, ") <= 1048576 OR NOT starts_with(", $event_type, ", 'surehook.relay.'))")
-    };
-}
+/// Whether the `{PAYLOAD}` of an `{EVENT_TYPE}` is read to find its ref or subject. A forge's webhook can have 25 MiB,
+/// but none that large is a push or an alert.
+pub(super) const IS_INSPECTED: &str =
+    "(octet_length({PAYLOAD}) <= 1048576 OR NOT starts_with({EVENT_TYPE}, 'surehook.relay.'))";
 
-pub(super) use {is_inspected, stored_body};
-
-macro_rules! body_of_key {
-    () => {
-        stored_body!(letter: "$1::uuid", event: "$2::uuid", created_at: "$3::timestamptz", format: "$4::text", name: "$5::text")
-    };
-}
-
-const SIZE: &str = concat!("SELECT octet_length(", body_of_key!(), ")");
-const LOAD: &str = concat!("SELECT substr(", body_of_key!(), ", 1, $6)");
-
-/// Payloads beyond the first `$2` bytes are left to the next page.
-const PAYLOADS: &str = concat!(
-    "SELECT e.event_id, e.event_type, e.aggregate_id, e.created_at,
-            CASE WHEN sum(octet_length(e.payload)) OVER (ROWS UNBOUNDED PRECEDING) - octet_length(e.payload) < $2::bigint
-                 THEN e.payload END AS payload
-       FROM unnest($1::uuid[]) AS id,
-            LATERAL (SELECT event_id, event_type, aggregate_id, created_at, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e
-      WHERE ",
-    is_inspected!("e.payload", "e.event_type")
+/// [`STORED_BODY`], with the fields of a [`BodyKey`] as `$1` to `$5`.
+const BODY_OF_KEY: &str = fragment!(
+    STORED_BODY,
+    LETTER = "$1::uuid",
+    EVENT = "$2::uuid",
+    CREATED_AT = "$3::timestamptz",
+    FORMAT = "$4::text",
+    NAME = "$5::text"
 );
 
 /// Identifies a stored body. The deliveries of one event to endpoints of one format have the same key.
@@ -101,7 +70,8 @@ impl BodyKey {
     /// `None` if the body is no longer stored.
     pub(crate) async fn size(&self, client: &impl Sql) -> Result<Option<usize>, DatabaseError> {
         let Self { letter, event_id, event_created_at, format, webhook_name } = self;
-        let row = client.query_one(SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
+        statement!(READ_SIZE = "SELECT octet_length({BODY_OF_KEY})", BODY_OF_KEY);
+        let row = client.fetch_one(&READ_SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
         Ok(row.try_get::<_, Option<i32>>(0)?.map(length))
     }
 
@@ -122,8 +92,10 @@ impl BodyKey {
     pub(crate) async fn load(&self, client: &impl Sql, bytes_max: usize) -> Result<Option<Vec<u8>>, DatabaseError> {
         let Self { letter, event_id, event_created_at, format, webhook_name } = self;
         let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX - 1);
-        let row =
-            client.query_one(LOAD, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max]).await?;
+        statement!(LOAD_BODY = "SELECT substr({BODY_OF_KEY}, 1, $6)", BODY_OF_KEY);
+        let row = client
+            .fetch_one(&LOAD_BODY, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max])
+            .await?;
         Ok(row.try_get(0)?)
     }
 }
@@ -176,10 +148,28 @@ pub async fn inspect_payloads(
     event_ids: &[Uuid],
     mut inspect: impl FnMut(Uuid, routing::Event<'_>),
 ) -> Result<(), DatabaseError> {
+    // Payloads beyond the first `$2` bytes are left to the next page.
+    // `LIMIT 1` keeps the join one index lookup per event.
+    statement!(
+        READ_PAYLOADS = "
+        SELECT e.event_id, e.event_type, e.aggregate_id, e.created_at,
+               CASE WHEN sum(octet_length(e.payload)) OVER (ROWS UNBOUNDED PRECEDING)
+                         - octet_length(e.payload) < $2::bigint
+                    THEN e.payload END AS payload
+          FROM unnest($1::uuid[]) AS id,
+               LATERAL (SELECT event_id, event_type, aggregate_id, created_at, payload
+                          FROM outbox_events WHERE event_id = id LIMIT 1) AS e
+         WHERE {IS_INSPECTED}",
+        IS_INSPECTED,
+        PAYLOAD = "e.payload",
+        EVENT_TYPE = "e.event_type"
+    );
     for page in event_ids.chunks(PAGE_EVENTS) {
         let mut unread = page.to_vec();
         while !unread.is_empty() {
-            let rows = admission::transient(Plan::Indexed.query(database, PAYLOADS, &[&unread, &PAGE_BYTES])).await?;
+            let rows =
+                admission::transient(fetch_planned(Plan::Indexed, database, &READ_PAYLOADS, &[&unread, &PAGE_BYTES]))
+                    .await?;
             unread.clear();
             for row in &rows {
                 let event_id = row.try_get("event_id")?;

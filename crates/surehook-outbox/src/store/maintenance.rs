@@ -2,12 +2,14 @@
 
 use uuid::Uuid;
 
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, read_row};
 pub use crate::compat::in_store_maintenance::*;
 
 /// Creates missing weekly partitions and returns their number.
 pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {
-    Ok(session.query_one("SELECT outbox_ensure_partitions()", &[]).await?.get(0))
+    statement!(ENSURE_PARTITIONS = "SELECT outbox_ensure_partitions()");
+    Ok(session.fetch_one(&ENSURE_PARTITIONS, &[]).await?.get(0))
 }
 
 /// The result of [`cancel_removed`].
@@ -19,38 +21,24 @@ pub struct Cancelled {
     pub all: bool,
 }
 
-/// Cancels the pending deliveries of all removed endpoints, or `of` one. Advances each lane's epoch, so results from
-/// its current worker are discarded. Skips locked lanes, because waiting would block producers on the lanes already
-/// locked here. May be repeated.
+/// Cancels the pending deliveries of all removed endpoints, or `of` one. Skips locked lanes. May be repeated.
 pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cancelled, DatabaseError> {
-    let deliveries: i64 = session
-        .query_one(
-            "WITH chosen AS (
-                 SELECT l.lane_id, l.last_seq - l.done_seq AS pending FROM endpoints AS e JOIN outbox_lanes AS l ON l.endpoint_id = e.endpoint_id
-                  WHERE e.state = 'removed' AND l.ready_at IS NOT NULL AND ($1::uuid IS NULL OR e.endpoint_id = $1)
-                  ORDER BY l.lane_id FOR UPDATE OF l SKIP LOCKED
-             ), cancelled AS (
-                 UPDATE outbox_lanes AS l
-                    SET done_seq = l.last_seq, ready_at = NULL, leased_until = NULL, owner = NULL, epoch = l.epoch + 1, attempts = 0, strikes = 0,
-                        unanswered = 0, crashes = 0, may_have_arrived = false, first_tried_at = NULL, last_error = NULL, updated_at = now()
-                   FROM chosen WHERE l.lane_id = chosen.lane_id
-             )
-             SELECT coalesce(sum(pending), 0)::bigint FROM chosen",
-            &[&of],
-        )
-        .await?
-        .get(0);
+    statement!(CANCEL_DELIVERIES = include_str!("sql/maintenance_cancel_deliveries.sql"));
+    let deliveries: i64 = session.fetch_one(&CANCEL_DELIVERIES, &[&of]).await?.get(0);
     // Cancelled replays become dead letters again.
-    session
-        .execute(
-            "UPDATE outbox_dlq AS q SET state = 'dead', updated_at = now() FROM endpoints AS e
-              WHERE e.endpoint_id = q.endpoint_id AND e.state = 'removed' AND q.state = 'replaying'",
-            &[],
-        )
-        .await?;
-    let left = "SELECT EXISTS (SELECT FROM endpoints AS e JOIN outbox_lanes AS l ON l.endpoint_id = e.endpoint_id
-                                WHERE e.state = 'removed' AND l.ready_at IS NOT NULL AND ($1::uuid IS NULL OR e.endpoint_id = $1))";
-    Ok(Cancelled { deliveries, all: !session.query_one(left, &[&of]).await?.get::<_, bool>(0) })
+    statement!(
+        CANCEL_REPLAYS = "
+        UPDATE outbox_dlq AS q SET state = 'dead', updated_at = now() FROM endpoints AS e
+         WHERE e.endpoint_id = q.endpoint_id AND e.state = 'removed' AND q.state = 'replaying'"
+    );
+    session.run(&CANCEL_REPLAYS, &[]).await?;
+    statement!(
+        HAS_UNCANCELLED_LANES = "
+        SELECT EXISTS (SELECT FROM endpoints AS e JOIN outbox_lanes AS l ON l.endpoint_id = e.endpoint_id
+                        WHERE e.state = 'removed' AND l.ready_at IS NOT NULL
+                          AND ($1::uuid IS NULL OR e.endpoint_id = $1))"
+    );
+    Ok(Cancelled { deliveries, all: !session.fetch_one(&HAS_UNCANCELLED_LANES, &[&of]).await?.get::<_, bool>(0) })
 }
 
 /// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
@@ -61,12 +49,14 @@ pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
 
 /// Deletes the records of workers that were lost more than a day ago.
 pub async fn forget_lost_workers(session: &Session) -> Result<u64, DatabaseError> {
-    session.execute("DELETE FROM outbox_workers_lost WHERE lost_at < now() - interval '1 day'", &[]).await
+    statement!(FORGET_LOST_WORKERS = "DELETE FROM outbox_workers_lost WHERE lost_at < now() - interval '1 day'");
+    session.run(&FORGET_LOST_WORKERS, &[]).await
 }
 
 /// Checks that the database responds.
 pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
-    session.query_one("SELECT 1", &[]).await?;
+    statement!(PING = "SELECT 1");
+    session.fetch_one(&PING, &[]).await?;
     Ok(())
 }
 
@@ -101,39 +91,8 @@ pub struct Gauges {
 
 /// Reads the gauges; its cost grows with the lanes that have work and the staged events, not with deliveries or history.
 pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
-    let row = session
-        .query_one(
-            "SELECT coalesce(sum(l.last_seq - l.done_seq), 0)::bigint + (SELECT count(*) FROM outbox_staged_events) AS pending, count(*) AS lanes_with_work,
-                    coalesce(extract(epoch FROM clock_timestamp() - (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1)), 0)::float8 AS oldest_staged,
-                    (SELECT coalesce(extract(epoch FROM clock_timestamp() - min(h.created_at)), 0)::float8
-                       FROM (SELECT DISTINCT endpoint_id FROM outbox_lanes WHERE ready_at IS NOT NULL) AS w
-                       JOIN endpoints AS p ON p.endpoint_id = w.endpoint_id AND p.owner IS NULL
-                      CROSS JOIN LATERAL ((SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
-                                            WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at LIMIT 100)
-                                           UNION
-                                          (SELECT x.lane_id, x.done_seq FROM outbox_lanes AS x
-                                            WHERE x.endpoint_id = w.endpoint_id AND x.ready_at IS NOT NULL ORDER BY x.ready_at DESC LIMIT 100)) AS o
-                      CROSS JOIN LATERAL (SELECT d.created_at FROM outbox_deliveries AS d
-                                           WHERE d.lane_id = o.lane_id AND d.seq = o.done_seq + 1 LIMIT 1) AS h) AS oldest,
-                    count(*) FILTER (WHERE l.ready_at <= clock_timestamp() AND e.state = 'active') AS lanes_due,
-                    coalesce(extract(epoch FROM clock_timestamp() - min(l.ready_at) FILTER (WHERE e.state = 'active' AND e.owner IS NULL AND l.ready_at <= clock_timestamp())), 0)::float8 AS oldest_due,
-                    count(*) FILTER (WHERE l.ready_at = 'infinity' AND e.owner IS NULL) AS lanes_blocked,
-                    (SELECT count(*) FROM outbox_dlq AS q WHERE state = 'dead'
-                        AND NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = q.endpoint_id AND p.owner IS NOT NULL)) AS dead_letters,
-                    (SELECT count(*) FROM endpoints WHERE state = 'paused') AS endpoints_paused,
-                    (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds') AS workers_alive,
-                    (SELECT count(*) FROM outbox_workers WHERE stalled IS NOT NULL)
-                      + (SELECT count(*) FROM outbox_workers_lost AS l
-                          WHERE NOT EXISTS (SELECT FROM outbox_workers AS w
-                                             WHERE w.worker_id = l.worker_id
-                                                OR (split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1) AND w.started_at >= l.heartbeat_at))) AS workers_stuck,
-                    (SELECT count(*) FROM outbox_jobs WHERE state = 'running') AS jobs_running
-               FROM outbox_lanes AS l
-               LEFT JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
-              WHERE l.ready_at IS NOT NULL",
-            &[],
-        )
-        .await?;
+    statement!(READ_GAUGES = include_str!("sql/maintenance_gauges.sql"));
+    let row = session.fetch_one(&READ_GAUGES, &[]).await?;
     Ok(read_row!(row => Gauges {
         pending, lanes_with_work, dead_letters, endpoints_paused, workers_alive, workers_stuck, lanes_due,
         lanes_blocked, jobs_running;
@@ -153,16 +112,16 @@ pub struct Bloat {
 
 /// Reads the indicators for these tables of the current schema.
 pub async fn bloat(session: &Session, tables: &[&str]) -> Result<Bloat, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT t.name, coalesce(s.n_dead_tup, 0)::bigint AS dead,
-                    (SELECT coalesce(extract(epoch FROM max(clock_timestamp() - xact_start)), 0)::float8 FROM pg_stat_activity
-                      WHERE datname = current_database() AND pid <> pg_backend_pid()) AS oldest
-               FROM unnest($1::text[]) AS t (name) LEFT JOIN pg_stat_user_tables AS s ON s.relid = to_regclass(t.name)
-              ORDER BY t.name",
-            &[&tables],
-        )
-        .await?;
+    statement!(
+        READ_BLOAT = "
+        SELECT t.name, coalesce(s.n_dead_tup, 0)::bigint AS dead,
+               (SELECT coalesce(extract(epoch FROM max(clock_timestamp() - xact_start)), 0)::float8
+                  FROM pg_stat_activity
+                 WHERE datname = current_database() AND pid <> pg_backend_pid()) AS oldest
+          FROM unnest($1::text[]) AS t (name) LEFT JOIN pg_stat_user_tables AS s ON s.relid = to_regclass(t.name)
+         ORDER BY t.name"
+    );
+    let rows = session.fetch_all(&READ_BLOAT, &[&tables]).await?;
     let oldest_transaction_s = rows.first().map_or(0.0, |row| row.get::<_, f64>("oldest").max(0.0));
     Ok(Bloat { oldest_transaction_s, dead_rows: rows.iter().map(|row| (row.get("name"), row.get("dead"))).collect() })
 }
