@@ -3,15 +3,18 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::fragments::{self, MISSING_DELIVERIES};
 use super::late::{self, LateEvents};
 use super::outdated::{self, OutdatedPushes};
 use super::scan::Scanner;
-use super::{COLUMNS, Job, fragments, from_row, hold, routed};
+use super::{COLUMNS, Job, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::store::endpoint_rows;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::store::retention::LOCK_RETENTION;
 use crate::store::routing::Router;
-use crate::store::{Database, DatabaseError, Sql, Transaction, read_row, scoped_events};
+use crate::store::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError, Sql, Transaction, read_row};
 
 /// The time range and rate of a backfill.
 #[derive(Clone, Copy, Debug)]
@@ -74,22 +77,6 @@ pub struct BackfillCount {
     /// When the first of these events happened.
     pub oldest_at: Timestamp,
 }
-
-/// An event is late if it is older than the newest event that has a delivery in its lane.
-const COUNT: &str = concat!(
-    "WITH ",
-    fragments::missing!(),
-    ", newest AS MATERIALIZED (
-        SELECT k.ordering_key,
-               (SELECT max(d.event_created_at) FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id
-                 WHERE l.endpoint_id = $1::uuid AND l.ordering_key = k.ordering_key) AS newest_at
-          FROM (SELECT DISTINCT ordering_key FROM missing) AS k
-    )
-    SELECT m.event_type, count(*) AS items, count(DISTINCT m.aggregate_id) AS aggregates,
-           count(*) FILTER (WHERE m.created_at < n.newest_at) AS late, min(m.created_at) AS oldest_at
-      FROM missing AS m LEFT JOIN newest AS n ON n.ordering_key = m.ordering_key
-     GROUP BY m.event_type ORDER BY m.event_type"
-);
 
 /// Counts the deliveries that a backfill would create now. Read-only, but scans the events in its scopes from `since`.
 pub async fn count_backfill(
@@ -156,7 +143,8 @@ async fn count(
         return Ok(routed::count(transaction, &scanner, &keys, since).await?);
     }
     fragments::disable_jit(transaction).await?;
-    let rows = transaction.query(COUNT, &[&endpoint.endpoint_id, &endpoint.format, &since]).await?;
+    statement!(COUNT_BY_TYPE = include_str!("sql/backfill_count.sql"), MISSING_DELIVERIES);
+    let rows = transaction.fetch_all(&COUNT_BY_TYPE, &[&endpoint.endpoint_id, &endpoint.format, &since]).await?;
     rows.iter()
         .map(|row| Ok(read_row!(row => BackfillCount { event_type, items, aggregates, late, oldest_at })))
         .collect()
@@ -262,13 +250,15 @@ async fn insert(
     Plan { missing, newest }: Plan,
 ) -> Result<Job, BackfillError> {
     may_run(transaction, endpoint.endpoint_id, wanted.since).await?;
-    let sql = format!(
-        "INSERT INTO outbox_jobs AS j (kind, endpoint_id, since, until, rate, items_total, newest_pushes)
-         VALUES ('backfill', $1, $2, clock_timestamp(), $3, $4, $5::text::jsonb) RETURNING {COLUMNS}"
+    statement!(
+        INSERT_BACKFILL = "
+        INSERT INTO outbox_jobs AS j (kind, endpoint_id, since, until, rate, items_total, newest_pushes)
+        VALUES ('backfill', $1, $2, clock_timestamp(), $3, $4, $5::text::jsonb) RETURNING {COLUMNS}",
+        COLUMNS
     );
     let values: [&(dyn tokio_postgres::types::ToSql + Sync); 5] =
         [&endpoint.endpoint_id, &wanted.since, &wanted.rate, &missing.items, &newest];
-    let job = from_row(&transaction.query_one(&sql, &values).await?)?;
+    let job = from_row(&transaction.fetch_one(&INSERT_BACKFILL, &values).await?)?;
     hold::hold(transaction, endpoint.endpoint_id, &missing.keys).await?;
     Ok(job)
 }
@@ -280,10 +270,13 @@ pub(super) async fn restart(transaction: &Transaction<'_>, job: &Job) -> Result<
     let missing = hold::missing(transaction, &hold::Selection::endpoint(&endpoint), since, job.until).await?;
     outdated::refresh(transaction, job.job_id).await?;
     may_run(transaction, endpoint_id, since).await?;
-    let sql = "UPDATE outbox_jobs SET after_lane_id = NULL, after_event_at = NULL, settled = false, skipped = '{}',
-                      items_total = items_done + $2
-                WHERE job_id = $1";
-    transaction.execute(sql, &[&job.job_id, &missing.items]).await?;
+    statement!(
+        RESET_PROGRESS = "
+        UPDATE outbox_jobs SET after_lane_id = NULL, after_event_at = NULL, settled = false, skipped = '{}',
+               items_total = items_done + $2
+         WHERE job_id = $1"
+    );
+    transaction.run(&RESET_PROGRESS, &[&job.job_id, &missing.items]).await?;
     hold::hold(transaction, endpoint_id, &missing.keys).await?;
     Ok(())
 }
@@ -291,36 +284,21 @@ pub(super) async fn restart(transaction: &Transaction<'_>, job: &Job) -> Result<
 /// Checks that all events are still stored and that the endpoint has no other running backfill. Both hold until the
 /// transaction ends, because retention takes the same lock and checks for jobs before it marks a partition for removal.
 async fn may_run(transaction: &Transaction<'_>, endpoint_id: Uuid, since: Timestamp) -> Result<(), BackfillError> {
-    transaction.execute("SELECT FROM outbox_retention FOR UPDATE", &[]).await?;
+    transaction.run(&LOCK_RETENTION, &[]).await?;
     check_since(transaction, since).await?;
-    let running = "SELECT job_id FROM outbox_jobs WHERE kind = 'backfill' AND state = 'running' AND endpoint_id = $1";
-    match transaction.query_opt(running, &[&endpoint_id]).await? {
+    statement!(
+        FIND_RUNNING_BACKFILL =
+            "SELECT job_id FROM outbox_jobs WHERE kind = 'backfill' AND state = 'running' AND endpoint_id = $1"
+    );
+    match transaction.fetch_optional(&FIND_RUNNING_BACKFILL, &[&endpoint_id]).await? {
         Some(row) => Err(BackfillError::Running(row.try_get(0)?)),
         None => Ok(()),
     }
 }
 
-/// Finds the start of the unbroken run of weekly partitions up to now. It is a limit only if it is later than the
-/// installation, which shows that a partition was dropped. A week is incomplete once any of its partitions is marked
-/// for removal or compacted.
-const OLDEST: &str = "
-    WITH whole AS (
-        SELECT p.starts_at, p.ends_at FROM outbox_partitions AS p
-         WHERE p.parent = 'outbox_events' AND NOT p.detach_pending
-           AND NOT EXISTS (SELECT FROM outbox_partition_notes AS n
-                            WHERE coalesce(n.leaving_since, n.compacted_at) IS NOT NULL AND n.ends_at = p.ends_at)
-    ), begins AS (
-        SELECT max(w.starts_at) AS oldest FROM whole AS w
-         WHERE w.starts_at <= now() AND NOT EXISTS (SELECT FROM whole AS before WHERE before.ends_at = w.starts_at)
-    )
-    SELECT clock_timestamp() < $1 AS in_future,
-           CASE WHEN oldest > $1 AND (oldest > (SELECT min(applied_at) FROM surehook_migrations)
-                                      OR EXISTS (SELECT FROM outbox_partition_notes WHERE compacted_at IS NOT NULL))
-                THEN oldest END AS oldest
-      FROM begins";
-
 async fn check_since(client: &impl Sql, since: Timestamp) -> Result<(), BackfillError> {
-    let row = client.query_one(OLDEST, &[&since]).await?;
+    statement!(CHECK_SINCE = include_str!("sql/backfill_check_since.sql"));
+    let row = client.fetch_one(&CHECK_SINCE, &[&since]).await?;
     match row.try_get("oldest")? {
         _ if row.try_get("in_future")? => Err(BackfillError::InFuture { since }),
         Some(oldest) => Err(BackfillError::Removed { oldest }),

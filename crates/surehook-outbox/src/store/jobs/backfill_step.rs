@@ -1,5 +1,18 @@
 //! Runs one backfill step, which appends events to held lanes, and releases lanes that no job holds any more.
 //!
+//! A backfill holds the lanes that lack events (`hold`), so that producers add no deliveries to them. Each step is one
+//! transaction (`step`), which does this:
+//!
+//! 1. It locks one held lane, and the short ones that follow it (`held_lanes`).
+//! 2. It appends missing events from before the job was created, at the job's rate (`sql/fill.sql`).
+//! 3. To the lanes that now have all of those, it appends the live events that have waited, with the same statement.
+//! 4. It advances the lanes' ends, releases the complete lanes, and saves the place at which the next step continues.
+//!
+//! For an endpoint that needs a router, `routed` does the same for one lane at a time.
+//!
+//! Transactions that are older than the job can still commit events. Once they have all ended, one step *settles* the
+//! job: it also holds the lanes that lack those events. The job is done when it is settled and no lane is held.
+//!
 //! A lane is complete if no event is missing while it is locked. Every producer that found it held has taken and
 //! released that lock, so their events are visible. See docs/adr/0020.
 
@@ -14,6 +27,7 @@ use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, hold, outdated, routed};
 use crate::store::routing::Router;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.
@@ -21,18 +35,20 @@ const LIVE_MAX: i64 = 500;
 /// Splits each second's allowance into steps, so that a long lane is locked only briefly.
 const STEPS_PER_S: i64 = 10;
 
-/// The job's progress and its endpoint's settings.
-const STATUS: &str = "
-    SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format,
-           j.after_position, j.after_event_id, j.newest_pushes::text, clock_timestamp() < j.created_at + interval '2 seconds' AS young
-      FROM outbox_jobs AS j JOIN endpoints AS p ON p.endpoint_id = j.endpoint_id WHERE j.job_id = $1";
-
 pub(super) async fn work(
     transaction: &Transaction<'_>,
     job: &Job,
     router: Option<&dyn Router>,
 ) -> Result<Progress, DatabaseError> {
-    let status = transaction.query_one(STATUS, &[&job.job_id]).await?;
+    // The job's progress and its endpoint's settings.
+    statement!(
+        READ_STATUS = "
+        SELECT j.after_lane_id, j.after_event_at, j.settled, p.state = 'removed' AS removed, p.endpoint_id, p.format,
+               j.after_position, j.after_event_id, j.newest_pushes::text,
+               clock_timestamp() < j.created_at + interval '2 seconds' AS young
+          FROM outbox_jobs AS j JOIN endpoints AS p ON p.endpoint_id = j.endpoint_id WHERE j.job_id = $1"
+    );
+    let status = transaction.fetch_one(&READ_STATUS, &[&job.job_id]).await?;
     if status.try_get("removed")? {
         // `release_lane` releases its held lanes.
         return Ok(Progress { ends: Some(JobState::Cancelled), ..Progress::default() });
@@ -78,9 +94,13 @@ async fn settle(transaction: &Transaction<'_>, job: &Job, status: &Row) -> Resul
     }
     hold::hold(transaction, of.endpoint_id, &missing.keys).await?;
     hold::release_complete(transaction, of.endpoint_id, &missing.keys).await?;
-    let sql = "UPDATE outbox_jobs SET settled = true, after_lane_id = NULL, after_event_at = NULL, items_total = items_done + $2
-                WHERE job_id = $1";
-    transaction.execute(sql, &[&job.job_id, &missing.items]).await?;
+    statement!(
+        MARK_SETTLED = "
+        UPDATE outbox_jobs
+           SET settled = true, after_lane_id = NULL, after_event_at = NULL, items_total = items_done + $2
+         WHERE job_id = $1"
+    );
+    transaction.run(&MARK_SETTLED, &[&job.job_id, &missing.items]).await?;
     Ok(progress)
 }
 
@@ -96,7 +116,7 @@ async fn fill_lanes(
     status: &Row,
     first: Lane,
 ) -> Result<Progress, DatabaseError> {
-    transaction.batch_execute(Plan::Indexed.settings()).await?;
+    transaction.run_batch(Plan::Indexed.settings()).await?;
     let following = held_lanes::lock_following(transaction, job, &first).await?;
     let current_id: Option<i64> = status.try_get("after_lane_id")?;
     let current_at: Option<Timestamp> = status.try_get("after_event_at")?;
@@ -129,9 +149,12 @@ async fn fill_lanes(
     }
     held_lanes::move_ends(transaction, &ends).await?;
     let (next_id, next_at) = lanes.get(newer.complete_lanes).map(|next| (next.lane.lane_id, next.from)).unzip();
-    let sql = "UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, after_position = NULL,
-                      items_taken_up = items_taken_up + $4 WHERE job_id = $1";
-    transaction.execute(sql, &[&job.job_id, &next_id, &next_at, &newer.deliveries]).await?;
+    statement!(
+        SAVE_CURSOR = "
+        UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, after_position = NULL,
+               items_taken_up = items_taken_up + $4 WHERE job_id = $1"
+    );
+    transaction.run(&SAVE_CURSOR, &[&job.job_id, &next_id, &next_at, &newer.deliveries]).await?;
     Ok(Progress { done: older.deliveries, taken_up: newer.deliveries, ..Progress::default() })
 }
 
@@ -166,7 +189,7 @@ pub(crate) async fn release_lane_routed(
         transaction.commit().await?;
         return Ok(Some(deliveries));
     }
-    transaction.batch_execute(Plan::Indexed.settings()).await?;
+    transaction.run_batch(Plan::Indexed.settings()).await?;
     let of = hold::Selection { endpoint_id: *last_endpoint, format: format.unwrap_or_default() };
     let mut only = LaneFill { from: lane.held_since, lane, added: 0 };
     let filled = fill(&transaction, &of, std::slice::from_mut(&mut only), None, LIVE_MAX).await?;

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::Job;
 use crate::store::routing::is_unreadable;
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The number of attempts to lock the job's current lane, and the delay between attempts. Switching lanes would lose
@@ -36,6 +37,9 @@ pub(super) struct LaneEnd {
     pub(super) held_since: Option<Timestamp>,
 }
 
+/// The columns of a [`Lane`], from the row `l`.
+const COLUMNS: &str = "l.lane_id, l.ordering_key, l.last_seq, l.held_since";
+
 impl Lane {
     pub(super) fn from_row(row: &Row) -> Result<Self, DatabaseError> {
         Ok(read_row!(row => Lane { lane_id, ordering_key, last_seq, held_since }))
@@ -48,49 +52,32 @@ pub(super) async fn lock_first(
     endpoint_id: Option<Uuid>,
     at: Option<i64>,
 ) -> Result<Option<Lane>, DatabaseError> {
-    // An equality would allow a scan of all lanes by id, which passes every lane that is already released.
-    const HELD: &str = "SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
-                         WHERE endpoint_id BETWEEN $1 AND $1 AND held_since IS NOT NULL
-                         ORDER BY endpoint_id, lane_id LIMIT 1 FOR UPDATE";
-    const THIS: &str = "SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
-                         WHERE endpoint_id = $1 AND lane_id = $2 AND held_since IS NOT NULL FOR UPDATE SKIP LOCKED";
+    statement!(
+        LOCK_CURRENT_LANE = "
+        SELECT {COLUMNS} FROM outbox_lanes AS l
+         WHERE endpoint_id = $1 AND lane_id = $2 AND held_since IS NOT NULL FOR UPDATE SKIP LOCKED",
+        COLUMNS
+    );
     for _ in 0..at.map_or(0, |_| LOCK_RETRIES.0) {
-        if let Some(row) = transaction.query_opt(THIS, &[&endpoint_id, &at]).await? {
+        if let Some(row) = transaction.fetch_optional(&LOCK_CURRENT_LANE, &[&endpoint_id, &at]).await? {
             return Lane::from_row(&row).map(Some);
         }
         tokio::time::sleep(LOCK_RETRIES.1).await;
     }
-    let mut row = transaction.query_opt(&format!("{HELD} SKIP LOCKED"), &[&endpoint_id]).await?;
+    // BETWEEN selects the index `outbox_lanes_held`. An equality would allow a scan of all lanes by id, which passes
+    // every lane that is already released.
+    const FIRST_HELD: &str = "
+        SELECT {COLUMNS} FROM outbox_lanes AS l
+         WHERE endpoint_id BETWEEN $1 AND $1 AND held_since IS NOT NULL
+         ORDER BY endpoint_id, lane_id LIMIT 1 FOR UPDATE {IF_LOCKED}";
+    statement!(LOCK_FREE_LANE = FIRST_HELD, COLUMNS, IF_LOCKED = "SKIP LOCKED");
+    statement!(WAIT_FOR_LANE = FIRST_HELD, COLUMNS, IF_LOCKED = "");
+    let mut row = transaction.fetch_optional(&LOCK_FREE_LANE, &[&endpoint_id]).await?;
     if row.is_none() {
-        row = transaction.query_opt(HELD, &[&endpoint_id]).await?;
+        row = transaction.fetch_optional(&WAIT_FOR_LANE, &[&endpoint_id]).await?;
     }
     row.as_ref().map(Lane::from_row).transpose()
 }
-
-/// `overflow` is the lane in which the events from time `$4` exceed `$3`. The scan stops there.
-const FOLLOWING: &str = "
-    WITH candidates AS MATERIALIZED (
-        SELECT lane_id, ordering_key, least($4::timestamptz, held_since) AS since FROM outbox_lanes
-         WHERE (endpoint_id, lane_id) >= ($1::uuid, $2::bigint) AND endpoint_id <= $1 AND held_since IS NOT NULL
-         ORDER BY endpoint_id, lane_id LIMIT $3::bigint
-    ), overflow AS MATERIALIZED (
-        SELECT c.lane_id FROM (SELECT lane_id, ordering_key, since FROM candidates ORDER BY lane_id) AS c
-         CROSS JOIN LATERAL (
-                   SELECT FROM outbox_events AS e
-                    WHERE e.aggregate_id = c.ordering_key AND e.created_at BETWEEN c.since AND now()
-                   UNION ALL
-                   SELECT FROM outbox_events AS e
-                    WHERE e.ordering_key = c.ordering_key AND e.ordering_key <> e.aggregate_id
-                      AND e.created_at BETWEEN c.since AND now()
-                   OFFSET 0) AS e
-         ORDER BY c.lane_id OFFSET $3 LIMIT 1
-    )
-    SELECT l.lane_id, l.ordering_key, l.last_seq, l.held_since FROM candidates AS c
-     CROSS JOIN LATERAL (SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
-                          WHERE endpoint_id = $1 AND lane_id = c.lane_id AND held_since IS NOT NULL
-                            FOR UPDATE SKIP LOCKED) AS l
-     WHERE c.lane_id > $2 AND (c.lane_id < (SELECT lane_id FROM overflow)) IS NOT FALSE
-     ORDER BY c.lane_id";
 
 /// Locks the short lanes that can share a step with `first`: together they have no more events than the job may send
 /// in a second. It never waits for a producer.
@@ -101,30 +88,9 @@ pub(super) async fn lock_following(
 ) -> Result<Vec<Lane>, DatabaseError> {
     let events_max = i64::from(job.rate).min(SHARED_EVENTS_MAX);
     let params: Params<'_> = &[&job.endpoint_id, &first.lane_id, &events_max, &job.since];
-    transaction.query(FOLLOWING, params).await?.iter().map(Lane::from_row).collect()
+    statement!(LOCK_FOLLOWING = include_str!("sql/held_lanes_lock_following.sql"), COLUMNS);
+    transaction.fetch_all(&LOCK_FOLLOWING, params).await?.iter().map(Lane::from_row).collect()
 }
-
-/// `holders` skips from one endpoint to the next, so that the lanes of a running backfill are not read. It yields them
-/// in order, and only until a lane is found.
-const WITHOUT_JOB: &str = "
-    WITH RECURSIVE holders (endpoint_id) AS (
-        SELECT $3::uuid
-        UNION ALL
-        SELECT (SELECT l.endpoint_id FROM outbox_lanes AS l WHERE l.held_since IS NOT NULL AND l.endpoint_id > h.endpoint_id
-                 ORDER BY l.endpoint_id, l.lane_id LIMIT 1)
-          FROM holders AS h WHERE h.endpoint_id IS NOT NULL
-    )
-    SELECT l.lane_id, l.ordering_key, l.last_seq, l.held_since, h.endpoint_id,
-           (SELECT p.format FROM endpoints AS p WHERE p.endpoint_id = h.endpoint_id) AS format
-      FROM holders AS h
-     CROSS JOIN LATERAL (SELECT lane_id, ordering_key, last_seq, held_since FROM outbox_lanes
-                          WHERE endpoint_id BETWEEN h.endpoint_id AND h.endpoint_id AND held_since IS NOT NULL
-                          ORDER BY endpoint_id, lane_id LIMIT 1 FOR UPDATE SKIP LOCKED) AS l
-     WHERE h.endpoint_id > $3 AND h.endpoint_id <> ALL ($2::uuid[])
-       AND (SELECT true FROM outbox_jobs AS j
-             WHERE j.kind = 'backfill' AND j.state = 'running' AND j.endpoint_id = h.endpoint_id) IS NULL
-       AND ($1::boolean OR (SELECT p.routing FROM endpoints AS p WHERE p.endpoint_id = h.endpoint_id) IS NULL)
-     LIMIT 1";
 
 /// Locks the next held lane that has no running backfill and that this process can release, among the endpoints with a
 /// higher id than `after`. The row is a [`Lane`] with its `endpoint_id` and `format`.
@@ -134,7 +100,8 @@ pub(super) async fn lock_without_job(
     after: Uuid,
 ) -> Result<Option<Row>, DatabaseError> {
     let mut unreadable: Vec<Uuid> = Vec::new();
-    while let Some(row) = transaction.query_opt(WITHOUT_JOB, &[&has_router, &unreadable, &after]).await? {
+    statement!(LOCK_WITHOUT_JOB = include_str!("sql/held_lanes_lock_without_job.sql"), COLUMNS);
+    while let Some(row) = transaction.fetch_optional(&LOCK_WITHOUT_JOB, &[&has_router, &unreadable, &after]).await? {
         let endpoint_id = row.try_get("endpoint_id")?;
         if !is_unreadable(transaction, Some(endpoint_id)).await? {
             return Ok(Some(row));
@@ -144,17 +111,19 @@ pub(super) async fn lock_without_job(
     Ok(None)
 }
 
-const MOVE_ENDS: &str = "
-    UPDATE outbox_lanes AS l
-       SET last_seq = l.last_seq + u.added, held_since = u.held_since,
-           ready_at = CASE WHEN u.added > 0 THEN coalesce(l.ready_at, clock_timestamp()) ELSE l.ready_at END
-      FROM unnest($1::bigint[], $2::bigint[], $3::timestamptz[]) AS u (lane_id, added, held_since)
-     WHERE l.lane_id = u.lane_id";
-
 /// Advances the lanes past their new deliveries, and releases those that are complete.
 pub(super) async fn move_ends(transaction: &Transaction<'_>, ends: &[LaneEnd]) -> Result<(), DatabaseError> {
     let lane_ids = column(ends, |end| end.lane_id);
     let added = column(ends, |end| end.added);
     let held_since = column(ends, |end| end.held_since);
-    transaction.execute(MOVE_ENDS, &[&lane_ids, &added, &held_since]).await.map(drop)
+    // An idle lane that got deliveries becomes due. One that is leased, backing off or blocked keeps its `ready_at`.
+    statement!(
+        MOVE_ENDS = "
+        UPDATE outbox_lanes AS l
+           SET last_seq = l.last_seq + u.added, held_since = u.held_since,
+               ready_at = CASE WHEN u.added > 0 THEN coalesce(l.ready_at, clock_timestamp()) ELSE l.ready_at END
+          FROM unnest($1::bigint[], $2::bigint[], $3::timestamptz[]) AS u (lane_id, added, held_since)
+         WHERE l.lane_id = u.lane_id"
+    );
+    transaction.run(&MOVE_ENDS, &[&lane_ids, &added, &held_since]).await.map(drop)
 }

@@ -3,9 +3,11 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::fragments;
+use super::fragments::{self, ENQUEUED_WEBHOOKS, IS_WANTED, MISSING_DELIVERIES};
 use crate::model::endpoint::Endpoint;
-use crate::store::{DatabaseError, Transaction, routing, scoped_events};
+use crate::store::scoped_events::IN_SCOPES;
+use crate::store::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Transaction, routing};
 
 /// The endpoint settings that select its events.
 pub(super) struct Selection<'a> {
@@ -34,27 +36,30 @@ pub(super) async fn missing(
     since: Timestamp,
     until: Option<Timestamp>,
 ) -> Result<Missing, DatabaseError> {
-    const MISSING: &str = concat!(
-        "WITH ",
-        fragments::missing!(),
-        " SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($4::timestamptz, 'infinity')) AS items
-            FROM missing GROUP BY ordering_key"
+    statement!(
+        COUNT_MISSING = "
+        WITH missing AS MATERIALIZED ({MISSING_DELIVERIES})
+        SELECT ordering_key, count(*) FILTER (WHERE created_at < coalesce($4::timestamptz, 'infinity')) AS items
+          FROM missing GROUP BY ordering_key",
+        MISSING_DELIVERIES
     );
     // Only the router knows what a routed endpoint lacks. So every key is examined, and each event without a delivery is one item.
-    const CANDIDATES: &str = concat!(
-        "SELECT e.ordering_key, count(*) FILTER (WHERE e.created_at < coalesce($3::timestamptz, 'infinity') AND ",
-        fragments::enqueued_webhooks!(),
-        " = '{}') AS items FROM ",
-        scoped_events::in_scopes!("e.created_at >= $2::timestamptz"),
-        " AS e WHERE ",
-        fragments::wanted!(),
-        " GROUP BY e.ordering_key"
+    statement!(
+        COUNT_CANDIDATES = "
+        SELECT e.ordering_key,
+               count(*) FILTER (WHERE e.created_at < coalesce($3::timestamptz, 'infinity')
+                                  AND {ENQUEUED_WEBHOOKS} = '{}') AS items
+          FROM {IN_SCOPES} AS e WHERE {IS_WANTED} GROUP BY e.ordering_key",
+        ENQUEUED_WEBHOOKS,
+        IN_SCOPES,
+        RANGE = "e.created_at >= $2::timestamptz",
+        IS_WANTED
     );
     fragments::disable_jit(transaction).await?;
     let rows = if routing::subscription(transaction, of.endpoint_id).await?.routing.is_some() {
-        transaction.query(CANDIDATES, &[&of.endpoint_id, &since, &until]).await?
+        transaction.fetch_all(&COUNT_CANDIDATES, &[&of.endpoint_id, &since, &until]).await?
     } else {
-        transaction.query(MISSING, &[&of.endpoint_id, &of.format, &since, &until]).await?
+        transaction.fetch_all(&COUNT_MISSING, &[&of.endpoint_id, &of.format, &since, &until]).await?
     };
     let mut missing = Missing { items: 0, keys: Vec::with_capacity(rows.len()) };
     for row in &rows {
@@ -72,31 +77,29 @@ pub(super) async fn hold(
     keys: &[String],
 ) -> Result<(), DatabaseError> {
     let mut lanes: Vec<i64> = Vec::new();
+    statement!(
+        CREATE_LANES = "
+        SELECT outbox_make_lanes(array_agg($1::uuid), array_agg(k), NULL) FROM unnest($2::text[]) AS u (k)
+         WHERE NOT EXISTS (SELECT FROM outbox_lane_keys AS l WHERE l.endpoint_id = $1 AND l.ordering_key = k)"
+    );
+    statement!(
+        LOCK_LANES = "
+        SELECT lane_id FROM outbox_lanes
+         WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys
+                                     WHERE endpoint_id = $1 AND ordering_key = ANY ($2)))
+         ORDER BY lane_id FOR UPDATE"
+    );
     // Repeats if retention deleted an idle lane between the two statements.
     while lanes.len() < keys.len() {
-        transaction
-            .execute(
-                "SELECT outbox_make_lanes(array_agg($1::uuid), array_agg(k), NULL) FROM unnest($2::text[]) AS u (k)
-                  WHERE NOT EXISTS (SELECT FROM outbox_lane_keys AS l WHERE l.endpoint_id = $1 AND l.ordering_key = k)",
-                &[&endpoint_id, &keys],
-            )
-            .await?;
-        let rows = transaction
-            .query(
-                "SELECT lane_id FROM outbox_lanes
-                  WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = ANY ($2)))
-                  ORDER BY lane_id FOR UPDATE",
-                &[&endpoint_id, &keys],
-            )
-            .await?;
+        transaction.run(&CREATE_LANES, &[&endpoint_id, &keys]).await?;
+        let rows = transaction.fetch_all(&LOCK_LANES, &[&endpoint_id, &keys]).await?;
         lanes = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
     }
-    transaction
-        .execute(
-            "UPDATE outbox_lanes SET held_since = clock_timestamp() WHERE lane_id = ANY ($1) AND held_since IS NULL",
-            &[&lanes],
-        )
-        .await?;
+    statement!(
+        HOLD_LANES =
+            "UPDATE outbox_lanes SET held_since = clock_timestamp() WHERE lane_id = ANY ($1) AND held_since IS NULL"
+    );
+    transaction.run(&HOLD_LANES, &[&lanes]).await?;
     Ok(())
 }
 
@@ -107,20 +110,25 @@ pub(super) async fn release_complete(
     endpoint_id: Uuid,
     missing_keys: &[String],
 ) -> Result<(), DatabaseError> {
-    const LOCK: &str = "
+    statement!(
+        LOCK_COMPLETE_LANES = "
         SELECT array_agg(lane_id), min(held_since)
           FROM (SELECT lane_id, held_since FROM outbox_lanes
-                 WHERE endpoint_id = $1 AND held_since IS NOT NULL AND ordering_key NOT IN (SELECT unnest($2::text[]))
-                   FOR UPDATE SKIP LOCKED) AS locked";
-    // A separate statement sees the events of every producer that found a lane held.
-    const RELEASE: &str = concat!(
-        "UPDATE outbox_lanes SET held_since = NULL
-          WHERE lane_id = ANY ($2) AND ordering_key <> ALL (ARRAY(SELECT DISTINCT e.ordering_key FROM ",
-        scoped_events::in_scopes!("e.created_at >= $3::timestamptz"),
-        " AS e))"
+                 WHERE endpoint_id = $1 AND held_since IS NOT NULL
+                   AND ordering_key NOT IN (SELECT unnest($2::text[]))
+                   FOR UPDATE SKIP LOCKED) AS locked"
     );
-    let locked = transaction.query_one(LOCK, &[&endpoint_id, &missing_keys]).await?;
+    let locked = transaction.fetch_one(&LOCK_COMPLETE_LANES, &[&endpoint_id, &missing_keys]).await?;
     let Some(lane_ids) = locked.try_get::<_, Option<Vec<i64>>>(0)? else { return Ok(()) };
     let held_since: Timestamp = locked.try_get(1)?;
-    transaction.execute(RELEASE, &[&endpoint_id, &lane_ids, &held_since]).await.map(drop)
+    // A separate statement sees the events of every producer that found a lane held.
+    statement!(
+        RELEASE_LANES = "
+        UPDATE outbox_lanes SET held_since = NULL
+         WHERE lane_id = ANY ($2)
+           AND ordering_key <> ALL (ARRAY(SELECT DISTINCT e.ordering_key FROM {IN_SCOPES} AS e))",
+        IN_SCOPES,
+        RANGE = "e.created_at >= $3::timestamptz"
+    );
+    transaction.run(&RELEASE_LANES, &[&endpoint_id, &lane_ids, &held_since]).await.map(drop)
 }

@@ -2,10 +2,11 @@
 
 use jiff::Timestamp;
 
-use super::fragments;
+use super::fragments::{IS_WANTED, LACKS_DELIVERY, WEBHOOKS};
 use super::scan::{Cursor, Scanner};
 use crate::model::endpoint::Endpoint;
 use crate::store::routing::Router;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// The most pages of events that are routed before a backfill starts.
@@ -22,34 +23,6 @@ pub enum LateEvents {
     Certain,
 }
 
-/// The time of the newest event with a delivery in each of the lanes `$2`, if it is after `$3`.
-const NEWEST: &str = "
-    SELECT l.ordering_key, max(d.event_created_at) FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d USING (lane_id)
-     WHERE l.endpoint_id = $1 AND l.ordering_key = ANY ($2) AND d.created_at >= $3
-     GROUP BY l.ordering_key HAVING max(d.event_created_at) > $3";
-
-/// True if an event that satisfies `$key` is missing before the newest one of lane `n`.
-macro_rules! has_late_event {
-    ($key:literal) => {
-        concat!(
-            "(SELECT true FROM outbox_events AS e WHERE ",
-            $key,
-            " AND e.created_at >= $3::timestamptz AND e.created_at < n.newest_at AND ",
-            fragments::wanted_and_missing!(),
-            " LIMIT 1)"
-        )
-    };
-}
-
-/// Each of the two conditions has its own index.
-const ANY_LATE: &str = concat!(
-    "SELECT FROM unnest($4::text[], $5::timestamptz[]) AS n (ordering_key, newest_at) WHERE ",
-    has_late_event!("e.aggregate_id = n.ordering_key AND e.ordering_key = e.aggregate_id"),
-    " OR ",
-    has_late_event!("e.ordering_key = n.ordering_key AND e.ordering_key <> e.aggregate_id"),
-    " LIMIT 1"
-);
-
 /// Examines the events of these ordering keys from `since`.
 pub(super) async fn predict(
     transaction: &Transaction<'_>,
@@ -61,12 +34,22 @@ pub(super) async fn predict(
     let id = endpoint.endpoint_id;
     let mut delivered: Vec<String> = Vec::new();
     let mut newest: Vec<Timestamp> = Vec::new();
-    for row in transaction.query(NEWEST, &[&id, &keys, &since]).await? {
+    // The time of the newest event with a delivery in each of the lanes `$2`, if it is after `$3`.
+    statement!(
+        READ_NEWEST_ENQUEUED = "
+        SELECT l.ordering_key, max(d.event_created_at)
+          FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d USING (lane_id)
+         WHERE l.endpoint_id = $1 AND l.ordering_key = ANY ($2) AND d.created_at >= $3
+         GROUP BY l.ordering_key HAVING max(d.event_created_at) > $3"
+    );
+    for row in transaction.fetch_all(&READ_NEWEST_ENQUEUED, &[&id, &keys, &since]).await? {
         delivered.push(row.try_get(0)?);
         newest.push(row.try_get(1)?);
     }
     let Some(scanner) = Scanner::of(transaction, id, Some(router)).await? else {
-        let late = transaction.query_opt(ANY_LATE, &[&id, &endpoint.format, &since, &delivered, &newest]).await?;
+        statement!(FIND_LATE_EVENT = include_str!("sql/late.sql"), IS_WANTED, WEBHOOKS, LACKS_DELIVERY);
+        let late =
+            transaction.fetch_optional(&FIND_LATE_EVENT, &[&id, &endpoint.format, &since, &delivered, &newest]).await?;
         return Ok(if late.is_some() { LateEvents::Certain } else { LateEvents::None });
     };
     let mut pages = 0..PAGES_MAX;

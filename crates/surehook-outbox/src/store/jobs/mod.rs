@@ -1,6 +1,7 @@
 //! Creates, reads, cancels, resumes and runs the jobs in `outbox_jobs`.
 //!
-//! Each step is one transaction that locks the job's row, does a unit of work and advances the cursor.
+//! Each step is one transaction that locks the job's row, does a unit of work and advances the cursor. `step` runs it,
+//! and `backfill_step` and `replay_step` describe the work. Long statements are in `sql/`, and shared pieces in `fragments`.
 
 pub(crate) mod backfill;
 mod backfill_step;
@@ -38,6 +39,7 @@ pub(super) use step::FAILURES_MAX;
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, read_row};
 use crate::model::sql_enum::impl_sql_enum;
 
@@ -131,9 +133,13 @@ pub enum JobOutcome {
     Unknown,
 }
 
-const COLUMNS: &str = "j.job_id, j.kind, j.state, j.endpoint_id, (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id) AS endpoint_name, \
-    j.aggregate_id, j.reason, j.since, j.until, j.anyway, j.new_ids, j.rate, j.items_total, j.items_done, j.items_taken_up, j.skipped::text AS skipped, \
-    j.next_at, j.failures, j.last_error, j.worked_by, j.created_at, j.updated_at, j.ended_at";
+/// The columns of a [`Job`], from the row `j` of `outbox_jobs`.
+const COLUMNS: &str = "
+    j.job_id, j.kind, j.state, j.endpoint_id,
+    (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id) AS endpoint_name, j.aggregate_id,
+    j.reason, j.since, j.until, j.anyway, j.new_ids, j.rate, j.items_total, j.items_done, j.items_taken_up,
+    j.skipped::text AS skipped, j.next_at, j.failures, j.last_error, j.worked_by, j.created_at, j.updated_at,
+    j.ended_at";
 
 fn from_row(row: &Row) -> Result<Job, DatabaseError> {
     Ok(read_row!(row => Job {
@@ -148,5 +154,6 @@ fn from_row(row: &Row) -> Result<Job, DatabaseError> {
 /// Counts the running jobs.
 pub async fn count_running(database: &Database) -> Result<i64, DatabaseError> {
     let session = database.session().await?;
-    Ok(session.query_one("SELECT count(*) FROM outbox_jobs WHERE state = 'running'", &[]).await?.get(0))
+    statement!(COUNT_RUNNING = "SELECT count(*) FROM outbox_jobs WHERE state = 'running'");
+    Ok(session.fetch_one(&COUNT_RUNNING, &[]).await?.get(0))
 }

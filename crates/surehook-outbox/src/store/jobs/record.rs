@@ -4,6 +4,7 @@ use uuid::Uuid;
 
 use super::{BackfillError, COLUMNS, Job, JobKind, JobOutcome, JobState, backfill, from_row};
 use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
+use crate::store::sql::{RunStatement as _, Statement, statement};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// A replay of many dead letters.
@@ -38,13 +39,17 @@ pub async fn create_replay_of_cause(
     let total: i64 = count_selected(&transaction, &selection).await?.iter().map(|count| count.letters).sum();
     // The time is read before the transaction id is assigned, so transactions with higher ids record later failure
     // times.
-    let sql = format!(
-        "INSERT INTO outbox_jobs AS j (kind, endpoint_id, aggregate_id, reason, since, until, anyway, new_ids, rate, items_total, cause, transactions_before)
-         VALUES ('replay', $1, $2, $3, $4, least($5, clock_timestamp()), $6, $7, $8, $9, $10, pg_current_xact_id()::text::bigint) RETURNING {COLUMNS}"
+    statement!(
+        INSERT_REPLAY = "
+        INSERT INTO outbox_jobs AS j (kind, endpoint_id, aggregate_id, reason, since, until, anyway, new_ids, rate,
+                                      items_total, cause, transactions_before)
+        VALUES ('replay', $1, $2, $3, $4, least($5, clock_timestamp()), $6, $7, $8, $9, $10,
+                pg_current_xact_id()::text::bigint) RETURNING {COLUMNS}",
+        COLUMNS
     );
     let row = transaction
-        .query_one(
-            &sql,
+        .fetch_one(
+            &INSERT_REPLAY,
             &[
                 &filter.endpoint_id,
                 &filter.aggregate_id,
@@ -70,8 +75,8 @@ pub async fn find(database: &Database, job_id: Uuid) -> Result<Option<Job>, Data
 }
 
 async fn find_in(client: &impl Sql, job_id: Uuid) -> Result<Option<Job>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM outbox_jobs AS j WHERE j.job_id = $1");
-    let row = client.query_opt(&sql, &[&job_id]).await?;
+    statement!(FIND_JOB = "SELECT {COLUMNS} FROM outbox_jobs AS j WHERE j.job_id = $1", COLUMNS);
+    let row = client.fetch_optional(&FIND_JOB, &[&job_id]).await?;
     row.as_ref().map(from_row).transpose()
 }
 
@@ -87,28 +92,30 @@ pub async fn list_after(
     limit: i64,
     after: Option<(jiff::Timestamp, Uuid)>,
 ) -> Result<Vec<Job>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM outbox_jobs AS j
-          WHERE ($1::text IS NULL OR j.state = $1)
-            AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
-          ORDER BY j.created_at DESC, j.job_id LIMIT $2"
+    statement!(
+        LIST_JOBS = "
+        SELECT {COLUMNS} FROM outbox_jobs AS j
+         WHERE ($1::text IS NULL OR j.state = $1)
+           AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
+         ORDER BY j.created_at DESC, j.job_id LIMIT $2",
+        COLUMNS
     );
     let (created_at, job_id) = after.unzip();
     let session = database.session().await?;
-    let rows = session.query(&sql, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
+    let rows = session.fetch_all(&LIST_JOBS, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
     rows.iter().map(from_row).collect()
 }
 
 /// Stops a running job after its current step, without undoing its work. Live events that a backfill delayed are sent
 /// once the job service releases their lanes. Cancelling a failed job dismisses it. May be repeated.
 pub async fn cancel(database: &Database, job_id: Uuid) -> Result<JobOutcome, DatabaseError> {
-    change(
-        &database.session().await?,
-        job_id,
-        "state = 'cancelled', ended_at = clock_timestamp(), updated_at = clock_timestamp()",
-        "j.state IN ('running', 'failed')",
-    )
-    .await
+    statement!(
+        CANCEL_JOB = "
+        UPDATE outbox_jobs AS j SET state = 'cancelled', ended_at = clock_timestamp(), updated_at = clock_timestamp()
+         WHERE j.job_id = $1 AND j.state IN ('running', 'failed') RETURNING {COLUMNS}",
+        COLUMNS
+    );
+    change(&database.session().await?, job_id, &CANCEL_JOB).await
 }
 
 /// Resumes a cancelled or failed job from its cursor. A backfill rescans its range, because its lanes were released.
@@ -126,20 +133,21 @@ pub async fn resume(database: &Database, job_id: Uuid) -> Result<JobOutcome, Dat
             Err(refused) => return Ok(JobOutcome::Refused { why: refused.to_string() }),
         }
     }
-    let on = change(
-        &transaction,
-        job_id,
-        "state = 'running', ended_at = NULL, failures = 0, next_at = clock_timestamp(), updated_at = clock_timestamp()",
-        "j.state IN ('cancelled', 'failed')",
-    )
-    .await?;
+    statement!(
+        RESUME_JOB = "
+        UPDATE outbox_jobs AS j
+           SET state = 'running', ended_at = NULL, failures = 0, next_at = clock_timestamp(),
+               updated_at = clock_timestamp()
+         WHERE j.job_id = $1 AND j.state IN ('cancelled', 'failed') RETURNING {COLUMNS}",
+        COLUMNS
+    );
+    let on = change(&transaction, job_id, &RESUME_JOB).await?;
     transaction.commit().await?;
     Ok(on)
 }
 
-async fn change(client: &impl Sql, job_id: Uuid, set: &str, only_if: &str) -> Result<JobOutcome, DatabaseError> {
-    let sql = format!("UPDATE outbox_jobs AS j SET {set} WHERE j.job_id = $1 AND {only_if} RETURNING {COLUMNS}");
-    let row = client.query_opt(&sql, &[&job_id]).await?;
+async fn change(client: &impl Sql, job_id: Uuid, update: &Statement) -> Result<JobOutcome, DatabaseError> {
+    let row = client.fetch_optional(update, &[&job_id]).await?;
     if let Some(row) = row {
         return Ok(JobOutcome::Done(Box::new(from_row(&row)?)));
     }

@@ -5,72 +5,40 @@
 //! others such as bulk loads or index builds.
 
 use jiff::Timestamp;
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
 use crate::store::operate::{DeadLetterReason, ReplaySettings, SubjectOf, replay_in};
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
-
-const CURSOR: &str = "
-    SELECT after_event_at IS NULL AS begins, cause,
-           coalesce(after_event_at, '0001-01-01 00:00:00+00') AS event_at, coalesce(after_lane_id, 0) AS lane_id, coalesce(after_seq, 0) AS seq,
-           coalesce(after_delivery_id, '00000000-0000-0000-0000-000000000000') AS delivery_id
-      FROM outbox_jobs WHERE job_id = $1";
-
-/// Whether an older transaction that wrote to `outbox_dlq` is still open. A writer has its transaction id and table
-/// lock before it reads the failure time.
-const HAS_OPEN_WRITER: &str = "
-    SELECT EXISTS (
-        SELECT FROM pg_locks AS w JOIN pg_locks AS t ON t.virtualtransaction = w.virtualtransaction AND t.locktype = 'transactionid'
-         WHERE w.relation = 'outbox_dlq'::regclass AND w.mode = 'RowExclusiveLock'
-           AND w.database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND pg_current_xact_id()::text::bigint - age(t.transactionid) < j.transactions_before)
-      FROM outbox_jobs AS j WHERE job_id = $1";
-
-/// Selects only failures older than the job, so a replay that fails again is not repeated. The cursor is passed as
-/// parameters so that the index provides the order.
-const NEXT: &str = "
-    SELECT delivery_id, event_created_at, lane_id, seq FROM outbox_dlq
-     WHERE state = 'dead' AND ($1::uuid IS NULL OR endpoint_id = $1) AND ($2::text IS NULL OR aggregate_id = $2)
-       AND ($3::text IS NULL OR reason = $3) AND ($4::timestamptz IS NULL OR failed_at >= $4) AND failed_at < $5::timestamptz
-       AND (event_created_at, lane_id, seq, delivery_id) > ($6::timestamptz, $7::bigint, $8::bigint, $9::uuid)
-       AND ($10::text IS NULL OR cause = $10)
-     ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT 1";
 
 pub(super) async fn work(
     transaction: &Transaction<'_>,
     job: &Job,
     subject_of: SubjectOf,
 ) -> Result<Progress, DatabaseError> {
-    let cursor = transaction.query_one(CURSOR, &[&job.job_id]).await?;
+    statement!(
+        READ_CURSOR = "
+        SELECT after_event_at IS NULL AS begins, cause,
+               coalesce(after_event_at, '0001-01-01 00:00:00+00') AS event_at, coalesce(after_lane_id, 0) AS lane_id,
+               coalesce(after_seq, 0) AS seq,
+               coalesce(after_delivery_id, '00000000-0000-0000-0000-000000000000') AS delivery_id
+          FROM outbox_jobs WHERE job_id = $1"
+    );
+    let cursor = transaction.fetch_one(&READ_CURSOR, &[&job.job_id]).await?;
     if cursor.try_get("begins")? {
         match older_transactions::check(transaction, job).await? {
             OlderTransactions::Unknown => return Ok(Progress::default()),
-            OlderTransactions::Open if transaction.query_one(HAS_OPEN_WRITER, &[&job.job_id]).await?.try_get(0)? => {
+            OlderTransactions::Open if has_open_writer(transaction, job).await? => {
                 return Ok(Progress { waits: true, ..Progress::default() });
             }
             OlderTransactions::Open | OlderTransactions::Ended => {}
         }
     }
-    let next = transaction
-        .query_opt(
-            NEXT,
-            &[
-                &job.endpoint_id,
-                &job.aggregate_id,
-                &job.reason.map(DeadLetterReason::as_str),
-                &job.since,
-                &job.until,
-                &cursor.try_get::<_, Timestamp>("event_at")?,
-                &cursor.try_get::<_, i64>("lane_id")?,
-                &cursor.try_get::<_, i64>("seq")?,
-                &cursor.try_get::<_, Uuid>("delivery_id")?,
-                &cursor.try_get::<_, Option<&str>>("cause")?,
-            ],
-        )
-        .await?;
+    let next = next_letter(transaction, job, &cursor).await?;
     let mut progress = Progress::default();
     let Some(next) = next else {
         progress.ends = Some(JobState::Done);
@@ -84,10 +52,15 @@ pub(super) async fn work(
             progress.skipped.insert(reason, 1);
         }
     }
+    statement!(
+        SAVE_CURSOR = "
+        UPDATE outbox_jobs
+           SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5, cause_checked_id = $5
+         WHERE job_id = $1"
+    );
     transaction
-        .execute(
-            "UPDATE outbox_jobs SET after_event_at = $2, after_lane_id = $3, after_seq = $4, after_delivery_id = $5, cause_checked_id = $5
-              WHERE job_id = $1",
+        .run(
+            &SAVE_CURSOR,
             &[
                 &job.job_id,
                 &next.try_get::<_, Timestamp>("event_created_at")?,
@@ -98,4 +71,52 @@ pub(super) async fn work(
         )
         .await?;
     Ok(progress)
+}
+
+async fn has_open_writer(transaction: &Transaction<'_>, job: &Job) -> Result<bool, DatabaseError> {
+    // Whether an older transaction that wrote to `outbox_dlq` is still open. A writer has its transaction id and table
+    // lock before it reads the failure time.
+    statement!(
+        HAS_OPEN_WRITER = "
+        SELECT EXISTS (
+            SELECT FROM pg_locks AS w
+              JOIN pg_locks AS t ON t.virtualtransaction = w.virtualtransaction AND t.locktype = 'transactionid'
+             WHERE w.relation = 'outbox_dlq'::regclass AND w.mode = 'RowExclusiveLock'
+               AND w.database = (SELECT oid FROM pg_database WHERE datname = current_database())
+               AND pg_current_xact_id()::text::bigint - age(t.transactionid) < j.transactions_before)
+          FROM outbox_jobs AS j WHERE job_id = $1"
+    );
+    Ok(transaction.fetch_one(&HAS_OPEN_WRITER, &[&job.job_id]).await?.try_get(0)?)
+}
+
+async fn next_letter(transaction: &Transaction<'_>, job: &Job, cursor: &Row) -> Result<Option<Row>, DatabaseError> {
+    // Selects only failures older than the job, so a replay that fails again is not repeated. The cursor is passed as
+    // parameters so that the index `outbox_dlq_in_order` provides the order.
+    statement!(
+        FIND_NEXT_LETTER = "
+        SELECT delivery_id, event_created_at, lane_id, seq FROM outbox_dlq
+         WHERE state = 'dead' AND ($1::uuid IS NULL OR endpoint_id = $1) AND ($2::text IS NULL OR aggregate_id = $2)
+           AND ($3::text IS NULL OR reason = $3) AND ($4::timestamptz IS NULL OR failed_at >= $4)
+           AND failed_at < $5::timestamptz
+           AND (event_created_at, lane_id, seq, delivery_id) > ($6::timestamptz, $7::bigint, $8::bigint, $9::uuid)
+           AND ($10::text IS NULL OR cause = $10)
+         ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT 1"
+    );
+    transaction
+        .fetch_optional(
+            &FIND_NEXT_LETTER,
+            &[
+                &job.endpoint_id,
+                &job.aggregate_id,
+                &job.reason.map(DeadLetterReason::as_str),
+                &job.since,
+                &job.until,
+                &cursor.try_get::<_, Timestamp>("event_at")?,
+                &cursor.try_get::<_, i64>("lane_id")?,
+                &cursor.try_get::<_, i64>("seq")?,
+                &cursor.try_get::<_, Uuid>("delivery_id")?,
+                &cursor.try_get::<_, Option<&str>>("cause")?,
+            ],
+        )
+        .await
 }

@@ -10,6 +10,7 @@ use super::held_lanes::{Lane, LaneEnd, move_ends};
 use super::scan::{Cursor, MissingWebhook, Scanned, Scanner};
 use super::step::Progress;
 use super::{BackfillCount, Job};
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// Counts the deliveries that a backfill of these ordering keys would create.
@@ -19,14 +20,18 @@ pub(super) async fn count(
     keys: &[String],
     since: Timestamp,
 ) -> Result<Vec<BackfillCount>, DatabaseError> {
-    const NEWEST: &str =
-        "SELECT max(d.event_created_at) FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d USING (lane_id)
-                           WHERE l.endpoint_id = $1 AND l.ordering_key = $2";
     let mut counts = BTreeMap::new();
     let mut aggregates = BTreeSet::new();
+    statement!(
+        READ_NEWEST_ENQUEUED = "
+        SELECT max(d.event_created_at) FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d USING (lane_id)
+         WHERE l.endpoint_id = $1 AND l.ordering_key = $2"
+    );
     for key in keys {
-        let newest: Option<Timestamp> =
-            transaction.query_one(NEWEST, &[&scanner.subscription.endpoint_id, key]).await?.try_get(0)?;
+        let newest: Option<Timestamp> = transaction
+            .fetch_one(&READ_NEWEST_ENQUEUED, &[&scanner.subscription.endpoint_id, key])
+            .await?
+            .try_get(0)?;
         let mut next = Some(Cursor::before(since));
         while let Some(after) = next {
             let page = scanner.page(transaction, key, after).await?;
@@ -85,10 +90,14 @@ pub(super) async fn fill_lane(
     let held_since = (!is_complete).then_some(lane.held_since);
     move_ends(transaction, &[LaneEnd { lane_id: lane.lane_id, added, held_since }]).await?;
     let (lane_id, created_at) = (!is_complete).then_some((lane.lane_id, cursor.created_at)).unzip();
+    statement!(
+        SAVE_CURSOR = "
+        UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, after_position = $4, after_event_id = $5,
+               items_taken_up = items_taken_up + $6 WHERE job_id = $1"
+    );
     transaction
-        .execute(
-            "UPDATE outbox_jobs SET after_lane_id = $2, after_event_at = $3, after_position = $4, after_event_id = $5,
-                    items_taken_up = items_taken_up + $6 WHERE job_id = $1",
+        .run(
+            &SAVE_CURSOR,
             &[&job.job_id, &lane_id, &created_at, &cursor.position, &cursor.event_id, &progress.taken_up],
         )
         .await?;
@@ -129,20 +138,6 @@ pub(super) async fn release_lane(
     Ok(added)
 }
 
-/// Another endpoint of the format may have stored the body already. Stored bytes win, because they may have been sent.
-/// A body that is NULL stands for the event's payload.
-const APPEND: &str = "
-    WITH body AS (
-        INSERT INTO outbox_bodies (event_id, created_at, webhook_name, format, headers, body)
-        SELECT $1::uuid, $2::timestamptz, $3::text, $4::text, $5::text::jsonb,
-               coalesce($6::bytea, (SELECT payload FROM outbox_events WHERE event_id = $1 AND created_at = $2))
-         WHERE $4::text <> 'native'
-        ON CONFLICT DO NOTHING
-    )
-    INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place, webhook_name, aggregate_id, created_at)
-    SELECT $7::bigint, $8::bigint, outbox_delivery_id($9::uuid, $1, $3), $1, $2, e.ctid, $3, e.aggregate_id, clock_timestamp()
-      FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2";
-
 /// Stores the missing webhooks of an event after the `appended` deliveries of this transaction. Returns how many it added.
 async fn append(
     transaction: &Transaction<'_>,
@@ -152,6 +147,7 @@ async fn append(
     event: &Scanned,
 ) -> Result<i64, DatabaseError> {
     let mut added = 0;
+    statement!(APPEND_WEBHOOK = include_str!("sql/routed_append.sql"));
     for MissingWebhook { webhook, sends_payload } in &event.missing {
         let headers = scanner.subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
         let values: [&(dyn tokio_postgres::types::ToSql + Sync); 9] = [
@@ -165,7 +161,7 @@ async fn append(
             &(lane.last_seq + appended + added + 1),
             &scanner.subscription.endpoint_id,
         ];
-        added += transaction.execute(APPEND, &values).await?.cast_signed();
+        added += transaction.run(&APPEND_WEBHOOK, &values).await?.cast_signed();
     }
     Ok(added)
 }

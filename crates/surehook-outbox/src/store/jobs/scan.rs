@@ -5,13 +5,14 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::fragments;
+use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED};
 use crate::model::admission;
 use crate::model::memory::{Reservation, Share};
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
 use crate::store::bodies::length;
 use crate::store::routing::Router;
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, read_row, routing};
 
 /// The most events per page. It bounds the time for which a lane stays locked.
@@ -62,33 +63,6 @@ pub(super) struct Page {
     pub(super) events: Vec<Scanned>,
     pub(super) is_last: bool,
 }
-
-/// The next events that satisfy `$key`. Each of the two conditions used below has its own index.
-macro_rules! next_events {
-    ($key:literal) => {
-        concat!(
-            "(SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, e.ordering_key, e.payload
-                FROM outbox_events AS e WHERE ",
-            $key,
-            " AND e.created_at >= $3::timestamptz AND (e.created_at, e.position_in_call, e.event_id) > ($3, $4::integer, $5::uuid) AND ",
-            fragments::wanted!(),
-            " ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6::bigint)"
-        )
-    };
-}
-
-/// Payloads beyond the first `$7` bytes are not fetched, nor one that is larger than `$8`.
-const PAGE: &str = concat!(
-    "SELECT e.event_id, e.created_at, e.position_in_call, e.event_type, e.aggregate_id, octet_length(e.payload) AS payload_bytes,
-            CASE WHEN sum(octet_length(e.payload)) OVER (ORDER BY e.created_at, e.position_in_call, e.event_id ROWS UNBOUNDED PRECEDING)
-                      - octet_length(e.payload) < $7::bigint AND octet_length(e.payload) <= $8::integer THEN e.payload END AS payload, ",
-    fragments::enqueued_webhooks!(),
-    " AS enqueued FROM (",
-    next_events!("e.aggregate_id = $2::text AND e.ordering_key = e.aggregate_id"),
-    " UNION ALL ",
-    next_events!("e.ordering_key = $2::text AND e.ordering_key <> e.aggregate_id"),
-    ") AS e ORDER BY e.created_at, e.position_in_call, e.event_id LIMIT $6"
-);
 
 /// A routed endpoint and its router.
 pub(super) struct Scanner<'a> {
@@ -141,19 +115,20 @@ impl<'a> Scanner<'a> {
         ordering_key: &str,
         after: Cursor,
     ) -> Result<(Vec<Row>, Reservation), DatabaseError> {
+        statement!(READ_PAGE = include_str!("sql/scan_page.sql"), ENQUEUED_WEBHOOKS, IS_WANTED);
         let endpoint_id = self.subscription.endpoint_id;
         let Cursor { created_at, position, event_id } = after;
         let limit = PAGE_EVENTS as i64;
         let page: Params<'_> = &[&endpoint_id, &ordering_key, &created_at, &position, &event_id, &limit];
         let bytes = PAGE_BYTES as i64;
-        let rows = transaction.query(PAGE, &[page, &[&bytes, &PAYLOAD_BYTES_MAX]].concat()).await?;
+        let rows = transaction.fetch_all(&READ_PAGE, &[page, &[&bytes, &PAYLOAD_BYTES_MAX]].concat()).await?;
         let first_bytes: i32 = rows.first().map_or(Ok(0), |row| row.try_get("payload_bytes"))?;
         if first_bytes <= PAYLOAD_BYTES_MAX {
             return Ok((rows, Reservation::default()));
         }
         drop(rows);
         let memory = Share::Routing.reserve(length(first_bytes).saturating_mul(COPIES)).await;
-        let rows = transaction.query(PAGE, &[page, &[&1_i64, &i32::MAX]].concat()).await?;
+        let rows = transaction.fetch_all(&READ_PAGE, &[page, &[&1_i64, &i32::MAX]].concat()).await?;
         Ok((rows, memory))
     }
 }

@@ -12,6 +12,7 @@ use crate::error::error_chain;
 use crate::model::pace;
 use crate::store::operate::SubjectOf;
 use crate::store::routing::{Router, is_unreadable};
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`step`].
@@ -68,12 +69,12 @@ const POLL_INTERVAL: [SignedDuration; 2] = [SignedDuration::from_millis(50), Sig
 /// Consecutive failures before a job fails. The delays between them total about four minutes.
 pub(in crate::store) const FAILURES_MAX: i32 = 9;
 
-/// The jobs that this process can run: a backfill of a routed endpoint needs a router (`$2`).
-const RUNNABLE: &str = "outbox_jobs AS j WHERE j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)
-    AND ($2 OR j.kind <> 'backfill' OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
-
-/// Locks the most overdue job. Concurrent callers skip it.
-const CHOOSE: &str = "AND j.next_at <= statement_timestamp() ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED";
+/// Whether this process can run job `j`. `$1` can name a single job. A backfill of a routed endpoint needs a router
+/// (`$2`).
+const IS_RUNNABLE: &str = "
+    j.state = 'running' AND ($1::uuid IS NULL OR j.job_id = $1)
+    AND ($2 OR j.kind <> 'backfill'
+         OR NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id AND p.routing IS NOT NULL))";
 
 /// Runs one step of the most overdue job, or of the job `only`. A step is atomic: after an error it was either
 /// committed whole or not at all. May be repeated, also concurrently.
@@ -96,11 +97,23 @@ pub async fn step_routed(
 ) -> Result<Stepped, DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let sql = format!("SELECT {COLUMNS}, clock_timestamp() AS now FROM {RUNNABLE} {CHOOSE}");
-    let Some(row) = transaction.query_opt(&sql, &[&only, &router.is_some()]).await? else {
-        let sql =
-            format!("SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint FROM {RUNNABLE}");
-        let due = transaction.query_one(&sql, &[&only, &router.is_some()]).await?;
+    // Locks the most overdue job. Concurrent callers skip it.
+    statement!(
+        LOCK_DUE_JOB = "
+        SELECT {COLUMNS}, clock_timestamp() AS now FROM outbox_jobs AS j
+         WHERE {IS_RUNNABLE} AND j.next_at <= statement_timestamp()
+         ORDER BY j.next_at LIMIT 1 FOR UPDATE OF j SKIP LOCKED",
+        COLUMNS,
+        IS_RUNNABLE
+    );
+    let Some(row) = transaction.fetch_optional(&LOCK_DUE_JOB, &[&only, &router.is_some()]).await? else {
+        statement!(
+            READ_TIME_UNTIL_DUE = "
+            SELECT (extract(epoch FROM min(next_at) - clock_timestamp()) * 1000)::bigint FROM outbox_jobs AS j
+             WHERE {IS_RUNNABLE}",
+            IS_RUNNABLE
+        );
+        let due = transaction.fetch_one(&READ_TIME_UNTIL_DUE, &[&only, &router.is_some()]).await?;
         let due_ms: Option<i64> = due.try_get(0)?;
         return Ok(Stepped::Nothing {
             due_in: due_ms.map(|due_ms| Duration::from_millis(u64::try_from(due_ms).unwrap_or(0))),
@@ -160,13 +173,18 @@ async fn work(
     } else {
         pace::next(job.next_at, now, progress.done, job.rate)
     };
+    statement!(
+        RECORD_PROGRESS = "
+        UPDATE outbox_jobs
+           SET items_done = items_done + $2, items_total = greatest(items_total, $7), skipped = $3::text::jsonb,
+               next_at = $4, failures = 0, last_error = NULL, worked_by = $5,
+               state = coalesce($6, state), ended_at = CASE WHEN $6 IS NOT NULL THEN clock_timestamp() END,
+               updated_at = clock_timestamp()
+         WHERE job_id = $1"
+    );
     transaction
-        .execute(
-            "UPDATE outbox_jobs
-                SET items_done = items_done + $2, items_total = greatest(items_total, $7), skipped = $3::text::jsonb, next_at = $4, failures = 0, last_error = NULL, worked_by = $5,
-                    state = coalesce($6, state), ended_at = CASE WHEN $6 IS NOT NULL THEN clock_timestamp() END,
-                    updated_at = clock_timestamp()
-              WHERE job_id = $1",
+        .run(
+            &RECORD_PROGRESS,
             &[&job.job_id, &progress.done, &skipped, &next_at, &worked_by, &progress.ends.map(JobState::as_str), &seen],
         )
         .await?;
@@ -175,18 +193,15 @@ async fn work(
 
 /// Records the error and schedules a retry after 1, 2, 4, … seconds. Returns whether the job has failed for good.
 async fn record_failure(database: &Database, job_id: Uuid, error: &str) -> Result<bool, DatabaseError> {
-    let row = database
-        .session()
-        .await?
-        .query_opt(
-            "UPDATE outbox_jobs
-                SET failures = failures + 1, last_error = $2, updated_at = clock_timestamp(),
-                    next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
-                    state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
-                    ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
-              WHERE job_id = $1 AND state = 'running' RETURNING state = 'failed'",
-            &[&job_id, &error, &FAILURES_MAX],
-        )
-        .await?;
+    statement!(
+        RECORD_FAILURE = "
+        UPDATE outbox_jobs
+           SET failures = failures + 1, last_error = $2, updated_at = clock_timestamp(),
+               next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
+               state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
+               ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
+         WHERE job_id = $1 AND state = 'running' RETURNING state = 'failed'"
+    );
+    let row = database.session().await?.fetch_optional(&RECORD_FAILURE, &[&job_id, &error, &FAILURES_MAX]).await?;
     row.map_or(Ok(false), |row| Ok(row.try_get(0)?))
 }

@@ -1,0 +1,26 @@
+-- Finds out which events a backfill must skip as outdated. fragments_is_wanted.sql applies the result.
+--
+-- $1  The endpoint.
+-- $2  The inclusive start of the backfill.
+--
+-- {IN_SCOPES}            A superset of the events in the endpoint's scopes from $2 (scoped_events_in_scopes.sql).
+-- {PUSH_SUBJECT}         The repository and ref of push `e`, as one string, or NULL if it names no ref (fragments.rs).
+-- {EVENT_ORDER}          A number that is higher for a newer event (fragments.rs).
+-- {IS_WANTED}            Whether the endpoint subscribes to event `e`, and `e` is neither erased nor outdated
+--                        (fragments_is_wanted.sql).
+-- {COUNTED_DELIVERY}     The delivery by which event `newer` outdates older ones at the endpoint of `own`, if it has
+--                        one (rule_counted_delivery.sql).
+-- {PULL_REQUEST_EVENTS}  A UNION ALL with the outdated events of pull requests, or nothing without their table.
+--
+-- Returns a JSON object as text. It maps each ref to the order of its newest push that outdates the others, and the id
+-- of each outdated event of a pull request to null.
+SELECT coalesce(jsonb_object_agg(key, value), '{}')::text
+  FROM (SELECT {PUSH_SUBJECT}, max({EVENT_ORDER}) FROM {IN_SCOPES} AS e
+         -- CASE fixes the order of evaluation, so that only the deliveries of wanted events are read.
+         WHERE e.event_type = 'RepositoryPushed' AND CASE WHEN {IS_WANTED} THEN (
+               SELECT true FROM (SELECT $1::uuid AS endpoint_id) AS own,
+                                (SELECT e.event_id, e.created_at AS queued_since) AS newer,
+                                LATERAL ({COUNTED_DELIVERY}) AS counted) END
+         GROUP BY 1
+        {PULL_REQUEST_EVENTS}) AS entry (key, value)
+ WHERE key IS NOT NULL
