@@ -5,6 +5,7 @@ use secrecy::SecretString;
 use crate::model::aead;
 use crate::store::master_keys::Key;
 use crate::store::session::master_keys;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// The key id of unencrypted secrets.
@@ -17,7 +18,8 @@ pub struct Cipher(Option<Key>);
 impl Cipher {
     /// The cipher for new secrets. In a transaction, the key cannot change before the commit.
     pub async fn current(client: &impl Sql) -> Result<Self, DatabaseError> {
-        let row = client.query_one("SELECT key_id FROM outbox_master_key FOR KEY SHARE", &[]).await?;
+        statement!(LOCK_KEY_ID = "SELECT key_id FROM outbox_master_key FOR KEY SHARE");
+        let row = client.fetch_one(&LOCK_KEY_ID, &[]).await?;
         Self::with_key(client, row.try_get(0)?)
     }
 

@@ -13,11 +13,13 @@ pub use self::cipher::Cipher;
 pub(super) use self::endpoint::EndpointSecrets;
 pub use self::rekey::{IfUnreadable, Rekey};
 pub use self::template::has_plain_templates;
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql};
 
 /// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
 pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {
-    Ok(client.query_one("SELECT nullif(key_id, 'none') FROM outbox_master_key", &[]).await?.try_get(0)?)
+    statement!(READ_KEY_ID = "SELECT nullif(key_id, 'none') FROM outbox_master_key");
+    Ok(client.fetch_one(&READ_KEY_ID, &[]).await?.try_get(0)?)
 }
 
 /// Fails if the database's secrets are encrypted with a key that this connection does not have.

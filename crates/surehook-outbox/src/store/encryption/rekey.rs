@@ -14,6 +14,7 @@ use crate::model::mask;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::private_name;
 use crate::store::endpoint_rows::new_secret;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction, column, lock_holders};
 
 /// The waits between checks for transactions that overlapped a change: 30 s in all.
@@ -49,16 +50,20 @@ impl Rekey {
         if_unreadable: IfUnreadable,
     ) -> Result<Self, DatabaseError> {
         let cipher = Cipher::with_key(transaction, key_id.unwrap_or(NO_KEY))?;
-        let lock = format!(
-            "SELECT name, format, routing::text, template_secrets, {COLUMNS}
-               FROM endpoints ORDER BY endpoint_id FOR NO KEY UPDATE"
+        statement!(
+            LOCK_ENDPOINTS = "
+            SELECT name, format, routing::text, template_secrets, {COLUMNS}
+              FROM endpoints ORDER BY endpoint_id FOR NO KEY UPDATE",
+            COLUMNS
         );
-        transaction.batch_execute("SET CONSTRAINTS ALL DEFERRED").await?;
+        statement!(DEFER_CONSTRAINTS = "SET CONSTRAINTS ALL DEFERRED");
+        transaction.run_batch(&DEFER_CONSTRAINTS).await?;
         // Updates lock their endpoint and then the key. The second read finds endpoints that were added in between.
-        transaction.query(&lock, &[]).await?;
-        transaction.execute("UPDATE outbox_master_key SET key_id = $1", &[&cipher.key_id()]).await?;
+        transaction.fetch_all(&LOCK_ENDPOINTS, &[]).await?;
+        statement!(SET_KEY_ID = "UPDATE outbox_master_key SET key_id = $1");
+        transaction.run(&SET_KEY_ID, &[&cipher.key_id()]).await?;
         let mut rekey = Self { cipher, path_keys: HashMap::new(), discarded: Vec::new() };
-        for row in transaction.query(&lock, &[]).await? {
+        for row in transaction.fetch_all(&LOCK_ENDPOINTS, &[]).await? {
             let stored = EndpointSecrets::from_row(transaction, &row)
                 .and_then(|secrets| Ok((secrets, TemplateSecrets::from_row(transaction, &row)?)));
             let (secrets, mut template) = match stored {
@@ -92,18 +97,20 @@ impl Rekey {
         id: Uuid,
         secrets: EndpointSecrets,
     ) -> Result<(), DatabaseError> {
-        let sql =
-            "UPDATE endpoints SET (key_id, ciphertext, url, url_credentials, headers, secret, secret_next, updated_at)
-                                      = ($2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp()),
-                          client_key = $9::text, client_key_id = CASE WHEN $9 IS NOT NULL THEN $2::text END,
-                          client_certificate = CASE WHEN $9 IS NOT NULL THEN client_certificate END
-                    WHERE endpoint_id = $1";
+        statement!(
+            WRITE_SECRETS = "
+            UPDATE endpoints SET (key_id, ciphertext, url, url_credentials, headers, secret, secret_next, updated_at)
+                               = ($2, $3, $4, $5, $6::text::jsonb, $7, $8, clock_timestamp()),
+                   client_key = $9::text, client_key_id = CASE WHEN $9 IS NOT NULL THEN $2::text END,
+                   client_certificate = CASE WHEN $9 IS NOT NULL THEN client_certificate END
+             WHERE endpoint_id = $1"
+        );
         let (EndpointSecrets { url, url_credentials, headers, secret, secret_next, client_key }, ciphertext) =
             secrets.into_stored(&self.cipher, id)?;
         let key_id = self.cipher.key_id();
         transaction
-            .execute(
-                sql,
+            .run(
+                &WRITE_SECRETS,
                 &[&id, &key_id, &ciphertext, &url, &url_credentials, &headers, &secret, &secret_next, &client_key],
             )
             .await?;
@@ -116,11 +123,14 @@ impl Rekey {
         transaction: &Transaction<'_>,
         row: &Row,
     ) -> Result<(EndpointSecrets, TemplateSecrets), DatabaseError> {
-        let sql =
-            "UPDATE endpoints SET state = 'paused', state_reason = 'its URL, headers and secret could not be decrypted'
-                    WHERE endpoint_id = $1 AND state <> 'removed' AND url LIKE 'http%'";
+        statement!(
+            PAUSE_ENDPOINT = "
+            UPDATE endpoints
+               SET state = 'paused', state_reason = 'its URL, headers and secret could not be decrypted'
+             WHERE endpoint_id = $1 AND state <> 'removed' AND url LIKE 'http%'"
+        );
         let endpoint_id: Uuid = row.try_get("endpoint_id")?;
-        if transaction.execute(sql, &[&endpoint_id]).await? > 0 {
+        if transaction.run(&PAUSE_ENDPOINT, &[&endpoint_id]).await? > 0 {
             self.discarded.push(row.try_get("name")?);
         }
         let secret = new_secret()?.expose_secret().to_owned();
@@ -144,10 +154,14 @@ pub async fn finish_encryption(database: &Database, rekey: &Rekey) -> Result<boo
 
 /// A dead letter has a copy of its endpoint's URL, which is only displayed.
 async fn mask_dead_letters(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
-    let rows = transaction.query("SELECT DISTINCT url FROM outbox_dlq", &[]).await?;
+    statement!(LIST_LETTER_URLS = "SELECT DISTINCT url FROM outbox_dlq");
+    let rows = transaction.fetch_all(&LIST_LETTER_URLS, &[]).await?;
     let urls = column(&rows, |row| row.get::<_, String>(0));
     let masked = column(&urls, |url| mask::origin_only(url));
-    let sql = "UPDATE outbox_dlq AS q SET url = m.masked FROM unnest($1::text[], $2::text[]) AS m (url, masked)
-                WHERE q.url = m.url AND q.url <> m.masked";
-    transaction.execute(sql, &[&urls, &masked]).await.map(drop)
+    statement!(
+        MASK_LETTER_URLS = "
+        UPDATE outbox_dlq AS q SET url = m.masked FROM unnest($1::text[], $2::text[]) AS m (url, masked)
+         WHERE q.url = m.url AND q.url <> m.masked"
+    );
+    transaction.run(&MASK_LETTER_URLS, &[&urls, &masked]).await.map(drop)
 }

@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::cipher::{Cipher, NO_KEY, damaged};
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::HIDDEN_TEMPLATE;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// The format of the endpoints that can have a URL template.
@@ -68,24 +69,31 @@ impl TemplateSecrets {
             .then(|| cipher.encrypt(&owner(endpoint_id), &json!(self).to_string()))
             .transpose()?;
         // The foreign key on `key_id` rejects a cipher that is no longer current.
-        let sql = "UPDATE endpoints SET (routing, template_secrets, key_id, updated_at)
-                                      = ($2::text::jsonb, $3, $4, clock_timestamp())
-                    WHERE endpoint_id = $1";
+        statement!(
+            WRITE_ROUTING = "
+            UPDATE endpoints SET (routing, template_secrets, key_id, updated_at)
+                               = ($2::text::jsonb, $3, $4, clock_timestamp())
+             WHERE endpoint_id = $1"
+        );
         let routing = routing.as_ref().map(Value::to_string);
-        client.execute(sql, &[&endpoint_id, &routing, &stored, &cipher.key_id()]).await.map(drop)
+        client.run(&WRITE_ROUTING, &[&endpoint_id, &routing, &stored, &cipher.key_id()]).await.map(drop)
     }
 
     pub(super) async fn add_key(&mut self, client: &impl Sql) -> Result<(), DatabaseError> {
-        let now = client.query_one("SELECT clock_timestamp()", &[]).await?.try_get(0)?;
+        statement!(READ_CLOCK = "SELECT clock_timestamp()");
+        let now = client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?;
         self.path_keys.add(now).map_err(DatabaseError::Unsuitable)
     }
 }
 
 /// Whether secrets are encrypted but templates are not yet. A [`Rekey`](super::Rekey) converts them.
 pub async fn has_plain_templates(client: &impl Sql) -> Result<bool, DatabaseError> {
-    let sql = "SELECT EXISTS (SELECT FROM endpoints WHERE format = $1 AND key_id <> 'none'
-                                 AND routing IS NOT NULL AND template_secrets IS NULL)";
-    Ok(client.query_one(sql, &[&FORMAT]).await?.try_get(0)?)
+    statement!(
+        HAS_PLAIN_TEMPLATES = "
+        SELECT EXISTS (SELECT FROM endpoints WHERE format = $1 AND key_id <> 'none'
+                          AND routing IS NOT NULL AND template_secrets IS NULL)"
+    );
+    Ok(client.fetch_one(&HAS_PLAIN_TEMPLATES, &[&FORMAT]).await?.try_get(0)?)
 }
 
 fn parse(routing: &str) -> Result<Value, DatabaseError> {

@@ -1,6 +1,7 @@
 //! The SQL conditions that decide which events a purge may erase. `e` is an event, and `j` the row of the purge.
 
-use crate::store::scoped_events;
+use crate::store::scoped_events::IS_BUILT_IN;
+use crate::store::sql::fragment;
 
 /// Whether `e` belongs to the customer of endpoint `own`, even without a delivery. An endpoint that has no owner or no
 /// scope says nothing about that. `outbox_is_excluded` tests whether any element of a list of scopes matches.
@@ -13,11 +14,15 @@ pub(super) const IS_OF_ENDPOINT: &str = "own.owner IS NOT NULL
     AND outbox_subscribes_to(own.event_types, own.format, e.event_type)
     AND (e.event_type <> 'RepositoryPushed' OR NOT outbox_scope_omits_pushes(own.endpoint_id))";
 
-/// Whether `e`, which can also be a dead letter, belongs to the owner of `j` and is not erased yet.
-pub(super) const IS_OF_OWNER: &str = concat!(
-    scoped_events::has_owner_key!(scoped_events::owner_key!("j.owner")),
-    " AND starts_with(e.aggregate_name, j.owner || '/') AND NOT ",
-    scoped_events::is_built_in!()
+/// Whether `e`, which can also be a dead letter, belongs to the owner of `j` and is not erased yet. The first three
+/// lines match the indexes `outbox_events_by_owner` and `outbox_dlq_by_owner`, whose keys ignore case.
+pub(super) const IS_OF_OWNER: &str = fragment!(
+    r#"
+    strpos(e.aggregate_name, '/') > 0 AND NOT e.is_erased
+    AND lower(left(split_part(e.aggregate_name, '/', 1), 255) COLLATE "C")
+        = lower(left(split_part(j.owner, '/', 1), 255) COLLATE "C")
+    AND starts_with(e.aggregate_name, j.owner || '/') AND NOT {IS_BUILT_IN}"#,
+    IS_BUILT_IN
 );
 
 /// Whether a purge covers the endpoint `p`.
@@ -25,16 +30,16 @@ pub(super) const IS_PURGED: &str = "(p.state = 'removed' AND EXISTS (
     SELECT FROM outbox_purges AS x
      WHERE x.endpoint_id = p.endpoint_id OR x.owner = p.owner AND p.endpoint_id = ANY (x.owner_endpoint_ids)))";
 
-/// A query for the `event_id` of each event of `j` that was published before it began, and awaits fan-out.
-pub(super) fn staged_events() -> String {
-    // The digit 0 follows the slash.
-    format!(
-        r#"SELECT e.event_id FROM outbox_staged_events AS e
-            WHERE e.aggregate_name COLLATE "C" >= j.owner || '/' AND e.aggregate_name COLLATE "C" < j.owner || '0'
-              AND e.staged_at <= j.published_until
-           UNION ALL
-           SELECT e.event_id FROM endpoints AS own, outbox_staged_events AS e
-            WHERE j.owner IS NULL AND own.endpoint_id = j.endpoint_id AND {IS_OF_ENDPOINT}
-              AND e.staged_at <= j.published_until"#
-    )
-}
+/// A query for the `event_id` of each event of `j` that was published before it began, and awaits fan-out. The digit 0
+/// follows the slash, so the names under `OWNER/` are a range of the index `outbox_staged_events_by_name`.
+pub(super) const STAGED_EVENTS: &str = fragment!(
+    r#"
+    SELECT e.event_id FROM outbox_staged_events AS e
+     WHERE e.aggregate_name COLLATE "C" >= j.owner || '/' AND e.aggregate_name COLLATE "C" < j.owner || '0'
+       AND e.staged_at <= j.published_until
+    UNION ALL
+    SELECT e.event_id FROM endpoints AS own, outbox_staged_events AS e
+     WHERE j.owner IS NULL AND own.endpoint_id = j.endpoint_id AND {IS_OF_ENDPOINT}
+       AND e.staged_at <= j.published_until"#,
+    IS_OF_ENDPOINT
+);

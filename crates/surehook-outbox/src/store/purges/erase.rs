@@ -7,7 +7,9 @@ use uuid::Uuid;
 use super::ERASED_URL;
 use super::conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
-use crate::store::{DatabaseError, Transaction, column, read_row, scoped_events};
+use crate::store::scoped_events::{IN_SCOPES, WAS_PUBLISHED_BEFORE};
+use crate::store::sql::{RunStatement as _, Statement, statement};
+use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The number of rows that a step erases.
 pub(super) const PAGE_ROWS: usize = 200;
@@ -35,28 +37,20 @@ pub(super) const ERASED_LETTER: &str = r#"body = NULL, is_erased = true,
     last_error = CASE WHEN last_error IS NOT NULL THEN 'erased' END,
     headers = CASE WHEN headers ? ':error' THEN '{":error": "erased"}'::jsonb ELSE '{}' END"#;
 
-/// The time of the last of the next `$3` events in the scopes of endpoint `$1` after the time `$2`.
-const EXTENT: &str = concat!(
-    "SELECT max(created_at) AS until, count(*) = $3::bigint AS is_full FROM (SELECT created_at FROM ",
-    scoped_events::in_scopes!("e.created_at > coalesce($2::timestamptz, '-infinity') ORDER BY e.created_at LIMIT $3"),
-    " AS e ORDER BY created_at LIMIT $3) AS page"
-);
-
-/// A rendering that is named after the endpoint is used by no other. It goes even if the payload stays.
-const ERASE_OWN_RENDERINGS: &str = "
-    DELETE FROM outbox_bodies
-     WHERE event_id = ANY ($2::uuid[]) AND created_at = ANY ($3::timestamptz[]) AND webhook_name LIKE '%:' || $1::uuid";
-
 /// Erases the response bodies, response headers and errors of attempts.
 pub(super) async fn responses(
     transaction: &Transaction<'_>,
     endpoint_id: Uuid,
     cursor: &Cursor,
 ) -> Result<ErasedPage, DatabaseError> {
-    let (rows, next) = lane_page(transaction, ("outbox_attempts", "lane_id"), endpoint_id, cursor).await?;
+    statement!(READ_ATTEMPTS = LANE_PAGE, TABLE = "outbox_attempts", COLUMNS = "lane_id", PAGE_ROWS);
+    let (rows, next) = lane_page(transaction, &READ_ATTEMPTS, endpoint_id, cursor).await?;
     let lane_ids = column(&rows, |row| row.get::<_, i64>("lane_id"));
-    let erase_errors = "UPDATE outbox_lanes SET last_error = NULL WHERE lane_id = ANY ($1) AND last_error IS NOT NULL";
-    transaction.execute(erase_errors, &[&lane_ids]).await?;
+    statement!(
+        ERASE_LANE_ERRORS =
+            "UPDATE outbox_lanes SET last_error = NULL WHERE lane_id = ANY ($1) AND last_error IS NOT NULL"
+    );
+    transaction.run(&ERASE_LANE_ERRORS, &[&lane_ids]).await?;
     payloads::erase_responses(transaction, &rows).await?;
     Ok(ErasedPage { next, ..ErasedPage::default() })
 }
@@ -67,19 +61,8 @@ pub(super) async fn dead_letters(
     endpoint_id: Uuid,
     cursor: &Cursor,
 ) -> Result<ErasedPage, DatabaseError> {
-    let sql = format!(
-        "WITH erased AS (
-             UPDATE outbox_dlq SET url = $2, {ERASED_LETTER}
-              WHERE delivery_id = ANY (ARRAY(
-                        SELECT delivery_id FROM outbox_dlq
-                         WHERE endpoint_id = $1 AND (url <> $2 OR NOT is_erased)
-                           AND failed_at >= coalesce($3::timestamptz, '-infinity')
-                         ORDER BY failed_at LIMIT {PAGE_ROWS}))
-             RETURNING failed_at
-         )
-         SELECT max(failed_at) FROM erased"
-    );
-    let row = transaction.query_one(&sql, &[&endpoint_id, &ERASED_URL, &cursor.after_at]).await?;
+    statement!(ERASE_DEAD_LETTERS = include_str!("sql/erase_dead_letters.sql"), ERASED_LETTER, PAGE_ROWS);
+    let row = transaction.fetch_one(&ERASE_DEAD_LETTERS, &[&endpoint_id, &ERASED_URL, &cursor.after_at]).await?;
     let after_at: Option<Timestamp> = row.try_get(0)?;
     let next = after_at.is_some().then(|| Cursor { after_at, ..Cursor::default() });
     Ok(ErasedPage { next, ..ErasedPage::default() })
@@ -113,26 +96,42 @@ pub(super) async fn unsent_payloads(
     endpoint_id: Uuid,
     cursor: &Cursor,
 ) -> Result<ErasedPage, DatabaseError> {
-    let has_scope = "SELECT FROM endpoints
-                      WHERE endpoint_id = $1 AND owner IS NOT NULL AND coalesce(aggregate_id, aggregate_group) IS NOT NULL";
-    if transaction.query_opt(has_scope, &[&endpoint_id]).await?.is_none() {
+    statement!(
+        HAS_OWNER_AND_SCOPE = "
+        SELECT FROM endpoints
+         WHERE endpoint_id = $1 AND owner IS NOT NULL AND coalesce(aggregate_id, aggregate_group) IS NOT NULL"
+    );
+    if transaction.fetch_optional(&HAS_OWNER_AND_SCOPE, &[&endpoint_id]).await?.is_none() {
         return Ok(ErasedPage::default());
     }
-    let extent = transaction.query_one(EXTENT, &[&endpoint_id, &cursor.after_at, &SCANNED_EVENTS]).await?;
-    let until: Option<Timestamp> = extent.try_get("until")?;
-    let page =
-        scoped_events::in_scopes!("e.created_at > coalesce($2::timestamptz, '-infinity') AND e.created_at <= $3");
-    let is_earlier = scoped_events::was_published_before!("e.created_at");
-    let unsent = format!(
-        "SELECT e.event_id, e.created_at AS event_created_at
-           FROM {page} AS e, outbox_purges AS j JOIN endpoints AS own USING (endpoint_id)
-          WHERE j.job_id = $4 AND {IS_OF_ENDPOINT} AND {is_earlier}
-            AND (SELECT true FROM outbox_deliveries AS d
-                  CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id LIMIT 1) AS l
-                   JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
-                  WHERE d.event_id = e.event_id AND (p.endpoint_id = $1 OR NOT {IS_PURGED}) LIMIT 1) IS NULL"
+    // The time of the last of the next `$3` events in the scopes of endpoint `$1` after the time `$2`.
+    statement!(
+        READ_EXTENT = "
+        SELECT max(created_at) AS until, count(*) = $3::bigint AS is_full
+          FROM (SELECT created_at FROM {IN_SCOPES} AS e ORDER BY created_at LIMIT $3) AS page",
+        IN_SCOPES,
+        RANGE = "e.created_at > coalesce($2::timestamptz, '-infinity') ORDER BY e.created_at LIMIT $3"
     );
-    let events = transaction.query(&unsent, &[&endpoint_id, &cursor.after_at, &until, &job_id]).await?;
+    let extent = transaction.fetch_one(&READ_EXTENT, &[&endpoint_id, &cursor.after_at, &SCANNED_EVENTS]).await?;
+    let until: Option<Timestamp> = extent.try_get("until")?;
+    // `LIMIT 1` keeps the planner from joining whole tables.
+    statement!(
+        FIND_UNSENT_EVENTS = "
+        SELECT e.event_id, e.created_at AS event_created_at
+          FROM {IN_SCOPES} AS e, outbox_purges AS j JOIN endpoints AS own USING (endpoint_id)
+         WHERE j.job_id = $4 AND {IS_OF_ENDPOINT} AND {WAS_PUBLISHED_BEFORE}
+           AND (SELECT true FROM outbox_deliveries AS d
+                 CROSS JOIN LATERAL (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = d.lane_id LIMIT 1) AS l
+                  JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
+                 WHERE d.event_id = e.event_id AND (p.endpoint_id = $1 OR NOT {IS_PURGED}) LIMIT 1) IS NULL",
+        IN_SCOPES,
+        RANGE = "e.created_at > coalesce($2::timestamptz, '-infinity') AND e.created_at <= $3",
+        IS_OF_ENDPOINT,
+        WAS_PUBLISHED_BEFORE,
+        CREATED_AT = "e.created_at",
+        IS_PURGED
+    );
+    let events = transaction.fetch_all(&FIND_UNSENT_EVENTS, &[&endpoint_id, &cursor.after_at, &until, &job_id]).await?;
     let is_full: bool = extent.try_get("is_full")?;
     let next = is_full.then(|| Cursor { after_at: until, ..Cursor::default() });
     Ok(ErasedPage { next, payloads: payloads::erase(transaction, PurgeSubject::Endpoint(endpoint_id), &events).await? })
@@ -144,29 +143,44 @@ async fn erase_own_renderings(
     endpoint_id: Uuid,
     cursor: &Cursor,
 ) -> Result<(Vec<Row>, Option<Cursor>), DatabaseError> {
-    let source = ("outbox_deliveries", "event_id, event_created_at");
-    let (events, next) = lane_page(transaction, source, endpoint_id, cursor).await?;
+    statement!(
+        READ_DELIVERIES = LANE_PAGE,
+        TABLE = "outbox_deliveries",
+        COLUMNS = "event_id, event_created_at",
+        PAGE_ROWS
+    );
+    let (events, next) = lane_page(transaction, &READ_DELIVERIES, endpoint_id, cursor).await?;
     let (ids, times) = payloads::keys(&events);
-    transaction.execute(ERASE_OWN_RENDERINGS, &[&endpoint_id, &ids, &times]).await?;
+    // A rendering that is named after the endpoint is used by no other. It goes even if the payload stays.
+    statement!(
+        ERASE_OWN_RENDERINGS = "
+        DELETE FROM outbox_bodies
+         WHERE event_id = ANY ($2::uuid[]) AND created_at = ANY ($3::timestamptz[])
+           AND webhook_name LIKE '%:' || $1::uuid"
+    );
+    transaction.run(&ERASE_OWN_RENDERINGS, &[&endpoint_id, &ids, &times]).await?;
     Ok((events, next))
 }
 
-/// Reads `seq` and some columns from the next rows of the endpoint's lanes in a table, and the cursor after them.
+/// Reads `seq` and `{COLUMNS}` from the next `{PAGE_ROWS}` rows of `{TABLE}` in the lanes of endpoint `$1`, after the
+/// ordering key `$2` and the position `$3`. The inner limit keeps a long lane from being read to its end.
+const LANE_PAGE: &str = "
+    SELECT k.ordering_key AS after_key, t.seq, {COLUMNS}
+      FROM (SELECT ordering_key, lane_id AS id FROM outbox_lane_keys
+             WHERE endpoint_id = $1 AND ordering_key >= $2) AS k
+     CROSS JOIN LATERAL (SELECT x.seq, {COLUMNS} FROM {TABLE} AS x
+                          WHERE x.lane_id = k.id AND x.seq > CASE WHEN k.ordering_key = $2 THEN $3::bigint ELSE 0 END
+                          ORDER BY x.seq LIMIT {PAGE_ROWS}) AS t
+     ORDER BY k.ordering_key, t.seq LIMIT {PAGE_ROWS}";
+
+/// Runs a variant of [`LANE_PAGE`]. Returns the rows, and the cursor after them.
 async fn lane_page(
     transaction: &Transaction<'_>,
-    (table, columns): (&str, &str),
+    read_page: &Statement,
     endpoint_id: Uuid,
     cursor: &Cursor,
 ) -> Result<(Vec<Row>, Option<Cursor>), DatabaseError> {
-    let sql = format!(
-        "SELECT k.ordering_key AS after_key, t.seq, {columns}
-           FROM (SELECT ordering_key, lane_id AS id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key >= $2) AS k
-          CROSS JOIN LATERAL (SELECT x.seq, {columns} FROM {table} AS x
-                               WHERE x.lane_id = k.id AND x.seq > CASE WHEN k.ordering_key = $2 THEN $3::bigint ELSE 0 END
-                               ORDER BY x.seq LIMIT {PAGE_ROWS}) AS t
-          ORDER BY k.ordering_key, t.seq LIMIT {PAGE_ROWS}"
-    );
-    let rows = transaction.query(&sql, &[&endpoint_id, &cursor.after_key, &cursor.after_seq]).await?;
+    let rows = transaction.fetch_all(read_page, &[&endpoint_id, &cursor.after_key, &cursor.after_seq]).await?;
     let next = match rows.get(PAGE_ROWS - 1) {
         Some(last) => Some(read_row!(last => Cursor { after_key; after_seq: last.try_get("seq")?, after_at: None })),
         None => None,

@@ -12,10 +12,12 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use self::conditions::IS_OF_OWNER;
+use self::conditions::{IS_OF_OWNER, STAGED_EVENTS};
 pub use self::step::{PurgeStep, step};
 use super::jobs::JobState;
-use super::{Database, DatabaseError, Sql, column, read_row, scoped_events};
+use super::scoped_events::HAS_EARLIER_ID;
+use super::sql::{RunStatement as _, Statement, statement};
+use super::{Database, DatabaseError, Sql, column, read_row};
 
 /// Replaces the URL of a purged endpoint. The domain is reserved, and never resolves.
 const ERASED_URL: &str = "https://erased.invalid/";
@@ -44,11 +46,13 @@ pub struct Purge {
     pub ended_at: Option<Timestamp>,
 }
 
+/// The columns of a [`Purge`], from the row `j` of `outbox_purges`.
 const COLUMNS: &str = "j.job_id, j.state, j.owner, j.endpoint_id,
     (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = j.endpoint_id) AS endpoint_name,
     j.items_total, j.items_done, j.items_shared, j.items_needed, j.waiting_for, j.next_at, j.failures, j.last_error,
     j.worked_by, j.created_at, j.updated_at, j.ended_at";
 
+/// The assignments that make a purge run again.
 const RESUME: &str = "state = 'running', ended_at = NULL, failures = 0, next_at = clock_timestamp()";
 
 /// The assignments that erase the settings of a removed endpoint. `$2` is [`ERASED_URL`].
@@ -58,21 +62,26 @@ const ERASED_SETTINGS: &str =
 /// Erases the URL of a removed endpoint, and creates the job that erases the rest. If the endpoint has an unfinished
 /// purge, that continues instead. May be repeated.
 pub async fn start(database: &Database, endpoint_id: Uuid) -> Result<Purge, DatabaseError> {
-    let erase_settings = format!("UPDATE endpoints SET {ERASED_SETTINGS} WHERE endpoint_id = $1 AND state = 'removed'");
-    let create = format!(
-        "INSERT INTO outbox_purges (endpoint_id, items_total)
-         SELECT $1, coalesce(sum(l.last_seq), 0) FROM outbox_lane_keys AS k JOIN outbox_lanes AS l USING (lane_id)
-          WHERE k.endpoint_id = $1
-             ON CONFLICT (endpoint_id) WHERE state <> 'done' DO UPDATE SET {RESUME}
-         RETURNING job_id"
+    statement!(
+        ERASE_ENDPOINT_SETTINGS = "UPDATE endpoints SET {ERASED_SETTINGS} WHERE endpoint_id = $1 AND state = 'removed'",
+        ERASED_SETTINGS
+    );
+    statement!(
+        CREATE_ENDPOINT_PURGE = "
+        INSERT INTO outbox_purges (endpoint_id, items_total)
+        SELECT $1, coalesce(sum(l.last_seq), 0) FROM outbox_lane_keys AS k JOIN outbox_lanes AS l USING (lane_id)
+         WHERE k.endpoint_id = $1
+            ON CONFLICT (endpoint_id) WHERE state <> 'done' DO UPDATE SET {RESUME}
+        RETURNING job_id",
+        RESUME
     );
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    if transaction.execute(&erase_settings, &[&endpoint_id, &ERASED_URL]).await? == 0 {
+    if transaction.run(&ERASE_ENDPOINT_SETTINGS, &[&endpoint_id, &ERASED_URL]).await? == 0 {
         return Err(DatabaseError::Unsuitable(format!("cannot purge endpoint {endpoint_id}: it is not removed")));
     }
-    let job_id: Uuid = transaction.query_one(&create, &[&endpoint_id]).await?.try_get(0)?;
-    let purge = from_row(&transaction.query_one(&set_boundary(), &[&job_id]).await?)?;
+    let job_id: Uuid = transaction.fetch_one(&CREATE_ENDPOINT_PURGE, &[&endpoint_id]).await?.try_get(0)?;
+    let purge = from_row(&transaction.fetch_one(&SET_BOUNDARY, &[&job_id]).await?)?;
     transaction.commit().await?;
     Ok(purge)
 }
@@ -80,66 +89,55 @@ pub async fn start(database: &Database, endpoint_id: Uuid) -> Result<Purge, Data
 /// Erases the URLs of an owner's removed endpoints, and creates the job that erases their history and the events under
 /// `OWNER/`. If the owner has an unfinished purge, that starts again instead. May be repeated.
 pub async fn start_for_owner(database: &Database, owner: &str) -> Result<Purge, DatabaseError> {
-    let erase_settings =
-        format!("UPDATE endpoints SET {ERASED_SETTINGS} WHERE owner = $1 AND state = 'removed' RETURNING endpoint_id");
-    let create = format!(
-        "INSERT INTO outbox_purges (owner, owner_endpoint_ids, items_total) VALUES ($1, $2, 0)
-             ON CONFLICT (owner) WHERE state <> 'done' DO UPDATE
-            SET {RESUME}, owner_endpoint_ids = $2, endpoints_done = 0, transactions_before = DEFAULT,
-                phase = DEFAULT, after_key = DEFAULT, after_seq = DEFAULT, after_at = NULL, waiting_for = NULL
-         RETURNING job_id"
+    statement!(
+        ERASE_OWNER_SETTINGS =
+            "UPDATE endpoints SET {ERASED_SETTINGS} WHERE owner = $1 AND state = 'removed' RETURNING endpoint_id",
+        ERASED_SETTINGS
+    );
+    statement!(
+        CREATE_OWNER_PURGE = "
+        INSERT INTO outbox_purges (owner, owner_endpoint_ids, items_total) VALUES ($1, $2, 0)
+            ON CONFLICT (owner) WHERE state <> 'done' DO UPDATE
+           SET {RESUME}, owner_endpoint_ids = $2, endpoints_done = 0, transactions_before = DEFAULT,
+               phase = DEFAULT, after_key = DEFAULT, after_seq = DEFAULT, after_at = NULL, waiting_for = NULL
+        RETURNING job_id",
+        RESUME
     );
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    let endpoints = transaction.query(&erase_settings, &[&owner, &ERASED_URL]).await?;
+    let endpoints = transaction.fetch_all(&ERASE_OWNER_SETTINGS, &[&owner, &ERASED_URL]).await?;
     let endpoint_ids = column(&endpoints, |endpoint| endpoint.get::<_, Uuid>(0));
-    let job_id: Uuid = transaction.query_one(&create, &[&owner, &endpoint_ids]).await?.try_get(0)?;
-    let purge = from_row(&transaction.query_one(&set_boundary(), &[&job_id]).await?)?;
+    let job_id: Uuid = transaction.fetch_one(&CREATE_OWNER_PURGE, &[&owner, &endpoint_ids]).await?.try_get(0)?;
+    let purge = from_row(&transaction.fetch_one(&SET_BOUNDARY, &[&job_id]).await?)?;
     transaction.commit().await?;
     Ok(purge)
 }
 
-/// The statement that makes purge `$1` cover the events that have been published by now.
-///
-/// The clock is read after the snapshot is taken, so an event is either still staged in it or has an earlier time. An
-/// owner's newest event is later only if the clock was set back.
-fn set_boundary() -> String {
-    let staged = conditions::staged_events();
-    let has_earlier_id = scoped_events::has_earlier_id!();
-    format!(
-        "WITH boundary AS MATERIALIZED (
-             SELECT j.owner, j.endpoint_id,
-                    greatest(clock_timestamp(),
-                             (SELECT e.created_at FROM outbox_events AS e WHERE j.owner IS NOT NULL AND {IS_OF_OWNER}
-                               ORDER BY e.created_at DESC LIMIT 1)) AS published_until
-               FROM outbox_purges AS j WHERE j.job_id = $1
-         )
-         UPDATE outbox_purges AS j
-            SET (published_until, staged_event_ids) = (
-                    SELECT j.published_until, ARRAY(SELECT e.event_id FROM ({staged}) AS e WHERE NOT {has_earlier_id})
-                      FROM boundary AS j)
-          WHERE j.job_id = $1
-         RETURNING {COLUMNS}"
-    )
-}
+statement!(SET_BOUNDARY = include_str!("sql/set_boundary.sql"), IS_OF_OWNER, STAGED_EVENTS, HAS_EARLIER_ID, COLUMNS);
 
 /// The endpoints of the erased owners with this name. They do not belong to its current owner.
 pub async fn erased_endpoint_ids(database: &Database, owner: &str) -> Result<Vec<Uuid>, DatabaseError> {
-    let sql = "SELECT ARRAY(SELECT DISTINCT unnest(owner_endpoint_ids) FROM outbox_purges WHERE owner = $1)";
-    Ok(database.session().await?.query_one(sql, &[&owner]).await?.try_get(0)?)
+    statement!(
+        LIST_ERASED_ENDPOINTS =
+            "SELECT ARRAY(SELECT DISTINCT unnest(owner_endpoint_ids) FROM outbox_purges WHERE owner = $1)"
+    );
+    Ok(database.session().await?.fetch_one(&LIST_ERASED_ENDPOINTS, &[&owner]).await?.try_get(0)?)
 }
 
 /// Whether an event of an erased owner with this name awaits fan-out.
 pub(super) async fn has_staged_events_of_erased(client: &impl Sql, owner: &str) -> Result<bool, DatabaseError> {
-    let staged = conditions::staged_events();
-    let sql = format!("SELECT FROM outbox_purges AS j WHERE j.owner = $1 AND j.state <> 'done' AND EXISTS ({staged})");
-    Ok(client.query_opt(&sql, &[&owner]).await?.is_some())
+    statement!(
+        HAS_STAGED_EVENTS =
+            "SELECT FROM outbox_purges AS j WHERE j.owner = $1 AND j.state <> 'done' AND EXISTS ({STAGED_EVENTS})",
+        STAGED_EVENTS
+    );
+    Ok(client.fetch_optional(&HAS_STAGED_EVENTS, &[&owner]).await?.is_some())
 }
 
 /// Finds a purge by its job id.
 pub async fn find(database: &Database, job_id: Uuid) -> Result<Option<Purge>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM outbox_purges AS j WHERE j.job_id = $1");
-    let row = database.session().await?.query_opt(&sql, &[&job_id]).await?;
+    statement!(FIND_PURGE = "SELECT {COLUMNS} FROM outbox_purges AS j WHERE j.job_id = $1", COLUMNS);
+    let row = database.session().await?.fetch_optional(&FIND_PURGE, &[&job_id]).await?;
     row.as_ref().map(from_row).transpose()
 }
 
@@ -150,34 +148,46 @@ pub async fn list(
     limit: i64,
     after: Option<(Timestamp, Uuid)>,
 ) -> Result<Vec<Purge>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM outbox_purges AS j
-          WHERE ($1::text IS NULL OR j.state = $1)
-            AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
-          ORDER BY j.created_at DESC, j.job_id LIMIT $2"
+    statement!(
+        LIST_PURGES = "
+        SELECT {COLUMNS} FROM outbox_purges AS j
+         WHERE ($1::text IS NULL OR j.state = $1)
+           AND ($3::timestamptz IS NULL OR j.created_at < $3 OR j.created_at = $3 AND j.job_id > $4)
+         ORDER BY j.created_at DESC, j.job_id LIMIT $2",
+        COLUMNS
     );
     let (created_at, job_id) = after.unzip();
     let session = database.session().await?;
-    let rows = session.query(&sql, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
+    let rows = session.fetch_all(&LIST_PURGES, &[&state.map(JobState::as_str), &limit, &created_at, &job_id]).await?;
     rows.iter().map(from_row).collect()
 }
 
 /// Stops a running or failed purge after its current step. Returns `None` if there is no such purge.
 pub async fn cancel(database: &Database, job_id: Uuid) -> Result<Option<Purge>, DatabaseError> {
-    change(database, job_id, "state = 'cancelled', ended_at = clock_timestamp()", "'running', 'failed'").await
+    statement!(
+        CANCEL_PURGE = "
+        UPDATE outbox_purges AS j
+           SET state = 'cancelled', ended_at = clock_timestamp(), waiting_for = NULL, updated_at = clock_timestamp()
+         WHERE j.job_id = $1 AND j.state IN ('running', 'failed') RETURNING {COLUMNS}",
+        COLUMNS
+    );
+    change(database, job_id, &CANCEL_PURGE).await
 }
 
 /// Continues a cancelled or failed purge from its cursor. Returns `None` if there is no such purge.
 pub async fn resume(database: &Database, job_id: Uuid) -> Result<Option<Purge>, DatabaseError> {
-    change(database, job_id, RESUME, "'cancelled', 'failed'").await
+    statement!(
+        RESUME_PURGE = "
+        UPDATE outbox_purges AS j SET {RESUME}, waiting_for = NULL, updated_at = clock_timestamp()
+         WHERE j.job_id = $1 AND j.state IN ('cancelled', 'failed') RETURNING {COLUMNS}",
+        RESUME,
+        COLUMNS
+    );
+    change(database, job_id, &RESUME_PURGE).await
 }
 
-async fn change(database: &Database, job_id: Uuid, set: &str, states: &str) -> Result<Option<Purge>, DatabaseError> {
-    let sql = format!(
-        "UPDATE outbox_purges AS j SET {set}, waiting_for = NULL, updated_at = clock_timestamp()
-          WHERE j.job_id = $1 AND j.state IN ({states}) RETURNING {COLUMNS}"
-    );
-    let row = database.session().await?.query_opt(&sql, &[&job_id]).await?;
+async fn change(database: &Database, job_id: Uuid, update: &Statement) -> Result<Option<Purge>, DatabaseError> {
+    let row = database.session().await?.fetch_optional(update, &[&job_id]).await?;
     row.as_ref().map(from_row).transpose()
 }
 

@@ -2,11 +2,14 @@
 
 use uuid::Uuid;
 
+use super::conditions::STAGED_EVENTS;
 use super::erase::{self, Cursor, ErasedPage};
+use super::owner;
 use super::payloads::PayloadCounts;
-use super::{conditions, owner};
 use crate::error::error_chain;
 use crate::store::jobs::FAILURES_MAX;
+use crate::store::retention::LOCK_RETENTION;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Session, Transaction, maintenance, read_row};
 
 /// The result of [`step`].
@@ -64,58 +67,6 @@ impl DuePurge {
     }
 }
 
-const CHOOSE: &str = "
-    SELECT job_id, owner IS NOT NULL AS is_of_owner, items_needed, phase, after_key, after_seq, after_at,
-           coalesce(endpoint_id, owner_endpoint_ids[endpoints_done + 1]) AS endpoint_id
-      FROM outbox_purges
-     WHERE state = 'running' AND ($1::uuid IS NULL OR job_id = $1) AND next_at <= clock_timestamp()
-     ORDER BY next_at LIMIT 1 FOR UPDATE SKIP LOCKED";
-
-/// After a restore into another cluster, transaction ids can be lower than the stored boundary.
-const OBSTACLES: &str = "
-    SELECT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.endpoint_id = $2 AND l.ready_at IS NOT NULL) AS has_pending,
-           j.transactions_before > pg_snapshot_xmin(pg_current_snapshot())::text::bigint
-               AND j.transactions_before <= pg_current_xact_id()::text::bigint AS has_older_transaction
-      FROM outbox_purges AS j WHERE j.job_id = $1";
-
-/// Polls at a twentieth of the job's age, within bounds.
-const WAIT: &str = "
-    UPDATE outbox_purges
-       SET waiting_for = $2, worked_by = $3, updated_at = clock_timestamp(),
-           next_at = clock_timestamp() + least(greatest((clock_timestamp() - created_at) / 20, '50 ms'), '5 s')
-     WHERE job_id = $1";
-
-/// Like [`WAIT`], before another pass over the events that other endpoints await.
-const WAIT_FOR_ENDPOINT: &str = "
-    UPDATE outbox_purges
-       SET waiting_for = format('endpoint %s to receive or dismiss events of the owner', awaited_by),
-           next_at = clock_timestamp() + least(greatest((clock_timestamp() - created_at) / 20, '250 ms'), '10 min')
-     WHERE job_id = $1";
-
-const NEXT_ENDPOINT: &str = "UPDATE outbox_purges SET endpoints_done = endpoints_done + 1 WHERE job_id = $1";
-
-const ADVANCE: &str = "
-    UPDATE outbox_purges
-       SET phase = coalesce($2, phase), after_key = $3, after_seq = $4, after_at = $5,
-           items_done = items_done + $6, items_shared = items_shared + $7, items_needed = items_needed + $8,
-           items_total = greatest(CASE WHEN $2 IS NOT NULL THEN items_total END,
-                                  items_done + items_shared + items_needed + $6 + $7 + $8),
-           state = CASE WHEN $2 IS NULL THEN 'done' ELSE state END,
-           ended_at = CASE WHEN $2 IS NULL THEN clock_timestamp() END,
-           awaited_by = CASE WHEN $2 IS NOT NULL AND owner IS NOT NULL THEN coalesce($10, awaited_by) END,
-           waiting_for = NULL, failures = 0, last_error = NULL, worked_by = $9,
-           next_at = clock_timestamp(), updated_at = clock_timestamp()
-     WHERE job_id = $1";
-
-/// Retries after 1, 2, 4, … seconds.
-const FAIL: &str = "
-    UPDATE outbox_purges
-       SET failures = failures + 1, last_error = $2, waiting_for = NULL, updated_at = clock_timestamp(),
-           next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
-           state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
-           ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
-     WHERE job_id = $1 AND state = 'running'";
-
 /// Runs one step of the most overdue purge, or of the purge `only`. May be repeated, also concurrently.
 pub async fn step(database: &Database, only: Option<Uuid>, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
     let mut session = database.session().await?;
@@ -143,7 +94,15 @@ pub async fn step(database: &Database, only: Option<Uuid>, worked_by: &str) -> R
 }
 
 async fn lock_due(transaction: &Transaction<'_>, only: Option<Uuid>) -> Result<Option<DuePurge>, DatabaseError> {
-    let Some(row) = transaction.query_opt(CHOOSE, &[&only]).await? else { return Ok(None) };
+    statement!(
+        LOCK_DUE_PURGE = "
+        SELECT job_id, owner IS NOT NULL AS is_of_owner, items_needed, phase, after_key, after_seq, after_at,
+               coalesce(endpoint_id, owner_endpoint_ids[endpoints_done + 1]) AS endpoint_id
+          FROM outbox_purges
+         WHERE state = 'running' AND ($1::uuid IS NULL OR job_id = $1) AND next_at <= clock_timestamp()
+         ORDER BY next_at LIMIT 1 FOR UPDATE SKIP LOCKED"
+    );
+    let Some(row) = transaction.fetch_optional(&LOCK_DUE_PURGE, &[&only]).await? else { return Ok(None) };
     let phase: &str = row.try_get("phase")?;
     let phase = phase.parse().map_err(|_| DatabaseError::Unsuitable(format!("unknown phase of a purge: {phase}")))?;
     let cursor = read_row!(row => Cursor { after_key, after_seq, after_at });
@@ -153,29 +112,52 @@ async fn lock_due(transaction: &Transaction<'_>, only: Option<Uuid>) -> Result<O
 async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
     let job_id = &purge.job_id;
     // Compiling a plan that covers every partition takes longer than running it.
-    transaction.batch_execute("SET LOCAL jit = off").await?;
+    statement!(DISABLE_JIT = "SET LOCAL jit = off");
+    transaction.run_batch(&DISABLE_JIT).await?;
     if let Some(obstacle) = obstacle(transaction, purge).await? {
-        transaction.execute(WAIT, &[job_id, &obstacle, &worked_by]).await?;
+        // Polls at a twentieth of the job's age, within bounds.
+        statement!(
+            WAIT_FOR_OBSTACLE = "
+            UPDATE outbox_purges
+               SET waiting_for = $2, worked_by = $3, updated_at = clock_timestamp(),
+                   next_at = clock_timestamp()
+                             + least(greatest((clock_timestamp() - created_at) / 20, '50 ms'), '5 s')
+             WHERE job_id = $1"
+        );
+        transaction.run(&WAIT_FOR_OBSTACLE, &[job_id, &obstacle, &worked_by]).await?;
         return Ok(PurgeStep::Idle);
     }
     // Retention takes this lock to copy a partition, and backfills and redeliveries before they refer to an old event.
-    transaction.execute("SELECT FROM outbox_retention FOR UPDATE", &[]).await?;
+    transaction.run(&LOCK_RETENTION, &[]).await?;
     let page = erase_page(transaction, purge).await?;
     let next_phase = purge.next_phase(&page);
     let phase: Option<&str> = next_phase.map(Into::into);
     let Cursor { after_key, after_seq, after_at } = page.next.unwrap_or_default();
     let PayloadCounts { erased, shared, needed, awaited_by } = page.payloads;
+    statement!(RECORD_PROGRESS = include_str!("sql/step_record_progress.sql"));
     transaction
-        .execute(
-            ADVANCE,
+        .run(
+            &RECORD_PROGRESS,
             &[job_id, &phase, &after_key, &after_seq, &after_at, &erased, &shared, &needed, &worked_by, &awaited_by],
         )
         .await?;
     if purge.phase == Phase::Renderings && next_phase == Some(Phase::Responses) {
-        transaction.execute(NEXT_ENDPOINT, &[job_id]).await?;
+        statement!(
+            START_NEXT_ENDPOINT = "UPDATE outbox_purges SET endpoints_done = endpoints_done + 1 WHERE job_id = $1"
+        );
+        transaction.run(&START_NEXT_ENDPOINT, &[job_id]).await?;
     }
     if purge.phase == Phase::OwnerLetters && next_phase == Some(Phase::OwnerPayloads) {
-        transaction.execute(WAIT_FOR_ENDPOINT, &[job_id]).await?;
+        // Waits in the same way before another pass over the events that other endpoints await.
+        statement!(
+            WAIT_FOR_ENDPOINT = "
+            UPDATE outbox_purges
+               SET waiting_for = format('endpoint %s to receive or dismiss events of the owner', awaited_by),
+                   next_at = clock_timestamp()
+                             + least(greatest((clock_timestamp() - created_at) / 20, '250 ms'), '10 min')
+             WHERE job_id = $1"
+        );
+        transaction.run(&WAIT_FOR_ENDPOINT, &[job_id]).await?;
     }
     Ok(PurgeStep::Advanced)
 }
@@ -196,7 +178,16 @@ async fn erase_page(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<E
 
 /// Describes whatever could still write the rows of the current phase, or send them once they are erased.
 async fn obstacle(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<Option<String>, DatabaseError> {
-    let found = transaction.query_one(OBSTACLES, &[&purge.job_id, &purge.endpoint_id]).await?;
+    // After a restore into another cluster, transaction ids can be lower than the stored boundary.
+    statement!(
+        READ_OBSTACLES = "
+        SELECT EXISTS (SELECT FROM outbox_lanes AS l
+                        WHERE l.endpoint_id = $2 AND l.ready_at IS NOT NULL) AS has_pending,
+               j.transactions_before > pg_snapshot_xmin(pg_current_snapshot())::text::bigint
+                   AND j.transactions_before <= pg_current_xact_id()::text::bigint AS has_older_transaction
+          FROM outbox_purges AS j WHERE j.job_id = $1"
+    );
+    let found = transaction.fetch_one(&READ_OBSTACLES, &[&purge.job_id, &purge.endpoint_id]).await?;
     // Until its lane is cancelled, the response to a request in flight is recorded.
     if found.try_get("has_pending")? {
         return Ok(Some("a transaction that has locked pending deliveries of the endpoint".into()));
@@ -215,11 +206,24 @@ async fn obstacle(transaction: &Transaction<'_>, purge: &DuePurge) -> Result<Opt
 }
 
 async fn has_staged_events(transaction: &Transaction<'_>, job_id: Uuid) -> Result<bool, DatabaseError> {
-    let sql = format!("SELECT EXISTS ({}) FROM outbox_purges AS j WHERE j.job_id = $1", conditions::staged_events());
-    Ok(transaction.query_one(&sql, &[&job_id]).await?.try_get(0)?)
+    statement!(
+        HAS_STAGED_EVENTS = "SELECT EXISTS ({STAGED_EVENTS}) FROM outbox_purges AS j WHERE j.job_id = $1",
+        STAGED_EVENTS
+    );
+    Ok(transaction.fetch_one(&HAS_STAGED_EVENTS, &[&job_id]).await?.try_get(0)?)
 }
 
 async fn record_failure(session: &Session, job_id: Uuid, error: &str) -> Result<(), DatabaseError> {
     tracing::warn!(%job_id, error, "a step of a purge failed");
-    session.execute(FAIL, &[&job_id, &error, &FAILURES_MAX]).await.map(drop)
+    // Retries after 1, 2, 4, … seconds.
+    statement!(
+        RECORD_FAILURE = "
+        UPDATE outbox_purges
+           SET failures = failures + 1, last_error = $2, waiting_for = NULL, updated_at = clock_timestamp(),
+               next_at = clock_timestamp() + 2 ^ failures * interval '1 second',
+               state = CASE WHEN failures + 1 >= $3 THEN 'failed' ELSE state END,
+               ended_at = CASE WHEN failures + 1 >= $3 THEN clock_timestamp() END
+         WHERE job_id = $1 AND state = 'running'"
+    );
+    session.run(&RECORD_FAILURE, &[&job_id, &error, &FAILURES_MAX]).await.map(drop)
 }

@@ -9,12 +9,18 @@ pub mod rows;
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, read_row};
 pub use crate::compat::in_retention::*;
 use pins::Pin;
 
 /// The lease duration of a retention run.
 const LEASE_S: i32 = 300;
+
+statement! {
+    /// Orders the removal and erasure of old events with the work that is about to refer to them.
+    pub(super) LOCK_RETENTION = "SELECT FROM outbox_retention FOR UPDATE"
+}
 
 /// The time range of a partition: one week, unless an operator created other partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
@@ -48,13 +54,12 @@ pub enum LeaseOutcome {
 /// Acquires or renews the lease for the run `run_id`. May be repeated. Unlike a session lock, it works behind a pooler. A
 /// run that loses its lease is harmless, because each step checks the current state first.
 pub async fn hold(session: &Session, run_id: Uuid) -> Result<LeaseOutcome, DatabaseError> {
-    let held = session
-        .execute(
-            "UPDATE outbox_retention SET held_by = $1, held_until = clock_timestamp() + $2 * interval '1 second'
-              WHERE held_by = $1 OR held_until IS NULL OR held_until < clock_timestamp()",
-            &[&run_id, &f64::from(LEASE_S)],
-        )
-        .await?;
+    statement!(
+        HOLD_LEASE = "
+        UPDATE outbox_retention SET held_by = $1, held_until = clock_timestamp() + $2 * interval '1 second'
+         WHERE held_by = $1 OR held_until IS NULL OR held_until < clock_timestamp()"
+    );
+    let held = session.run(&HOLD_LEASE, &[&run_id, &f64::from(LEASE_S)]).await?;
     Ok(if held == 0 { LeaseOutcome::HeldByOther } else { LeaseOutcome::Mine })
 }
 
@@ -66,16 +71,15 @@ pub async fn release(
     finished: bool,
     error: Option<&str>,
 ) -> Result<(), DatabaseError> {
-    session
-        .execute(
-            "UPDATE outbox_retention
-                SET held_by = NULL, held_until = NULL, published_days = $2,
-                    succeeded_at = CASE WHEN $3 THEN clock_timestamp() ELSE succeeded_at END,
-                    failed_at = CASE WHEN $4::text IS NOT NULL THEN clock_timestamp() END, error = $4
-              WHERE held_by = $1",
-            &[&run_id, &i32::from(published_days), &finished, &error],
-        )
-        .await?;
+    statement!(
+        RELEASE_LEASE = "
+        UPDATE outbox_retention
+           SET held_by = NULL, held_until = NULL, published_days = $2,
+               succeeded_at = CASE WHEN $3 THEN clock_timestamp() ELSE succeeded_at END,
+               failed_at = CASE WHEN $4::text IS NOT NULL THEN clock_timestamp() END, error = $4
+         WHERE held_by = $1"
+    );
+    session.run(&RELEASE_LEASE, &[&run_id, &i32::from(published_days), &finished, &error]).await?;
     Ok(())
 }
 
@@ -92,25 +96,24 @@ pub struct Horizons {
 
 /// Computes the cutoff times.
 pub async fn horizons(session: &Session, published_days: u16, responses_days: u16) -> Result<Horizons, DatabaseError> {
-    let row = session
-        .query_one(
-            "SELECT now() - $1 * interval '1 day' AS published, now() - $2 * interval '1 day' AS answers,
-                    least(now() - $1 * interval '1 day', (date_trunc('week', now() AT TIME ZONE 'UTC') - interval '7 days') AT TIME ZONE 'UTC') AS weeks",
-            &[&f64::from(published_days), &f64::from(responses_days)],
-        )
-        .await?;
+    statement!(
+        READ_HORIZONS = "
+        SELECT now() - $1 * interval '1 day' AS published, now() - $2 * interval '1 day' AS answers,
+               least(now() - $1 * interval '1 day',
+                     (date_trunc('week', now() AT TIME ZONE 'UTC') - interval '7 days') AT TIME ZONE 'UTC') AS weeks"
+    );
+    let row = session.fetch_one(&READ_HORIZONS, &[&f64::from(published_days), &f64::from(responses_days)]).await?;
     Ok(read_row!(row => Horizons { published, weeks, answers }))
 }
 
 /// The partitions that are attached and end by `until`, oldest week first.
 pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Partition>, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT parent, partition, starts_at, ends_at FROM outbox_partitions
-              WHERE NOT detach_pending AND starts_at < ends_at AND ends_at <= $1 ORDER BY starts_at, ends_at, partition",
-            &[&until],
-        )
-        .await?;
+    statement!(
+        LIST_PARTITIONS = "
+        SELECT parent, partition, starts_at, ends_at FROM outbox_partitions
+         WHERE NOT detach_pending AND starts_at < ends_at AND ends_at <= $1 ORDER BY starts_at, ends_at, partition"
+    );
+    let rows = session.fetch_all(&LIST_PARTITIONS, &[&until]).await?;
     rows.iter()
         .map(|row| {
             let week = read_row!(row => PartitionRange { starts_at, ends_at });
@@ -136,20 +139,8 @@ pub struct RetentionStatus {
 
 /// Reads the status from the catalog and the last run's records. The lag is current even if retention is not running.
 pub async fn read_status(session: &Session) -> Result<RetentionStatus, DatabaseError> {
-    let row = session
-        .query_one(
-            "SELECT greatest(0, extract(epoch FROM greatest(
-                        (SELECT max(now() - r.kept - p.ends_at) FROM outbox_partitions AS p
-                          WHERE NOT EXISTS (SELECT FROM outbox_retention_pins AS pin WHERE pin.starts_at = p.starts_at AND pin.ends_at = p.ends_at)),
-                        (SELECT now() - r.succeeded_at - interval '1 day' FROM outbox_retention_pins LIMIT 1),
-                        (SELECT max(now() - n.leaving_since) FROM outbox_partition_notes AS n))))::float8 AS lag_s,
-                    r.published_days, r.succeeded_at, r.error,
-                    (SELECT count(DISTINCT starts_at) FROM outbox_retention_pins) AS weeks_pinned
-               FROM (SELECT published_days, succeeded_at, error,
-                            greatest(coalesce(published_days, 30), 7) * interval '1 day' AS kept FROM outbox_retention) AS r",
-            &[],
-        )
-        .await?;
+    statement!(READ_STATUS = include_str!("sql/status.sql"));
+    let row = session.fetch_one(&READ_STATUS, &[]).await?;
     Ok(read_row!(row => RetentionStatus {
         published_days, succeeded_at, error, weeks_pinned;
         lag_s: row.try_get::<_, Option<f64>>("lag_s")?.unwrap_or(0.0),
@@ -158,25 +149,24 @@ pub async fn read_status(session: &Session) -> Result<RetentionStatus, DatabaseE
 
 /// Counts pinned weeks. Returns the reason, the endpoint name and the count.
 pub async fn count_pinned(session: &Session) -> Result<Vec<(String, String, i64)>, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT p.why, coalesce(e.name, p.endpoint_id::text), count(*)
-               FROM outbox_retention_pins AS p LEFT JOIN endpoints AS e ON e.endpoint_id = p.endpoint_id GROUP BY 1, 2 ORDER BY 1, 2",
-            &[],
-        )
-        .await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
+    statement!(
+        COUNT_PINNED_WEEKS = "
+        SELECT p.why, coalesce(e.name, p.endpoint_id::text) AS endpoint_name, count(*) AS weeks
+          FROM outbox_retention_pins AS p LEFT JOIN endpoints AS e ON e.endpoint_id = p.endpoint_id GROUP BY 1, 2
+         ORDER BY 1, 2"
+    );
+    let rows = session.fetch_all(&COUNT_PINNED_WEEKS, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get("why")?, row.try_get("endpoint_name")?, row.try_get("weeks")?))).collect()
 }
 
 /// Lists up to `limit` pins found by the last run, oldest week first, with their endpoint names.
 pub async fn pinned(session: &Session, limit: i64) -> Result<Vec<(Pin, String)>, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT p.starts_at, p.ends_at, p.why, p.endpoint_id, p.found, coalesce(e.name, p.endpoint_id::text) AS name
-               FROM outbox_retention_pins AS p LEFT JOIN endpoints AS e ON e.endpoint_id = p.endpoint_id
-              ORDER BY p.starts_at, p.why = 'older_week', p.found DESC, name LIMIT $1",
-            &[&limit],
-        )
-        .await?;
+    statement!(
+        LIST_PINS = "
+        SELECT p.starts_at, p.ends_at, p.why, p.endpoint_id, p.found, coalesce(e.name, p.endpoint_id::text) AS name
+          FROM outbox_retention_pins AS p LEFT JOIN endpoints AS e ON e.endpoint_id = p.endpoint_id
+         ORDER BY p.starts_at, p.why = 'older_week', p.found DESC, name LIMIT $1"
+    );
+    let rows = session.fetch_all(&LIST_PINS, &[&limit]).await?;
     rows.iter().map(|row| Ok((pins::from_row(row)?, row.try_get("name")?))).collect()
 }

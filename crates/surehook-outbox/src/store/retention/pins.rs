@@ -10,6 +10,7 @@ use uuid::Uuid;
 use super::PartitionRange;
 pub use crate::compat::in_pins::*;
 use crate::model::sql_enum::impl_sql_enum;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session, Sql, column, read_row};
 
 /// Why a week is pinned.
@@ -69,76 +70,14 @@ impl Pins {
     }
 }
 
-/// For each lane and week: whether a delivery is pending or ended after `$5`. A week is a contiguous range of a lane,
-/// so each check is one index probe. LIMIT keeps the planner from joining whole partitions.
-const LANES: &str = "
-    SELECT w.starts_at, w.ends_at, p.endpoint_id, x.why, count(*) AS found
-      FROM (SELECT lane_id, endpoint_id, done_seq, last_seq, updated_at FROM outbox_lanes WHERE lane_id > $1 AND lane_id <= $2) AS p
-     CROSS JOIN unnest($3::timestamptz[], $4::timestamptz[]) AS w (starts_at, ends_at)
-     CROSS JOIN LATERAL (VALUES
-         ('undelivered', p.last_seq > p.done_seq AND (SELECT true FROM outbox_deliveries AS d
-             WHERE d.lane_id = p.lane_id AND d.seq > p.done_seq AND d.created_at >= w.starts_at AND d.created_at < w.ends_at LIMIT 1)),
-         ('ended_lately', p.updated_at >= $5 AND (SELECT true FROM outbox_attempts AS a
-             WHERE a.lane_id = p.lane_id AND a.ends IS NOT NULL AND a.created_at >= $5
-               AND a.seq >= (SELECT d.seq FROM outbox_deliveries AS d WHERE d.lane_id = p.lane_id
-                              AND d.created_at >= w.starts_at AND d.created_at < w.ends_at ORDER BY d.seq LIMIT 1)
-               AND a.seq <= (SELECT d.seq FROM outbox_deliveries AS d WHERE d.lane_id = p.lane_id
-                              AND d.created_at >= w.starts_at AND d.created_at < w.ends_at ORDER BY d.seq DESC LIMIT 1) LIMIT 1))
-     ) AS x (why, holds)
-     WHERE x.holds GROUP BY 1, 2, 3, 4";
-
-/// For each lane: whether a week has attempts for deliveries of an older, pinned week.
-const OLDER_PARTITIONS: &str = "
-    SELECT w.starts_at, w.ends_at, p.endpoint_id, 'older_week' AS why, count(*) AS found
-      FROM (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id > $1 AND lane_id <= $2) AS p
-     CROSS JOIN unnest($3::timestamptz[], $4::timestamptz[]) AS w (starts_at, ends_at)
-     CROSS JOIN unnest($5::timestamptz[], $6::timestamptz[]) AS k (starts_at, ends_at)
-     WHERE k.starts_at < w.starts_at
-       AND (SELECT true FROM outbox_attempts AS a
-             WHERE a.lane_id = p.lane_id AND a.created_at >= w.starts_at AND a.created_at < w.ends_at
-               AND a.seq >= (SELECT d.seq FROM outbox_deliveries AS d WHERE d.lane_id = p.lane_id
-                              AND d.created_at >= k.starts_at AND d.created_at < k.ends_at ORDER BY d.seq LIMIT 1)
-               AND a.seq <= (SELECT d.seq FROM outbox_deliveries AS d WHERE d.lane_id = p.lane_id
-                              AND d.created_at >= k.starts_at AND d.created_at < k.ends_at ORDER BY d.seq DESC LIMIT 1) LIMIT 1)
-     GROUP BY 1, 2, 3";
-
-/// Unresolved dead letters. Those of removed endpoints pin nothing: they cannot be replayed, and have their own copy of
-/// the body.
-const DEAD_LETTERS: &str = "
-    SELECT w.starts_at, w.ends_at, q.endpoint_id, 'dead_letter' AS why, count(*) AS found
-      FROM (SELECT delivery_id, endpoint_id, event_created_at FROM outbox_dlq
-             WHERE delivery_id > $1 AND delivery_id <= $2 AND state IN ('dead', 'replaying')) AS q
-      JOIN endpoints AS e ON e.endpoint_id = q.endpoint_id AND e.state <> 'removed'
-      JOIN unnest($3::timestamptz[], $4::timestamptz[]) AS w (starts_at, ends_at) ON q.event_created_at < w.ends_at
-     WHERE q.event_created_at >= w.starts_at
-        OR (SELECT true FROM outbox_deliveries AS d
-             WHERE d.delivery_id = q.delivery_id AND d.created_at >= w.starts_at AND d.created_at < w.ends_at LIMIT 1)
-     GROUP BY 1, 2, 3";
-
-/// Pending deliveries that were created later than their events.
-const OLDER_EVENTS: &str = "
-    SELECT w.starts_at, w.ends_at, l.endpoint_id, 'undelivered' AS why, count(DISTINCT l.lane_id) AS found
-      FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
-      JOIN outbox_deliveries AS d ON d.event_created_at >= w.starts_at AND d.event_created_at < w.ends_at AND d.event_created_at < d.created_at
-      JOIN outbox_lanes AS l ON l.lane_id = d.lane_id AND d.seq > l.done_seq
-     GROUP BY 1, 2, 3";
-
-/// Running backfills that cover these weeks, and held lanes, whose events have no deliveries yet.
-const BACKFILLS: &str = "
-    SELECT w.starts_at, w.ends_at, b.endpoint_id, 'backfill' AS why, count(*) AS found
-      FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
-      JOIN (SELECT endpoint_id, since FROM outbox_jobs WHERE kind = 'backfill' AND state = 'running'
-             UNION ALL SELECT endpoint_id, held_since FROM outbox_lanes WHERE held_since IS NOT NULL) AS b ON b.since < w.ends_at
-     GROUP BY 1, 2, 3";
-
 /// The last id of the next `size` lanes after `after`, or `None` if there are none.
 pub async fn lanes_page(session: &Session, after: i64, size: i64) -> Result<Option<i64>, DatabaseError> {
-    let row = session
-        .query_one(
-            "SELECT max(lane_id) FROM (SELECT lane_id FROM outbox_lanes WHERE lane_id > $1 ORDER BY lane_id LIMIT $2) AS page",
-            &[&after, &size],
-        )
-        .await?;
+    statement!(
+        FIND_LAST_LANE = "
+        SELECT max(lane_id)
+          FROM (SELECT lane_id FROM outbox_lanes WHERE lane_id > $1 ORDER BY lane_id LIMIT $2) AS page"
+    );
+    let row = session.fetch_one(&FIND_LAST_LANE, &[&after, &size]).await?;
     Ok(row.try_get(0)?)
 }
 
@@ -150,7 +89,8 @@ pub async fn by_lanes(
     ended_since: Timestamp,
 ) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
-    read(session.query(LANES, &[&after, &until, &starts, &ends, &ended_since]).await?)
+    statement!(FIND_LANE_PINS = include_str!("sql/pins_by_lanes.sql"));
+    read(session.fetch_all(&FIND_LANE_PINS, &[&after, &until, &starts, &ends, &ended_since]).await?)
 }
 
 /// Finds the weeks that have attempts for deliveries of the older weeks in `staying`.
@@ -162,18 +102,23 @@ pub async fn by_older_partitions(
 ) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
     let (staying_starts, staying_ends) = bounds(staying);
-    read(session.query(OLDER_PARTITIONS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends]).await?)
+    statement!(FIND_OLDER_WEEK_PINS = include_str!("sql/pins_by_older_partitions.sql"));
+    read(
+        session
+            .fetch_all(&FIND_OLDER_WEEK_PINS, &[&after, &until, &starts, &ends, &staying_starts, &staying_ends])
+            .await?,
+    )
 }
 
 /// The last id of the next `size` dead letters after `after`, or `None` if there are none.
 pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
-    let row = session
-        .query_opt(
-            "SELECT delivery_id FROM (SELECT delivery_id FROM outbox_dlq WHERE delivery_id > $1 ORDER BY delivery_id LIMIT $2) AS page
-              ORDER BY delivery_id DESC LIMIT 1",
-            &[&after, &size],
-        )
-        .await?;
+    statement!(
+        FIND_LAST_LETTER = "
+        SELECT delivery_id
+          FROM (SELECT delivery_id FROM outbox_dlq WHERE delivery_id > $1 ORDER BY delivery_id LIMIT $2) AS page
+         ORDER BY delivery_id DESC LIMIT 1"
+    );
+    let row = session.fetch_optional(&FIND_LAST_LETTER, &[&after, &size]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 
@@ -184,32 +129,58 @@ pub async fn by_letters(
     weeks: &[PartitionRange],
 ) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
-    read(session.query(DEAD_LETTERS, &[&after, &until, &starts, &ends]).await?)
+    statement!(FIND_LETTER_PINS = include_str!("sql/pins_by_letters.sql"));
+    read(session.fetch_all(&FIND_LETTER_PINS, &[&after, &until, &starts, &ends]).await?)
 }
 
 /// Finds the pins of pending deliveries that were created later than their events.
 pub async fn by_older_events(session: &impl Sql, weeks: &[PartitionRange]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
-    read(session.query(OLDER_EVENTS, &[&starts, &ends]).await?)
+    // The index `outbox_deliveries_of_older_events` has exactly the deliveries with `event_created_at < created_at`.
+    statement!(
+        FIND_OLDER_EVENT_PINS = "
+        SELECT w.starts_at, w.ends_at, l.endpoint_id, 'undelivered' AS why, count(DISTINCT l.lane_id) AS found
+          FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
+          JOIN outbox_deliveries AS d ON d.event_created_at >= w.starts_at AND d.event_created_at < w.ends_at
+           AND d.event_created_at < d.created_at
+          JOIN outbox_lanes AS l ON l.lane_id = d.lane_id AND d.seq > l.done_seq
+         GROUP BY 1, 2, 3"
+    );
+    read(session.fetch_all(&FIND_OLDER_EVENT_PINS, &[&starts, &ends]).await?)
 }
 
 /// Finds the pins of backfills.
 pub async fn by_backfills(session: &impl Sql, weeks: &[PartitionRange]) -> Result<Vec<Pin>, DatabaseError> {
     let (starts, ends) = bounds(weeks);
-    read(session.query(BACKFILLS, &[&starts, &ends]).await?)
+    // Running backfills that cover these weeks, and held lanes, whose events have no deliveries yet.
+    statement!(
+        FIND_BACKFILL_PINS = "
+        SELECT w.starts_at, w.ends_at, b.endpoint_id, 'backfill' AS why, count(*) AS found
+          FROM unnest($1::timestamptz[], $2::timestamptz[]) AS w (starts_at, ends_at)
+          JOIN (SELECT endpoint_id, since FROM outbox_jobs WHERE kind = 'backfill' AND state = 'running'
+                 UNION ALL SELECT endpoint_id, held_since FROM outbox_lanes WHERE held_since IS NOT NULL) AS b
+            ON b.since < w.ends_at
+         GROUP BY 1, 2, 3"
+    );
+    read(session.fetch_all(&FIND_BACKFILL_PINS, &[&starts, &ends]).await?)
 }
 
 /// Replaces the stored pins, which status output and metrics report.
 pub async fn save(session: &mut Session, pins: &Pins) -> Result<(), DatabaseError> {
     let pins: Vec<&Pin> = pins.0.values().collect();
     let transaction = session.transaction().await?;
-    transaction.execute("DELETE FROM outbox_retention_pins", &[]).await?;
+    statement!(DELETE_PINS = "DELETE FROM outbox_retention_pins");
+    transaction.run(&DELETE_PINS, &[]).await?;
+    statement!(
+        INSERT_PINS = "
+        INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
+        SELECT starts_at, ends_at, why, endpoint_id, found
+          FROM unnest($1::timestamptz[], $2::timestamptz[], $3::text[], $4::uuid[], $5::bigint[])
+               AS pin (starts_at, ends_at, why, endpoint_id, found)"
+    );
     transaction
-        .execute(
-            "INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
-             SELECT starts_at, ends_at, why, endpoint_id, found
-               FROM unnest($1::timestamptz[], $2::timestamptz[], $3::text[], $4::uuid[], $5::bigint[])
-                    AS pin (starts_at, ends_at, why, endpoint_id, found)",
+        .run(
+            &INSERT_PINS,
             &[
                 &column(&pins, |pin| pin.week.starts_at),
                 &column(&pins, |pin| pin.week.ends_at),

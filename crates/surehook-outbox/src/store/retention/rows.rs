@@ -4,6 +4,7 @@
 use jiff::Timestamp;
 
 pub use crate::compat::in_rows::*;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};
 
 /// Rows per statement.
@@ -41,49 +42,50 @@ impl Page {
 
 /// Deletes a page of idempotency keys that were first used before `before`.
 pub async fn remove_keys(session: &Session, before: Timestamp) -> Result<Page, DatabaseError> {
-    let removed = session
-        .execute(
-            "DELETE FROM outbox_idempotency_keys WHERE idempotency_key = ANY (ARRAY(
-                 SELECT idempotency_key FROM outbox_idempotency_keys WHERE created_at < $1 ORDER BY created_at LIMIT $2 FOR UPDATE SKIP LOCKED))",
-            &[&before, &PAGE],
-        )
-        .await?;
+    statement!(
+        DELETE_KEYS = "
+        DELETE FROM outbox_idempotency_keys WHERE idempotency_key = ANY (ARRAY(
+            SELECT idempotency_key FROM outbox_idempotency_keys WHERE created_at < $1
+             ORDER BY created_at LIMIT $2 FOR UPDATE SKIP LOCKED))"
+    );
+    let removed = session.run(&DELETE_KEYS, &[&before, &PAGE]).await?;
     Ok(Page::of(removed, PAGE))
 }
 
 /// Deletes a page of dead letters that were resolved before `before`. Unresolved ones are kept indefinitely.
 pub async fn remove_settled_letters(session: &Session, before: Timestamp) -> Result<Page, DatabaseError> {
-    let removed = session
-        .execute(
-            "DELETE FROM outbox_dlq WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1 AND delivery_id = ANY (ARRAY(
-                 SELECT delivery_id FROM outbox_dlq WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1 ORDER BY updated_at LIMIT $2
-                    FOR UPDATE SKIP LOCKED))",
-            &[&before, &DEAD_LETTERS_PAGE],
-        )
-        .await?;
+    statement!(
+        DELETE_SETTLED_LETTERS = "
+        DELETE FROM outbox_dlq
+         WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1 AND delivery_id = ANY (ARRAY(
+            SELECT delivery_id FROM outbox_dlq WHERE state NOT IN ('dead', 'replaying') AND updated_at < $1
+             ORDER BY updated_at LIMIT $2 FOR UPDATE SKIP LOCKED))"
+    );
+    let removed = session.run(&DELETE_SETTLED_LETTERS, &[&before, &DEAD_LETTERS_PAGE]).await?;
     Ok(Page::of(removed, DEAD_LETTERS_PAGE))
 }
 
 /// Deletes workers that hold no lane and have sent no heartbeat for a day. A live worker would do so within seconds.
 pub async fn remove_workers(session: &Session) -> Result<u64, DatabaseError> {
-    session
-        .execute(
-            "DELETE FROM outbox_workers AS w WHERE w.heartbeat_at < now() - interval '1 day'
-                AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.ready_at IS NOT NULL AND l.owner = w.worker_id)",
-            &[],
-        )
-        .await
+    statement!(
+        DELETE_WORKERS = "
+        DELETE FROM outbox_workers AS w WHERE w.heartbeat_at < now() - interval '1 day'
+           AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.ready_at IS NOT NULL AND l.owner = w.worker_id)"
+    );
+    session.run(&DELETE_WORKERS, &[]).await
 }
 
 /// Schedules a scan for empty lanes, after a partition of deliveries was dropped.
 pub async fn lanes_are_due(session: &Session) -> Result<(), DatabaseError> {
-    session.execute("UPDATE outbox_retention SET lanes_after = 0", &[]).await?;
+    statement!(SCHEDULE_LANE_SCAN = "UPDATE outbox_retention SET lanes_after = 0");
+    session.run(&SCHEDULE_LANE_SCAN, &[]).await?;
     Ok(())
 }
 
 /// The cursor of the scan for empty lanes, or `None` if no scan is scheduled.
 pub async fn lanes_after(session: &Session) -> Result<Option<i64>, DatabaseError> {
-    Ok(session.query_one("SELECT lanes_after FROM outbox_retention", &[]).await?.try_get(0)?)
+    statement!(READ_LANE_CURSOR = "SELECT lanes_after FROM outbox_retention");
+    Ok(session.fetch_one(&READ_LANE_CURSOR, &[]).await?.try_get(0)?)
 }
 
 /// Deletes the lanes of a page that have been idle since `before` and have no stored deliveries. Skips lanes that are
@@ -93,21 +95,23 @@ pub async fn remove_empty_lanes(
     (after, until): (i64, i64),
     before: Timestamp,
 ) -> Result<u64, DatabaseError> {
-    session
-        .execute(
-            "DELETE FROM outbox_lanes WHERE lane_id = ANY (ARRAY(
-                 SELECT l.lane_id FROM outbox_lanes AS l
-                  WHERE l.lane_id > $1 AND l.lane_id <= $2 AND l.ready_at IS NULL AND l.held_since IS NULL AND l.updated_at < $3
-                    AND (SELECT true FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id LIMIT 1) IS NULL
-                  ORDER BY l.lane_id FOR UPDATE SKIP LOCKED))",
-            &[&after, &until, &before],
-        )
-        .await
+    // With `NOT EXISTS` in place of `LIMIT 1`, the planner could join whole partitions.
+    statement!(
+        DELETE_EMPTY_LANES = "
+        DELETE FROM outbox_lanes WHERE lane_id = ANY (ARRAY(
+            SELECT l.lane_id FROM outbox_lanes AS l
+             WHERE l.lane_id > $1 AND l.lane_id <= $2 AND l.ready_at IS NULL AND l.held_since IS NULL
+               AND l.updated_at < $3
+               AND (SELECT true FROM outbox_deliveries AS d WHERE d.lane_id = l.lane_id LIMIT 1) IS NULL
+             ORDER BY l.lane_id FOR UPDATE SKIP LOCKED))"
+    );
+    session.run(&DELETE_EMPTY_LANES, &[&after, &until, &before]).await
 }
 
 /// Saves the cursor of the scan for empty lanes. `None` ends the scan.
 pub async fn save_lane_cursor(session: &Session, until: Option<i64>) -> Result<(), DatabaseError> {
-    session.execute("UPDATE outbox_retention SET lanes_after = $1", &[&until]).await?;
+    statement!(SAVE_LANE_CURSOR = "UPDATE outbox_retention SET lanes_after = $1");
+    session.run(&SAVE_LANE_CURSOR, &[&until]).await?;
     Ok(())
 }
 
@@ -117,17 +121,17 @@ pub async fn with_responses(
     session: &Session,
     until: Timestamp,
 ) -> Result<Vec<(String, Timestamp, i64)>, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT p.partition, p.ends_at, pg_relation_size(p.partition::regclass) / current_setting('block_size')::bigint AS blocks
-               FROM outbox_partitions AS p LEFT JOIN outbox_partition_notes AS n ON n.partition = p.partition
-              WHERE p.parent = 'outbox_attempts' AND NOT p.detach_pending AND p.ends_at <= $1
-                AND n.answers_removed_at IS NULL AND n.leaving_since IS NULL
-              ORDER BY p.ends_at",
-            &[&until],
-        )
-        .await?;
-    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).collect()
+    statement!(
+        LIST_WITH_RESPONSES = "
+        SELECT p.partition, p.ends_at,
+               pg_relation_size(p.partition::regclass) / current_setting('block_size')::bigint AS blocks
+          FROM outbox_partitions AS p LEFT JOIN outbox_partition_notes AS n ON n.partition = p.partition
+         WHERE p.parent = 'outbox_attempts' AND NOT p.detach_pending AND p.ends_at <= $1
+           AND n.answers_removed_at IS NULL AND n.leaving_since IS NULL
+         ORDER BY p.ends_at"
+    );
+    let rows = session.fetch_all(&LIST_WITH_RESPONSES, &[&until]).await?;
+    rows.iter().map(|row| Ok((row.try_get("partition")?, row.try_get("ends_at")?, row.try_get("blocks")?))).collect()
 }
 
 /// Deletes the response bodies in the next blocks of a partition, except those of pending deliveries and unresolved
@@ -135,14 +139,21 @@ pub async fn with_responses(
 /// match.
 pub async fn remove_responses(session: &Session, partition: &str, from_block: i64) -> Result<i64, DatabaseError> {
     let to_block = from_block.saturating_add(BLOCKS);
-    let statement = format!(
-        "UPDATE {partition} AS a SET response_body = NULL, response_headers = NULL
-          WHERE a.ctid >= ($1::text)::tid AND a.ctid < ($2::text)::tid AND a.response_body IS NOT NULL
-            AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.lane_id = a.lane_id AND l.done_seq < a.seq)
-            AND NOT EXISTS (SELECT FROM outbox_dlq AS q WHERE q.delivery_id = a.delivery_id AND q.state IN ('dead', 'replaying'))"
-    );
-    session.execute(&statement, &[&format!("({from_block},0)"), &format!("({to_block},0)")]).await?;
+    let statement = clear_responses(partition);
+    session.run(&statement, &[&format!("({from_block},0)"), &format!("({to_block},0)")]).await?;
     Ok(to_block)
+}
+
+statement! {
+    /// The bounds on `ctid` read a range of blocks, which needs no index.
+    fn clear_responses(partition: &str) = "
+        UPDATE {partition} AS a SET response_body = NULL, response_headers = NULL
+         WHERE a.ctid >= ($1::text)::tid AND a.ctid < ($2::text)::tid AND a.response_body IS NOT NULL
+           AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.lane_id = a.lane_id AND l.done_seq < a.seq)
+           AND NOT EXISTS (SELECT FROM outbox_dlq AS q
+                            WHERE q.delivery_id = a.delivery_id AND q.state IN ('dead', 'replaying'))",
+        partition;
+    shapes = [clear_responses("outbox_attempts")];
 }
 
 /// Records that a partition's response bodies were deleted.
@@ -151,12 +162,11 @@ pub async fn mark_responses_removed(
     partition: &str,
     ends_at: Timestamp,
 ) -> Result<(), DatabaseError> {
-    session
-        .execute(
-            "INSERT INTO outbox_partition_notes (partition, ends_at, answers_removed_at) VALUES ($1, $2, now())
-             ON CONFLICT (partition) DO UPDATE SET answers_removed_at = excluded.answers_removed_at",
-            &[&partition, &ends_at],
-        )
-        .await?;
+    statement!(
+        MARK_RESPONSES_REMOVED = "
+        INSERT INTO outbox_partition_notes (partition, ends_at, answers_removed_at) VALUES ($1, $2, now())
+        ON CONFLICT (partition) DO UPDATE SET answers_removed_at = excluded.answers_removed_at"
+    );
+    session.run(&MARK_RESPONSES_REMOVED, &[&partition, &ends_at]).await?;
     Ok(())
 }
