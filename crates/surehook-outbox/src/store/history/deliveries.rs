@@ -7,9 +7,11 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::candidates::{self, Source};
-use crate::store::operate::deliveries::{COLUMNS, from_row};
+use crate::store::operate::deliveries::{COLUMNS, VIEW_COLUMNS, from_row};
 use crate::store::operate::{Delivery, DeliveryStatus, LIMIT_MAX};
+use crate::store::planned::fetch_planned;
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, column};
 
 /// The most candidates that are held in memory.
@@ -101,15 +103,15 @@ async fn selected_endpoints(
     selection: &DeliverySelection,
 ) -> Result<Option<Vec<Uuid>>, DatabaseError> {
     let Some(owner) = &selection.owner else { return Ok(selection.endpoint_id.map(|id| vec![id])) };
-    let sql =
-        "SELECT ARRAY(SELECT endpoint_id FROM endpoints WHERE owner = $1 AND ($2::uuid IS NULL OR endpoint_id = $2))";
-    let row = database.session().await?.query_one(sql, &[owner, &selection.endpoint_id]).await?;
+    statement!(
+        LIST_OWNER_ENDPOINTS = "
+        SELECT ARRAY(SELECT endpoint_id FROM endpoints WHERE owner = $1 AND ($2::uuid IS NULL OR endpoint_id = $2))"
+    );
+    let row = database.session().await?.fetch_one(&LIST_OWNER_ENDPOINTS, &[owner, &selection.endpoint_id]).await?;
     Ok(Some(row.try_get(0)?))
 }
 
-/// Reads the first `limit` of `keys` that match. The lane rules out most candidates before the view is evaluated.
-///
-/// The view is read by id. Given a lane, it would scan that lane to find out whether the delivery was replayed.
+/// Reads the first `limit` of `keys` that match.
 async fn matching(
     database: &Database,
     selection: &DeliverySelection,
@@ -117,35 +119,12 @@ async fn matching(
     keys: &[DeliveryKey],
     limit: i64,
 ) -> Result<Vec<Delivery>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM (
-             SELECT k.created_at, k.lane_id, k.seq, k.n
-               FROM unnest($1::timestamptz[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS k (created_at, lane_id, seq, n)
-              WHERE (SELECT ($4::uuid[] IS NULL OR l.endpoint_id = ANY ($4))
-                            AND CASE $5::text WHEN 'pending' THEN k.seq > l.done_seq WHEN 'published' THEN k.seq <= l.done_seq
-                                WHEN 'cancelled' THEN l.endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM endpoints WHERE state = 'removed'))
-                                ELSE true END
-                       FROM outbox_lanes AS l WHERE l.lane_id = k.lane_id ORDER BY l.turn DESC LIMIT 1)
-              ORDER BY n OFFSET 0) AS k,
-             LATERAL (SELECT d.delivery_id FROM outbox_deliveries AS d
-                       WHERE d.lane_id = k.lane_id AND d.seq = k.seq AND d.created_at = k.created_at
-                         AND ($7::text[] IS NULL OR d.aggregate_id = ANY ($7))
-                         AND ($8::text IS NULL OR $8 = (SELECT e.event_type FROM outbox_events AS e
-                                                         WHERE e.event_id = d.event_id AND e.created_at = d.event_created_at))
-                       LIMIT 1) AS d,
-             LATERAL (SELECT delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name,
-                             endpoint_id, endpoint_name, webhook_url, status, attempts, last_error, created_at,
-                             published_at, next_attempt_at, is_head, replay, lane_id, seq
-                        FROM outbox_status AS v
-                       WHERE v.delivery_id = d.delivery_id AND v.created_at = k.created_at AND ($5 IS NULL OR v.status = $5) OFFSET 0) AS s
-          WHERE s.lane_id = k.lane_id AND s.seq = k.seq
-          ORDER BY k.n LIMIT $6"
-    );
+    statement!(READ_MATCHING = include_str!("sql/deliveries_matching.sql"), COLUMNS, VIEW_COLUMNS);
     let times = column(keys, |key| key.0);
     let lanes = column(keys, |key| key.1);
     let positions = column(keys, |key| key.2);
     let status = selection.status.map(DeliveryStatus::as_str);
     let DeliverySelection { aggregate_ids, event_type, .. } = selection;
     let params: Params<'_> = &[&times, &lanes, &positions, &endpoint_ids, &status, &limit, aggregate_ids, event_type];
-    Plan::Indexed.query(database, &sql, params).await?.iter().map(from_row).collect()
+    fetch_planned(Plan::Indexed, database, &READ_MATCHING, params).await?.iter().map(from_row).collect()
 }

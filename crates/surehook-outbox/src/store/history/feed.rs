@@ -6,9 +6,11 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::horizon;
-use crate::store::operate::deliveries::attempt_from_row;
+use crate::store::operate::deliveries::{ATTEMPT_COLUMNS, attempt_from_row};
 use crate::store::operate::{Attempt, database_time};
+use crate::store::planned::fetch_planned;
 use crate::store::session::Params;
+use crate::store::sql::statement;
 use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The attempts that one call examines, which bounds its cost if few of them match.
@@ -76,22 +78,6 @@ pub struct FeedPage {
     pub has_more: bool,
 }
 
-const FEED: &str = "
-    SELECT a.attempt, a.outcome, a.ends, a.status_code, a.error, NULL::bytea AS response_body, a.started_at, a.duration_ms, a.worker,
-           a.lane_id, a.seq, a.created_at, a.delivery_id, l.endpoint_id, d.event_id, d.aggregate_id, d.webhook_name,
-           (SELECT name FROM endpoints WHERE endpoint_id = l.endpoint_id) AS endpoint_name,
-           (SELECT aggregate_name FROM outbox_events WHERE event_id = d.event_id AND created_at = d.event_created_at) AS aggregate_name
-      FROM (SELECT attempt, outcome, ends, status_code, error, started_at, duration_ms, worker,
-                   lane_id, seq, created_at, delivery_id
-              FROM outbox_attempts
-             WHERE created_at >= $1 AND created_at < $5 AND duration_ms >= 0 AND (created_at, lane_id, seq, attempt) > ($1, $2, $3, $4)
-             ORDER BY created_at, lane_id, seq, attempt OFFSET 0) AS a
-     CROSS JOIN LATERAL (SELECT lane_id, endpoint_id FROM outbox_lanes WHERE lane_id = a.lane_id ORDER BY turn DESC LIMIT 1) AS l
-      LEFT JOIN LATERAL (SELECT event_id, event_created_at, aggregate_id, webhook_name FROM outbox_deliveries
-                          WHERE lane_id = l.lane_id AND seq = a.seq LIMIT 1) AS d ON true
-     WHERE ($6::uuid IS NULL OR l.endpoint_id = $6) AND ($7::text[] IS NULL OR d.aggregate_id = ANY ($7))
-     ORDER BY a.created_at, a.lane_id, a.seq, a.attempt LIMIT $8";
-
 /// Returns up to `limit` attempts after the cursor, optionally for one endpoint and some aggregates. Without a cursor it
 /// returns only the cursor for the current time.
 ///
@@ -112,7 +98,8 @@ pub async fn feed(
     }
     let until = horizon::step_end(database, from, horizon, EXAMINED_MAX).await?;
     let params: Params<'_> = &[&from, &lane_id, &seq, &attempt, &until, &endpoint_id, &aggregate_ids, &limit];
-    let rows = Plan::Indexed.query(database, FEED, params).await?;
+    statement!(READ_FEED = include_str!("sql/feed.sql"), ATTEMPT_COLUMNS);
+    let rows = fetch_planned(Plan::Indexed, database, &READ_FEED, params).await?;
     let attempts = rows.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
     let (cursor, has_more) = match attempts.last() {
         Some(RecordedAttempt { recorded_at, attempt, .. }) if i64::try_from(attempts.len()) == Ok(limit) => {

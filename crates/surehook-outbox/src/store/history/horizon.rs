@@ -6,6 +6,8 @@
 
 use jiff::Timestamp;
 
+use crate::store::planned::fetch_planned;
+use crate::store::sql::statement;
 use crate::store::{Database, DatabaseError, Plan, lock_holders};
 
 /// The waits between checks. A writer usually commits within milliseconds.
@@ -23,8 +25,12 @@ pub(super) async fn step_end(
     horizon: Timestamp,
     attempts: i64,
 ) -> Result<Timestamp, DatabaseError> {
-    let sql = "SELECT created_at FROM outbox_attempts WHERE created_at > $1 AND created_at < $2 AND duration_ms >= 0
-                ORDER BY created_at OFFSET $3 LIMIT 1";
-    let rows = Plan::Indexed.query(database, sql, &[&from, &horizon, &attempts]).await?;
+    // `duration_ms >= 0` is always true, and selects the index `outbox_attempts_by_time`.
+    statement!(
+        FIND_STEP_END = "
+        SELECT created_at FROM outbox_attempts WHERE created_at > $1 AND created_at < $2 AND duration_ms >= 0
+         ORDER BY created_at OFFSET $3 LIMIT 1"
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &FIND_STEP_END, &[&from, &horizon, &attempts]).await?;
     Ok(rows.first().map_or(Ok(horizon), |row| row.try_get(0))?)
 }

@@ -9,7 +9,9 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::horizon;
+use crate::store::planned::fetch_planned;
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, fragment, statement};
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The attempts that one transaction of the roll-up counts.
@@ -62,21 +64,8 @@ const EACH_SERIES: &str = "unnest($1::integer[], $2::integer[]) AS w (bucket_s, 
 /// The time before which the series `w` keeps nothing.
 const EXPIRY: &str = "now() - w.bucket_s * w.buckets * interval '1 second'";
 
-/// Selects `minute`, `endpoint_id`, `key` and `n` for the attempts in a period. Keys are those of the column `counts`.
-fn count_attempts(from: &str, until: &str) -> String {
-    format!(
-        "SELECT minute, endpoint_id, key, n FROM (
-             SELECT minute, (SELECT endpoint_id FROM outbox_lanes WHERE lane_id = a.lane_id ORDER BY turn DESC LIMIT 1), ends, bin, sum(n) AS n
-               FROM (SELECT date_bin('1 minute', created_at, 'epoch') AS minute, lane_id, ends,
-                            CASE WHEN outcome <> 'not_sent' THEN round(ln(duration_ms + 0.01::float8) * 8) END AS bin, count(*) AS n
-                       FROM outbox_attempts WHERE created_at >= {from} AND created_at < {until} AND duration_ms >= 0
-                      GROUP BY 1, 2, 3, 4) AS a
-              GROUP BY 1, 2, 3, 4 OFFSET 0) AS g,
-             unnest(ARRAY[exp(bin / 8)::bigint::text, CASE WHEN ends = 'failed' THEN 'dead' END,
-                          CASE WHEN ends = 'published' THEN 'delivered' WHEN bin IS NOT NULL THEN 'failed_attempts' END]) AS key
-          WHERE key IS NOT NULL AND endpoint_id IS NOT NULL"
-    )
-}
+/// Selects `minute`, `endpoint_id`, `key` and `n` for the attempts from `{FROM}` until `{UNTIL}`.
+const ATTEMPT_COUNTS: &str = fragment!(include_str!("sql/statistics_attempt_counts.sql"));
 
 /// Reads every bucket of a series, oldest first, for one endpoint or for all. The last bucket is still in progress.
 pub async fn read(
@@ -84,32 +73,25 @@ pub async fn read(
     series: Series,
     endpoint_id: Option<Uuid>,
 ) -> Result<Vec<Bucket>, DatabaseError> {
-    let length = "$1::integer * interval '1 second'";
-    let first = format!("(date_bin({length}, now(), 'epoch') - ($2::integer - 1) * {length})");
-    // An endpoint without a backlog has no sample of its own, so the total shows whether one was taken.
-    let sql = format!(
-        "SELECT start, max(backlog), array_agg(key) FILTER (WHERE n > 0), array_agg(n) FILTER (WHERE n > 0) FROM (
-             SELECT generate_series({first}, now(), {length}) AS start, NULL::bigint AS backlog, NULL AS key, NULL::bigint AS n
-             UNION ALL
-             SELECT starts_at, 0, NULL, NULL FROM outbox_statistics WHERE bucket_s = $1 AND endpoint_id = {TOTAL} AND backlog IS NOT NULL
-             UNION ALL
-             SELECT starts_at, backlog, key, value::bigint FROM outbox_statistics LEFT JOIN jsonb_each(counts) ON true
-              WHERE bucket_s = $1 AND endpoint_id = coalesce($3::uuid, {TOTAL})
-             UNION ALL
-             SELECT date_bin({length}, minute, 'epoch'), NULL, key, sum(n)::bigint FROM ({}) AS recent
-              WHERE $3 IS NULL OR endpoint_id = $3 GROUP BY 1, 3
-             OFFSET 0) AS parts
-          WHERE start BETWEEN {first} AND now() GROUP BY start ORDER BY start",
-        count_attempts(&format!("greatest({COUNTED_UNTIL}, {first})"), "statement_timestamp()")
+    statement!(
+        READ_SERIES = include_str!("sql/statistics_read.sql"),
+        ATTEMPT_COUNTS,
+        FROM = "greatest({COUNTED_UNTIL}, {FIRST})",
+        UNTIL = "statement_timestamp()",
+        COUNTED_UNTIL,
+        FIRST = "(date_bin({LENGTH}, now(), 'epoch') - ($2::integer - 1) * {LENGTH})",
+        LENGTH = "$1::integer * interval '1 second'",
+        TOTAL
     );
-    let rows = Plan::Indexed.query(database, &sql, &[&series.bucket_s, &series.buckets, &endpoint_id]).await?;
+    let rows = fetch_planned(Plan::Indexed, database, &READ_SERIES, &[&series.bucket_s, &series.buckets, &endpoint_id])
+        .await?;
     rows.iter().map(bucket_from_row).collect()
 }
 
 fn bucket_from_row(row: &tokio_postgres::Row) -> Result<Bucket, DatabaseError> {
-    let mut bucket = Bucket { start: row.try_get(0)?, backlog: row.try_get(1)?, ..Bucket::default() };
-    let keys: Option<Vec<&str>> = row.try_get(2)?;
-    let counts: Option<Vec<i64>> = row.try_get(3)?;
+    let mut bucket = Bucket { start: row.try_get("start")?, backlog: row.try_get("backlog")?, ..Bucket::default() };
+    let keys: Option<Vec<&str>> = row.try_get("keys")?;
+    let counts: Option<Vec<i64>> = row.try_get("counts")?;
     for (key, count) in keys.into_iter().flatten().zip(counts.into_iter().flatten()) {
         match (key, key.parse()) {
             (_, Ok(duration_ms)) => *bucket.durations_ms.entry(duration_ms).or_default() += count,
@@ -127,59 +109,52 @@ fn bucket_from_row(row: &tokio_postgres::Row) -> Result<Bucket, DatabaseError> {
 /// Safe to repeat, and to run in several processes.
 pub async fn roll_up(database: &Database) -> Result<bool, DatabaseError> {
     let Some(horizon) = horizon::settle(database).await? else { return Ok(false) };
-    let from = database.session().await?.query_one(&format!("SELECT {COUNTED_UNTIL}"), &[]).await?.try_get(0)?;
+    statement!(READ_COUNTED_UNTIL = "SELECT {COUNTED_UNTIL}", COUNTED_UNTIL);
+    let from = database.session().await?.fetch_one(&READ_COUNTED_UNTIL, &[]).await?.try_get(0)?;
     let until = horizon::step_end(database, from, horizon, STEP).await?.max(from);
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    transaction.batch_execute(Plan::Indexed.settings()).await?;
+    transaction.run_batch(Plan::Indexed.settings()).await?;
     // Sorting the attempts costs several times more than hashing them.
-    transaction.batch_execute("SET LOCAL enable_sort = off; SET LOCAL work_mem = '16MB'").await?;
+    statement!(PREFER_HASHING = "SET LOCAL enable_sort = off; SET LOCAL work_mem = '16MB'");
+    transaction.run_batch(&PREFER_HASHING).await?;
     // A process that freezes here must not hold up the others, or their connections.
-    transaction.batch_execute("SET LOCAL idle_in_transaction_session_timeout = '30s'").await?;
-    let advance = "INSERT INTO outbox_statistics_progress AS p (counted_until)
-                   SELECT $2 WHERE pg_try_advisory_xact_lock(hashtext('surehook.statistics'), 'outbox_statistics'::regclass::integer)
-                       ON CONFLICT (singleton) DO UPDATE SET counted_until = $2 WHERE p.counted_until <= $1";
-    if transaction.execute(advance, &[&from, &until]).await? == 0 {
+    statement!(LIMIT_IDLE_TIME = "SET LOCAL idle_in_transaction_session_timeout = '30s'");
+    transaction.run_batch(&LIMIT_IDLE_TIME).await?;
+    // Changes no row if another process is counting, or has moved the cursor since it was read.
+    statement!(
+        ADVANCE_CURSOR = "
+        INSERT INTO outbox_statistics_progress AS p (counted_until)
+        SELECT $2 WHERE pg_try_advisory_xact_lock(hashtext('surehook.statistics'),
+                                                  'outbox_statistics'::regclass::integer)
+            ON CONFLICT (singleton) DO UPDATE SET counted_until = $2 WHERE p.counted_until <= $1"
+    );
+    if transaction.run(&ADVANCE_CURSOR, &[&from, &until]).await? == 0 {
         return Ok(false);
     }
     let lengths = Series::ALL.map(|series| series.bucket_s);
     let counts = Series::ALL.map(|series| series.buckets);
     let params: Params<'_> = &[&lengths.as_slice(), &counts.as_slice(), &from, &until];
-    transaction.execute(&add_attempts(), params).await?;
-    transaction.execute(&sample_backlog(), &params[..2]).await?;
-    let expire = format!(
-        "DELETE FROM outbox_statistics AS s USING {EACH_SERIES} WHERE s.bucket_s = w.bucket_s AND s.starts_at < {EXPIRY}"
+    statement!(
+        ADD_ATTEMPTS = include_str!("sql/statistics_add_attempts.sql"),
+        ATTEMPT_COUNTS,
+        FROM = "$3",
+        UNTIL = "$4",
+        EACH_SERIES,
+        TOTAL,
+        EXPIRY
     );
-    transaction.execute(&expire, &params[..2]).await?;
+    transaction.run(&ADD_ATTEMPTS, params).await?;
+    statement!(SAMPLE_BACKLOG = include_str!("sql/statistics_sample_backlog.sql"), TOTAL, EACH_SERIES);
+    transaction.run(&SAMPLE_BACKLOG, &params[..2]).await?;
+    statement!(
+        DELETE_EXPIRED = "
+        DELETE FROM outbox_statistics AS s USING {EACH_SERIES}
+         WHERE s.bucket_s = w.bucket_s AND s.starts_at < {EXPIRY}",
+        EACH_SERIES,
+        EXPIRY
+    );
+    transaction.run(&DELETE_EXPIRED, &params[..2]).await?;
     transaction.commit().await?;
     Ok(until < horizon)
-}
-
-fn add_attempts() -> String {
-    format!(
-        "WITH counted AS MATERIALIZED ({})
-         INSERT INTO outbox_statistics AS s (bucket_s, endpoint_id, starts_at, counts)
-         SELECT bucket_s, target, start, jsonb_object_agg(key, n) FROM (
-             SELECT w.bucket_s, target, date_bin(w.bucket_s * interval '1 second', minute, 'epoch') AS start, key, sum(n) AS n
-               FROM counted, {EACH_SERIES}, unnest(ARRAY[endpoint_id, {TOTAL}]) AS target
-              WHERE minute >= {EXPIRY} GROUP BY 1, 2, 3, 4) AS sums
-          GROUP BY 1, 2, 3
-             ON CONFLICT (bucket_s, endpoint_id, starts_at) DO UPDATE
-            SET counts = s.counts || (SELECT jsonb_object_agg(key, value::bigint + coalesce((s.counts -> key)::bigint, 0))
-                                        FROM jsonb_each(excluded.counts))",
-        count_attempts("$3", "$4")
-    )
-}
-
-fn sample_backlog() -> String {
-    format!(
-        "WITH sample AS MATERIALIZED (
-             SELECT endpoint_id, sum(last_seq - done_seq) AS pending FROM outbox_lanes WHERE ready_at IS NOT NULL GROUP BY ROLLUP (endpoint_id)
-         )
-         INSERT INTO outbox_statistics AS s (bucket_s, endpoint_id, starts_at, backlog)
-         SELECT w.bucket_s, coalesce(endpoint_id, {TOTAL}), date_bin(w.bucket_s * interval '1 second', now(), 'epoch'), coalesce(pending, 0)
-           FROM sample, {EACH_SERIES}
-             ON CONFLICT (bucket_s, endpoint_id, starts_at) DO UPDATE
-            SET backlog = excluded.backlog WHERE s.backlog IS NULL OR s.backlog < excluded.backlog"
-    )
 }

@@ -7,6 +7,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::redirect;
+use crate::store::planned::fetch_planned;
+use crate::store::sql::statement;
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The dead letters of one endpoint that failed in the same way.
@@ -30,12 +32,17 @@ pub struct CauseCount {
 /// Counts the dead letters in the state `dead`, largest group first.
 pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, DatabaseError> {
     // With equalities, the planner could scan all dead letters by time to find the newest of a group.
-    let sql = "SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name
-                 FROM (SELECT endpoint_id, cause, count(*) AS letters FROM outbox_dlq WHERE state = 'dead' GROUP BY 1, 2) AS g,
-                      LATERAL (SELECT delivery_id, failed_at, endpoint_name FROM outbox_dlq
-                                WHERE cause = g.cause AND endpoint_id BETWEEN g.endpoint_id AND g.endpoint_id AND state = 'dead'
-                                ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS newest
-                ORDER BY letters DESC, endpoint_name, g.endpoint_id, g.cause";
+    statement!(
+        COUNT_BY_CAUSE = "
+        SELECT g.endpoint_id, g.cause, g.letters, newest.delivery_id, newest.failed_at, newest.endpoint_name
+          FROM (SELECT endpoint_id, cause, count(*) AS letters FROM outbox_dlq WHERE state = 'dead'
+                 GROUP BY 1, 2) AS g,
+               LATERAL (SELECT delivery_id, failed_at, endpoint_name FROM outbox_dlq
+                         WHERE cause = g.cause AND endpoint_id BETWEEN g.endpoint_id AND g.endpoint_id
+                           AND state = 'dead'
+                         ORDER BY endpoint_id DESC, failed_at DESC LIMIT 1) AS newest
+         ORDER BY letters DESC, endpoint_name, g.endpoint_id, g.cause"
+    );
     let group = |row: &Row| {
         Ok(CauseCount {
             endpoint_id: row.try_get("endpoint_id")?,
@@ -46,7 +53,7 @@ pub async fn count_by_cause(database: &Database) -> Result<Vec<CauseCount>, Data
             newest_at: row.try_get("failed_at")?,
         })
     };
-    Plan::Indexed.query(database, sql, &[]).await?.iter().map(group).collect()
+    fetch_planned(Plan::Indexed, database, &COUNT_BY_CAUSE, &[]).await?.iter().map(group).collect()
 }
 
 /// A failed attempt.
@@ -69,15 +76,7 @@ pub async fn last_failures(
     database: &Database,
     delivery_ids: &[Uuid],
 ) -> Result<HashMap<Uuid, Failure>, DatabaseError> {
-    let sql = "SELECT id, latest.cause, latest.cause_code, latest.status_code, latest.error, latest.response_headers
-                 FROM unnest($1::uuid[]) AS id, LATERAL (
-               (SELECT outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error) AS cause,
-                       a.cause_code, a.status_code, a.error, a.response_headers, 1 AS rank
-                  FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
-                 WHERE d.delivery_id = id AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
-                 ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1)
-               UNION ALL SELECT cause, cause_code, last_status_code, last_error, NULL, 2 FROM outbox_dlq WHERE delivery_id = id AND last_error IS NOT NULL
-               ORDER BY rank LIMIT 1) AS latest";
+    statement!(READ_LAST_FAILURES = include_str!("sql/causes_last_failures.sql"));
     let failure = |row: &Row| {
         let status_code = row.try_get("status_code")?;
         let error: String = row.try_get("error")?;
@@ -87,7 +86,7 @@ pub async fn last_failures(
             Failure { cause: row.try_get("cause")?, code: row.try_get("cause_code")?, status_code, error, location },
         ))
     };
-    Plan::Indexed.query(database, sql, &[&delivery_ids]).await?.iter().map(failure).collect()
+    fetch_planned(Plan::Indexed, database, &READ_LAST_FAILURES, &[&delivery_ids]).await?.iter().map(failure).collect()
 }
 
 /// The class of each of a delivery's latest 1,000 failed attempts, as in `outbox_dlq.cause`, by `seq` and `started_at`.
@@ -95,11 +94,14 @@ pub async fn attempt_causes(
     database: &Database,
     delivery_id: Uuid,
 ) -> Result<HashMap<(i64, Timestamp), String>, DatabaseError> {
-    let sql =
-        "SELECT a.seq, a.started_at, outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error)
-                 FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
-                WHERE d.delivery_id = $1 AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
-                ORDER BY a.created_at DESC LIMIT 1000";
-    let read = |row: &Row| Ok(((row.try_get(0)?, row.try_get(1)?), row.try_get(2)?));
-    Plan::Indexed.query(database, sql, &[&delivery_id]).await?.iter().map(read).collect()
+    statement!(
+        READ_ATTEMPT_CAUSES = "
+        SELECT a.seq, a.started_at,
+               outbox_failure_cause(a.cause, a.status_code, a.outcome <> 'not_sent', a.error) AS cause
+          FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
+         WHERE d.delivery_id = $1 AND a.error IS NOT NULL AND coalesce(a.ends, 'failed') = 'failed'
+         ORDER BY a.created_at DESC LIMIT 1000"
+    );
+    let read = |row: &Row| Ok(((row.try_get("seq")?, row.try_get("started_at")?), row.try_get("cause")?));
+    fetch_planned(Plan::Indexed, database, &READ_ATTEMPT_CAUSES, &[&delivery_id]).await?.iter().map(read).collect()
 }

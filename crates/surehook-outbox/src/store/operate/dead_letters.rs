@@ -8,6 +8,7 @@ use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Sql, read_row};
 
 /// Why a delivery was dead-lettered.
@@ -133,14 +134,18 @@ impl DeadLetterSelection {
     }
 }
 
-pub(super) const COLUMNS: &str = "delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name, \
-    webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at, state, \
-    replays, replaced_by, updated_at, octet_length(body) AS body_bytes";
+/// The columns of a [`DeadLetter`], from `outbox_dlq`.
+pub(super) const COLUMNS: &str = "
+    delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
+    webhook_name, format, reason, attempts, last_status_code, last_error, lane_id, seq, event_created_at, failed_at,
+    state, replays, replaced_by, updated_at, octet_length(body) AS body_bytes";
 
-/// `$1` to `$7` are the parameters of a [`DeadLetterSelection`].
-pub(super) const MATCHES_FILTER: &str = "($1::text IS NULL OR state = $1) AND ($2::uuid IS NULL OR endpoint_id = $2) AND ($3::text IS NULL OR aggregate_id = $3) \
-    AND ($4::text IS NULL OR reason = $4) AND ($5::timestamptz IS NULL OR failed_at >= $5) \
-    AND ($6::timestamptz IS NULL OR failed_at < $6) AND ($7::text IS NULL OR cause = $7)";
+/// Whether a row of `outbox_dlq` matches the [`DeadLetterSelection`] whose parameters are `$1` to `$7`.
+pub(super) const MATCHES_FILTER: &str = "
+    ($1::text IS NULL OR state = $1) AND ($2::uuid IS NULL OR endpoint_id = $2)
+    AND ($3::text IS NULL OR aggregate_id = $3) AND ($4::text IS NULL OR reason = $4)
+    AND ($5::timestamptz IS NULL OR failed_at >= $5) AND ($6::timestamptz IS NULL OR failed_at < $6)
+    AND ($7::text IS NULL OR cause = $7)";
 
 /// The number of unresolved dead letters for one endpoint and reason.
 #[derive(Clone, Debug, Serialize)]
@@ -165,11 +170,14 @@ pub async fn count_selected(
     client: &impl Sql,
     selection: &DeadLetterSelection,
 ) -> Result<Vec<DeadLetterCount>, DatabaseError> {
-    let sql = format!(
-        "SELECT endpoint_id, max(endpoint_name) AS endpoint_name, reason, count(*) AS letters FROM outbox_dlq WHERE {MATCHES_FILTER}
-          GROUP BY endpoint_id, reason ORDER BY endpoint_name, endpoint_id, reason"
+    statement!(
+        COUNT_LETTERS = "
+        SELECT endpoint_id, max(endpoint_name) AS endpoint_name, reason, count(*) AS letters FROM outbox_dlq
+         WHERE {MATCHES_FILTER}
+         GROUP BY endpoint_id, reason ORDER BY endpoint_name, endpoint_id, reason",
+        MATCHES_FILTER
     );
-    let rows = client.query(&sql, &selection.unresolved().params()).await?;
+    let rows = client.fetch_all(&COUNT_LETTERS, &selection.unresolved().params()).await?;
     let counted = |row: &Row| Ok(read_row!(row => DeadLetterCount { endpoint_id, endpoint_name, reason, letters }));
     rows.iter().map(counted).collect()
 }
@@ -179,15 +187,15 @@ pub async fn show_dead_letter(
     database: &Database,
     delivery_id: Uuid,
 ) -> Result<Option<(DeadLetter, Option<Vec<u8>>)>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS}, body FROM outbox_dlq WHERE delivery_id = $1");
-    let row = database.session().await?.query_opt(&sql, &[&delivery_id]).await?;
+    statement!(FIND_LETTER_WITH_BODY = "SELECT {COLUMNS}, body FROM outbox_dlq WHERE delivery_id = $1", COLUMNS);
+    let row = database.session().await?.fetch_optional(&FIND_LETTER_WITH_BODY, &[&delivery_id]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("body")?))).transpose()
 }
 
 /// Like [`show_dead_letter`], without the body, on a given connection or transaction.
 pub async fn find_dead_letter(client: &impl Sql, delivery_id: Uuid) -> Result<Option<DeadLetter>, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM outbox_dlq WHERE delivery_id = $1");
-    client.query_opt(&sql, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
+    statement!(FIND_LETTER = "SELECT {COLUMNS} FROM outbox_dlq WHERE delivery_id = $1", COLUMNS);
+    client.fetch_optional(&FIND_LETTER, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
 }
 
 pub(super) fn from_row(row: &Row) -> Result<DeadLetter, DatabaseError> {

@@ -9,6 +9,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, read_row};
 
 /// The `status` column of `outbox_status`.
@@ -94,36 +95,49 @@ pub struct DeliveryFilter {
     pub limit: i64,
 }
 
-pub(in crate::store) const COLUMNS: &str = "s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id, \
-    s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at, \
+/// The columns of a [`Delivery`], from the row `s` of `outbox_status`.
+pub(in crate::store) const COLUMNS: &str = "
+    s.delivery_id, s.event_id, s.aggregate_id, s.aggregate_name, s.event_type, s.webhook_name, s.endpoint_id,
+    s.endpoint_name, s.webhook_url, s.status, s.attempts, s.last_error, s.created_at, s.published_at,
     nullif(s.next_attempt_at, 'infinity') AS next_attempt_at, s.is_head, s.replay, s.lane_id, s.seq";
+
+/// The columns that `s` must have for [`COLUMNS`], if it is a subquery of `outbox_status`.
+pub(in crate::store) const VIEW_COLUMNS: &str = "
+    delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name, endpoint_id, endpoint_name,
+    webhook_url, status, attempts, last_error, created_at, published_at, next_attempt_at, is_head, replay, lane_id,
+    seq";
+
+/// The columns of an [`Attempt`] other than `response_body`, from the row `a` of `outbox_attempts`.
+pub(in crate::store) const ATTEMPT_COLUMNS: &str =
+    "a.attempt, a.outcome, a.ends, a.status_code, a.error, a.started_at, a.duration_ms, a.worker, a.lane_id, a.seq";
 
 /// Returns a delivery, or `None` if the id is unknown or expired.
 pub async fn show_delivery(database: &Database, delivery_id: Uuid) -> Result<Option<Delivery>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!(
-        "SELECT {COLUMNS} FROM outbox_status AS s WHERE s.delivery_id = $1 ORDER BY s.created_at DESC, s.seq DESC LIMIT 1"
+    statement!(
+        FIND_DELIVERY = "
+        SELECT {COLUMNS} FROM outbox_status AS s WHERE s.delivery_id = $1
+         ORDER BY s.created_at DESC, s.seq DESC LIMIT 1",
+        COLUMNS
     );
-    session.query_opt(&sql, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
+    session.fetch_optional(&FIND_DELIVERY, &[&delivery_id]).await?.as_ref().map(from_row).transpose()
 }
 
 /// Returns a delivery's latest 1,000 attempts, including those of replays, oldest first.
 pub async fn attempts(database: &Database, delivery_id: Uuid) -> Result<Vec<Attempt>, DatabaseError> {
     let session = database.session().await?;
-    let rows = session
-        .query(
-            "SELECT attempt, outcome, ends, status_code, error, response_body, started_at, duration_ms,
-                    worker, lane_id, seq
-               FROM (
-                 SELECT a.attempt, a.outcome, a.ends, a.status_code, a.error, a.response_body, a.started_at, a.duration_ms,
-                        a.worker, a.lane_id, a.seq, a.created_at
-                   FROM outbox_deliveries AS entry JOIN outbox_attempts AS a ON a.lane_id = entry.lane_id AND a.seq = entry.seq
-                  WHERE entry.delivery_id = $1
-                  ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1000) AS newest
-              ORDER BY created_at, seq, attempt",
-            &[&delivery_id],
-        )
-        .await?;
+    statement!(
+        LIST_ATTEMPTS = "
+        SELECT {ATTEMPT_COLUMNS}, a.response_body
+          FROM (SELECT {ATTEMPT_COLUMNS}, a.response_body, a.created_at
+                  FROM outbox_deliveries AS entry
+                  JOIN outbox_attempts AS a ON a.lane_id = entry.lane_id AND a.seq = entry.seq
+                 WHERE entry.delivery_id = $1
+                 ORDER BY a.created_at DESC, a.seq DESC, a.attempt DESC LIMIT 1000) AS a
+         ORDER BY created_at, seq, attempt",
+        ATTEMPT_COLUMNS
+    );
+    let rows = session.fetch_all(&LIST_ATTEMPTS, &[&delivery_id]).await?;
     rows.iter().map(attempt_from_row).collect()
 }
 
@@ -132,16 +146,19 @@ pub async fn response_headers(
     database: &Database,
     delivery_id: Uuid,
 ) -> Result<HashMap<(i64, Timestamp), Vec<(String, String)>>, DatabaseError> {
-    let sql = "SELECT a.seq, a.started_at, a.response_headers
-                 FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
-                WHERE d.delivery_id = $1 AND a.response_headers IS NOT NULL ORDER BY a.created_at DESC LIMIT 1000";
+    statement!(
+        READ_RESPONSE_HEADERS = "
+        SELECT a.seq, a.started_at, a.response_headers
+          FROM outbox_deliveries AS d JOIN outbox_attempts AS a ON a.lane_id = d.lane_id AND a.seq = d.seq
+         WHERE d.delivery_id = $1 AND a.response_headers IS NOT NULL ORDER BY a.created_at DESC LIMIT 1000"
+    );
     let read = |row: &Row| {
-        let text = String::from_utf8_lossy(row.try_get(2)?);
+        let text = String::from_utf8_lossy(row.try_get("response_headers")?);
         let headers = text.lines().filter_map(|line| line.split_once(": "));
         let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        Ok(((row.try_get(0)?, row.try_get(1)?), headers))
+        Ok(((row.try_get("seq")?, row.try_get("started_at")?), headers))
     };
-    database.session().await?.query(sql, &[&delivery_id]).await?.iter().map(read).collect()
+    database.session().await?.fetch_all(&READ_RESPONSE_HEADERS, &[&delivery_id]).await?.iter().map(read).collect()
 }
 
 pub(in crate::store) fn attempt_from_row(row: &Row) -> Result<Attempt, DatabaseError> {

@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_dead_letter};
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
 /// The outcome of [`dismiss`].
@@ -19,17 +20,21 @@ pub enum Dismissed {
 }
 
 /// Whether the dead letter `q` blocks its lane.
-pub(super) const BLOCKS_LANE: &str = "EXISTS (SELECT FROM outbox_lanes AS l WHERE l.lane_id = q.lane_id AND l.ready_at = 'infinity' AND l.done_seq + 1 = q.seq)";
+pub(super) const BLOCKS_LANE: &str = "
+    EXISTS (SELECT FROM outbox_lanes AS l
+             WHERE l.lane_id = q.lane_id AND l.ready_at = 'infinity' AND l.done_seq + 1 = q.seq)";
 
 /// Dismisses a dead letter, so that it no longer raises an alert or delays retention. It can still be replayed until
 /// retention removes it. Atomic and safe to repeat.
 pub async fn dismiss(database: &Database, delivery_id: Uuid) -> Result<Dismissed, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!(
-        "UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
-          WHERE delivery_id = $1 AND state = 'dead' AND NOT {BLOCKS_LANE}"
+    statement!(
+        DISMISS_LETTER = "
+        UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
+         WHERE delivery_id = $1 AND state = 'dead' AND NOT {BLOCKS_LANE}",
+        BLOCKS_LANE
     );
-    if session.execute(&sql, &[&delivery_id]).await? == 1 {
+    if session.run(&DISMISS_LETTER, &[&delivery_id]).await? == 1 {
         return Ok(Dismissed::Done);
     }
     Ok(match find_dead_letter(&session, delivery_id).await? {
@@ -50,15 +55,19 @@ pub async fn dismiss_selected(
     database: &Database,
     selection: &DeadLetterSelection,
 ) -> Result<(i64, i64), DatabaseError> {
-    let sql = format!(
-        "WITH chosen AS MATERIALIZED (
-             SELECT delivery_id, {BLOCKS_LANE} AS stops FROM outbox_dlq AS q WHERE {MATCHES_FILTER} ORDER BY delivery_id FOR UPDATE
-         ), dismissed AS (
-             UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
-               FROM chosen AS c WHERE q.delivery_id = c.delivery_id AND NOT c.stops RETURNING 1
-         )
-         SELECT (SELECT count(*) FROM dismissed), (SELECT count(*) FROM chosen WHERE stops)"
+    statement!(
+        DISMISS_SELECTED = "
+        WITH chosen AS MATERIALIZED (
+            SELECT delivery_id, {BLOCKS_LANE} AS stops FROM outbox_dlq AS q WHERE {MATCHES_FILTER}
+             ORDER BY delivery_id FOR UPDATE
+        ), dismissed AS (
+            UPDATE outbox_dlq AS q SET state = 'dismissed', updated_at = clock_timestamp()
+              FROM chosen AS c WHERE q.delivery_id = c.delivery_id AND NOT c.stops RETURNING 1
+        )
+        SELECT (SELECT count(*) FROM dismissed), (SELECT count(*) FROM chosen WHERE stops)",
+        BLOCKS_LANE,
+        MATCHES_FILTER
     );
-    let row = database.session().await?.query_one(&sql, &selection.unresolved().params()).await?;
+    let row = database.session().await?.fetch_one(&DISMISS_SELECTED, &selection.unresolved().params()).await?;
     Ok((row.try_get(0)?, row.try_get(1)?))
 }

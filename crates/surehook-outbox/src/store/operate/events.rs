@@ -4,6 +4,8 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::store::planned::fetch_planned;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// A row of `outbox_events`, without the payload.
@@ -40,37 +42,47 @@ pub struct EventFilter {
 /// The maximum number of payloads that one search reads.
 pub const SCANNED_MAX: i64 = 20_000;
 
-/// A stored or staged event, with its payload if `$2`.
-const EVENT: &str = "
-    SELECT e.event_id, e.event_type, e.aggregate_id, e.aggregate_name, e.ordering_key, e.created_at,
-           octet_length(e.payload) AS payload_bytes, CASE WHEN $2 THEN e.payload END AS payload,
-           (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries
+/// The columns of an [`Event`], from the row `e` of `outbox_events`.
+pub(in crate::store) const COLUMNS: &str = "
+    e.event_id, e.event_type, e.aggregate_id, e.aggregate_name, e.ordering_key, e.created_at,
+    octet_length(e.payload) AS payload_bytes,
+    (SELECT count(*) FROM outbox_deliveries AS d WHERE d.event_id = e.event_id AND NOT d.replay) AS deliveries";
+
+// The stored or staged event `$1`, with its payload if `$2`. The second list has the order of `COLUMNS`.
+statement!(
+    FIND_EVENT = "
+    SELECT {COLUMNS}, CASE WHEN $2 THEN e.payload END AS payload
       FROM outbox_events AS e WHERE e.event_id = $1
     UNION ALL
-    SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, staged_at, octet_length(payload),
-           CASE WHEN $2 THEN payload END, 0
+    SELECT event_id, event_type, aggregate_id, aggregate_name, ordering_key, staged_at, octet_length(payload), 0,
+           CASE WHEN $2 THEN payload END
       FROM outbox_staged_events WHERE event_id = $1 AND NOT EXISTS (SELECT FROM outbox_events WHERE event_id = $1)
-    ORDER BY created_at DESC LIMIT 1";
+    ORDER BY created_at DESC LIMIT 1",
+    COLUMNS
+);
 
 /// Returns an event and its payload, or `None` if the id is unknown or expired.
 pub async fn show_event(database: &Database, event_id: Uuid) -> Result<Option<(Event, Vec<u8>)>, DatabaseError> {
-    let row = database.session().await?.query_opt(EVENT, &[&event_id, &true]).await?;
+    let row = database.session().await?.fetch_optional(&FIND_EVENT, &[&event_id, &true]).await?;
     row.map(|row| Ok((from_row(&row)?, row.try_get("payload")?))).transpose()
 }
 
 /// Like [`show_event`], without the payload.
 pub async fn find_event(database: &Database, event_id: Uuid) -> Result<Option<Event>, DatabaseError> {
-    let row = database.session().await?.query_opt(EVENT, &[&event_id, &false]).await?;
+    let row = database.session().await?.fetch_optional(&FIND_EVENT, &[&event_id, &false]).await?;
     row.as_ref().map(from_row).transpose()
 }
 
 /// Returns the payloads of those events that still exist, in no particular order.
 pub async fn event_payloads(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid, Vec<u8>)>, DatabaseError> {
-    let sql = "
+    // `LIMIT 1` keeps the join one index lookup per event.
+    statement!(
+        READ_PAYLOADS = "
         SELECT event_id, payload
           FROM unnest($1::uuid[]) AS id,
-               LATERAL (SELECT event_id, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e";
-    let rows = Plan::Indexed.query(database, sql, &[&event_ids]).await?;
+               LATERAL (SELECT event_id, payload FROM outbox_events WHERE event_id = id LIMIT 1) AS e"
+    );
+    let rows = fetch_planned(Plan::Indexed, database, &READ_PAYLOADS, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 

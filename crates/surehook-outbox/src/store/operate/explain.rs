@@ -5,8 +5,10 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::blocker::IS_LOCKED;
-use super::deliveries::{Attempt, COLUMNS, Delivery, attempts, from_row};
+use super::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
 use crate::model::endpoint::EndpointState;
+use crate::store::planned::fetch_planned;
+use crate::store::sql::statement;
 use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The state of a lane.
@@ -94,28 +96,9 @@ pub async fn explain(database: &Database, delivery_id: Uuid) -> Result<Option<Ex
 
 /// Reads any number of deliveries with one query. Unknown and expired ids are left out.
 pub async fn summaries(database: &Database, delivery_ids: &[Uuid]) -> Result<Vec<Summary>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS}, ep.format,
-                ep.state AS endpoint_state, ep.state_reason AS endpoint_state_reason, ep.max_attempts, l.owner, l.leased_until, w.node,
-                l.attempts AS head_attempts, l.strikes AS head_strikes, l.last_error AS head_last_error,
-                l.ready_at IS NULL AS idle, nullif(l.ready_at, 'infinity') AS ready_at, greatest(s.seq - l.done_seq - 1, 0) AS ahead,
-                (SELECT d.delivery_id FROM outbox_deliveries AS d
-                  WHERE d.lane_id = l.lane_id AND d.seq = l.done_seq + 1 LIMIT 1) AS head_delivery_id,
-                CASE WHEN {IS_LOCKED} THEN l.xmax::text END AS locker, clock_timestamp() AS as_of
-           FROM pg_snapshot_xmax(pg_current_snapshot()) AS recent, unnest($1::uuid[]) AS id,
-                LATERAL (SELECT delivery_id, event_id, aggregate_id, aggregate_name, event_type, webhook_name,
-                                endpoint_id, endpoint_name, webhook_url, status, attempts, last_error, created_at,
-                                published_at, next_attempt_at, is_head, replay, lane_id, seq
-                           FROM outbox_status WHERE delivery_id = id ORDER BY created_at DESC, seq DESC LIMIT 1) AS s,
-                LATERAL (SELECT xmax, lane_id, endpoint_id, done_seq, ready_at, owner, leased_until,
-                                attempts, strikes, last_error
-                           FROM outbox_lanes WHERE lane_id = s.lane_id OFFSET 0) AS l
-                LEFT JOIN outbox_workers AS w ON w.worker_id = l.owner,
-                LATERAL (SELECT format, state, state_reason, max_attempts FROM endpoints
-                          WHERE endpoint_id = l.endpoint_id OFFSET 0) AS ep"
-    );
+    statement!(READ_SUMMARIES = include_str!("sql/explain_summaries.sql"), COLUMNS, IS_LOCKED, VIEW_COLUMNS);
     let summary = |row: &Row| Ok(read_row!(row => Summary { format, locker; facts: explanation(row)? }));
-    Plan::Indexed.query(database, &sql, &[&delivery_ids]).await?.iter().map(summary).collect()
+    fetch_planned(Plan::Indexed, database, &READ_SUMMARIES, &[&delivery_ids]).await?.iter().map(summary).collect()
 }
 
 fn explanation(row: &Row) -> Result<Explanation, DatabaseError> {

@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use super::deliveries::DeliveryStatus;
 use super::outdated::is_blocker_outdated;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction, undelivered};
 
 /// The outcome of [`retry_now`] or [`skip`].
@@ -45,21 +46,20 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOut
         if is_blocker_outdated(&transaction, delivery_id).await? {
             return Ok(HeadOutcome::Ended(DeliveryStatus::Failed));
         }
-        transaction
-            .execute(
-                "UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp()
-                  WHERE delivery_id = $1 AND state = 'dead'",
-                &[&delivery_id],
-            )
-            .await?;
+        statement!(
+            MARK_REPLAYING = "
+            UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp()
+             WHERE delivery_id = $1 AND state = 'dead'"
+        );
+        transaction.run(&MARK_REPLAYING, &[&delivery_id]).await?;
         revive_head(&transaction, lane.lane_id).await?;
     } else {
-        transaction
-            .execute(
-                "UPDATE outbox_lanes SET ready_at = least(ready_at, clock_timestamp()), updated_at = clock_timestamp() WHERE lane_id = $1",
-                &[&lane.lane_id],
-            )
-            .await?;
+        statement!(
+            MAKE_LANE_DUE = "
+            UPDATE outbox_lanes SET ready_at = least(ready_at, clock_timestamp()), updated_at = clock_timestamp()
+             WHERE lane_id = $1"
+        );
+        transaction.run(&MAKE_LANE_DUE, &[&lane.lane_id]).await?;
     }
     transaction.commit().await?;
     Ok(HeadOutcome::Done)
@@ -67,9 +67,13 @@ pub async fn retry_now(database: &Database, delivery_id: Uuid) -> Result<HeadOut
 
 /// Makes the head of each of an endpoint's lanes due now, as [`retry_now`] does for one. Returns how many were waiting.
 pub async fn retry_endpoint(database: &Database, endpoint_id: Uuid) -> Result<u64, DatabaseError> {
-    let sql = "SELECT d.delivery_id FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
-                WHERE l.endpoint_id = $1 AND l.ready_at = 'infinity'";
-    let blocking = database.session().await?.query(sql, &[&endpoint_id]).await?;
+    statement!(
+        LIST_BLOCKING_HEADS = "
+        SELECT d.delivery_id
+          FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
+         WHERE l.endpoint_id = $1 AND l.ready_at = 'infinity'"
+    );
+    let blocking = database.session().await?.fetch_all(&LIST_BLOCKING_HEADS, &[&endpoint_id]).await?;
     let mut retried = end_waits(database, endpoint_id).await?;
     for row in blocking {
         retried += u64::from(retry_now(database, row.try_get(0)?).await? == HeadOutcome::Done);
@@ -79,8 +83,11 @@ pub async fn retry_endpoint(database: &Database, endpoint_id: Uuid) -> Result<u6
 
 /// Retries the failed deliveries of an endpoint that is known to work again. Blocking dead letters stay.
 pub async fn retry_recovered(database: &Database, endpoint_id: Uuid) -> Result<(), DatabaseError> {
-    let sql = "SELECT FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at < 'infinity' AND attempts > 0 LIMIT 1";
-    let failing = database.session().await?.query_opt(sql, &[&endpoint_id]).await?;
+    statement!(
+        HAS_FAILING_LANE =
+            "SELECT FROM outbox_lanes WHERE endpoint_id = $1 AND ready_at < 'infinity' AND attempts > 0 LIMIT 1"
+    );
+    let failing = database.session().await?.fetch_optional(&HAS_FAILING_LANE, &[&endpoint_id]).await?;
     if failing.is_some() {
         end_waits(database, endpoint_id).await?;
     }
@@ -91,9 +98,8 @@ pub async fn retry_recovered(database: &Database, endpoint_id: Uuid) -> Result<(
 async fn end_waits(database: &Database, endpoint_id: Uuid) -> Result<u64, DatabaseError> {
     let session = database.session().await?;
     // Workers take a change of the endpoint as the signal to probe an open circuit.
-    session
-        .execute("UPDATE endpoints SET updated_at = clock_timestamp() WHERE endpoint_id = $1", &[&endpoint_id])
-        .await?;
+    statement!(TOUCH_ENDPOINT = "UPDATE endpoints SET updated_at = clock_timestamp() WHERE endpoint_id = $1");
+    session.run(&TOUCH_ENDPOINT, &[&endpoint_id]).await?;
     undelivered::retry_now(&session, endpoint_id).await
 }
 
@@ -105,8 +111,8 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     // If the delivery's row is missing, its dead letter still has the position.
     let position = match position(&transaction, delivery_id).await? {
         None => {
-            let letter = "SELECT lane_id, seq FROM outbox_dlq WHERE delivery_id = $1";
-            transaction.query_opt(letter, &[&delivery_id]).await?
+            statement!(FIND_LETTER_POSITION = "SELECT lane_id, seq FROM outbox_dlq WHERE delivery_id = $1");
+            transaction.fetch_optional(&FIND_LETTER_POSITION, &[&delivery_id]).await?
         }
         found => found,
     };
@@ -116,33 +122,33 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
     };
     // The head of a blocked lane has already failed, and keeps that status.
     if !lane.head_ended {
-        transaction
-            .execute(
-                "INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, error, started_at, duration_ms, created_at)
-                 SELECT l.lane_id, l.done_seq + 1, l.attempts, $2, 'not_sent', 'skipped', 'skipped by an operator', t, 0, t
-                   FROM outbox_lanes AS l, clock_timestamp() AS t WHERE l.lane_id = $1",
-                &[&lane.lane_id, &delivery_id],
-            )
-            .await?;
+        statement!(
+            RECORD_SKIP = "
+            INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, error, started_at,
+                                         duration_ms, created_at)
+            SELECT l.lane_id, l.done_seq + 1, l.attempts, $2, 'not_sent', 'skipped', 'skipped by an operator',
+                   t, 0, t
+              FROM outbox_lanes AS l, clock_timestamp() AS t WHERE l.lane_id = $1"
+        );
+        transaction.run(&RECORD_SKIP, &[&lane.lane_id, &delivery_id]).await?;
     }
-    transaction
-        .execute(
-            "UPDATE outbox_lanes
-                SET done_seq = done_seq + 1, ready_at = CASE WHEN done_seq + 1 < last_seq THEN clock_timestamp() END,
-                    leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0, strikes = 0, unanswered = 0, crashes = 0,
-                    uncertain_seq = CASE WHEN owner IS NOT NULL THEN last_seq ELSE uncertain_seq END,
-                    may_have_arrived = false, first_tried_at = NULL, last_error = NULL, updated_at = clock_timestamp()
-              WHERE lane_id = $1",
-            &[&lane.lane_id],
-        )
-        .await?;
+    statement!(
+        ADVANCE_LANE = "
+        UPDATE outbox_lanes
+           SET done_seq = done_seq + 1, ready_at = CASE WHEN done_seq + 1 < last_seq THEN clock_timestamp() END,
+               leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0, strikes = 0, unanswered = 0,
+               crashes = 0, uncertain_seq = CASE WHEN owner IS NOT NULL THEN last_seq ELSE uncertain_seq END,
+               may_have_arrived = false, first_tried_at = NULL, last_error = NULL, updated_at = clock_timestamp()
+         WHERE lane_id = $1"
+    );
+    transaction.run(&ADVANCE_LANE, &[&lane.lane_id]).await?;
     // Skipping a replay makes its dead letter unresolved again.
-    transaction
-        .execute(
-            "UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp() WHERE delivery_id = $1 AND state = 'replaying'",
-            &[&delivery_id],
-        )
-        .await?;
+    statement!(
+        REOPEN_LETTER = "
+        UPDATE outbox_dlq SET state = 'dead', updated_at = clock_timestamp()
+         WHERE delivery_id = $1 AND state = 'replaying'"
+    );
+    transaction.run(&REOPEN_LETTER, &[&delivery_id]).await?;
     transaction.commit().await?;
     Ok(HeadOutcome::Done)
 }
@@ -150,24 +156,22 @@ pub async fn skip(database: &Database, delivery_id: Uuid, force: bool) -> Result
 /// Restarts the head of a blocked lane in place, which preserves order. A dead letter is marked as a replay, so that
 /// its outcome is recorded in `outbox_dlq`. The caller must have locked the lane.
 pub(super) async fn revive_head(transaction: &Transaction<'_>, lane_id: i64) -> Result<(), DatabaseError> {
-    transaction
-        .execute(
-            "UPDATE outbox_deliveries AS d SET replay = true
-               FROM outbox_lanes AS l, outbox_dlq AS q
-              WHERE l.lane_id = $1 AND d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
-                AND q.delivery_id = d.delivery_id AND q.state = 'replaying'",
-            &[&lane_id],
-        )
-        .await?;
-    transaction
-        .execute(
-            "UPDATE outbox_lanes
-                SET ready_at = clock_timestamp(), leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0, strikes = 0,
-                    unanswered = 0, crashes = 0, first_tried_at = NULL, updated_at = clock_timestamp()
-              WHERE lane_id = $1",
-            &[&lane_id],
-        )
-        .await?;
+    statement!(
+        MARK_HEAD_AS_REPLAY = "
+        UPDATE outbox_deliveries AS d SET replay = true
+          FROM outbox_lanes AS l, outbox_dlq AS q
+         WHERE l.lane_id = $1 AND d.lane_id = l.lane_id AND d.seq = l.done_seq + 1
+           AND q.delivery_id = d.delivery_id AND q.state = 'replaying'"
+    );
+    transaction.run(&MARK_HEAD_AS_REPLAY, &[&lane_id]).await?;
+    statement!(
+        UNBLOCK_LANE = "
+        UPDATE outbox_lanes
+           SET ready_at = clock_timestamp(), leased_until = NULL, owner = NULL, epoch = epoch + 1, attempts = 0,
+               strikes = 0, unanswered = 0, crashes = 0, first_tried_at = NULL, updated_at = clock_timestamp()
+         WHERE lane_id = $1"
+    );
+    transaction.run(&UNBLOCK_LANE, &[&lane_id]).await?;
     Ok(())
 }
 
@@ -180,9 +184,12 @@ struct Lane {
 
 /// The latest position of a delivery: `lane_id` and `seq`.
 async fn position(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Row>, DatabaseError> {
-    let sql = "SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.delivery_id = $1
-                ORDER BY d.created_at DESC, d.seq DESC LIMIT 1";
-    transaction.query_opt(sql, &[&delivery_id]).await
+    statement!(
+        FIND_POSITION = "
+        SELECT d.lane_id, d.seq FROM outbox_deliveries AS d WHERE d.delivery_id = $1
+         ORDER BY d.created_at DESC, d.seq DESC LIMIT 1"
+    );
+    transaction.fetch_optional(&FIND_POSITION, &[&delivery_id]).await
 }
 
 /// Locks the lane and reads its state. The inner error is the reason why the delivery must not be changed.
@@ -194,46 +201,39 @@ async fn lock(
     let Some(position) = position else { return Ok(Err(HeadOutcome::Unknown)) };
     let lane_id: i64 = position.try_get(0)?;
     let seq: i64 = position.try_get(1)?;
-    let lane = transaction
-        .query_opt(
-            "SELECT done_seq, CASE WHEN leased_until > clock_timestamp() THEN leased_until END AS leased_until,
-                    coalesce(ready_at = 'infinity', false) AS blocked
-               FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE",
-            &[&lane_id],
-        )
-        .await?;
+    statement!(
+        LOCK_LANE = "
+        SELECT done_seq, CASE WHEN leased_until > clock_timestamp() THEN leased_until END AS leased_until,
+               coalesce(ready_at = 'infinity', false) AS blocked
+          FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE"
+    );
+    let lane = transaction.fetch_optional(&LOCK_LANE, &[&lane_id]).await?;
     let Some(lane) = lane else { return Ok(Err(HeadOutcome::Unknown)) };
     let done_seq: i64 = lane.try_get("done_seq")?;
     // Separate statements see what was committed while this one waited for the lock.
     if seq <= done_seq {
-        let row = transaction
-            .query_one(
-                "SELECT coalesce((SELECT a.ends FROM outbox_attempts AS a
-                                   WHERE a.lane_id = $1 AND a.seq = $2 AND a.ends IS NOT NULL ORDER BY a.created_at DESC LIMIT 1), 'cancelled')",
-                &[&lane_id, &seq],
-            )
-            .await?;
+        statement!(
+            READ_FINAL_STATUS = "
+            SELECT coalesce((SELECT a.ends FROM outbox_attempts AS a
+                              WHERE a.lane_id = $1 AND a.seq = $2 AND a.ends IS NOT NULL
+                              ORDER BY a.created_at DESC LIMIT 1), 'cancelled')"
+        );
+        let row = transaction.fetch_one(&READ_FINAL_STATUS, &[&lane_id, &seq]).await?;
         return Ok(Err(HeadOutcome::Ended(row.try_get(0)?)));
     }
     if seq > done_seq + 1 {
-        let head = transaction
-            .query_opt(
-                "SELECT delivery_id FROM outbox_deliveries WHERE lane_id = $1 AND seq = $2",
-                &[&lane_id, &(done_seq + 1)],
-            )
-            .await?;
+        statement!(FIND_HEAD = "SELECT delivery_id FROM outbox_deliveries WHERE lane_id = $1 AND seq = $2");
+        let head = transaction.fetch_optional(&FIND_HEAD, &[&lane_id, &(done_seq + 1)]).await?;
         let head = head.map(|row| row.try_get(0)).transpose()?;
         return Ok(Err(HeadOutcome::Behind { head, ahead: seq - done_seq - 1 }));
     }
     if let (Some(until), false) = (lane.try_get("leased_until")?, ignore_lease) {
         return Ok(Err(HeadOutcome::Leased { until }));
     }
-    let head_ended = transaction
-        .query_one(
-            "SELECT EXISTS (SELECT 1 FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND ends IS NOT NULL)",
-            &[&lane_id, &seq],
-        )
-        .await?
-        .try_get(0)?;
+    statement!(
+        HAS_ENDED =
+            "SELECT EXISTS (SELECT 1 FROM outbox_attempts WHERE lane_id = $1 AND seq = $2 AND ends IS NOT NULL)"
+    );
+    let head_ended = transaction.fetch_one(&HAS_ENDED, &[&lane_id, &seq]).await?.try_get(0)?;
     Ok(Ok(Lane { lane_id, blocked: lane.try_get("blocked")?, head_ended }))
 }

@@ -2,6 +2,7 @@
 
 use uuid::Uuid;
 
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
 /// The kinds of record that [`ids_between`] searches.
@@ -26,13 +27,21 @@ pub async fn ids_between(
     last: Uuid,
     limit: i64,
 ) -> Result<Vec<Uuid>, DatabaseError> {
-    let (table, id) = match kind {
-        IdKind::DeadLetter => ("outbox_dlq", "delivery_id"),
-        IdKind::Delivery => ("outbox_deliveries", "delivery_id"),
-        IdKind::Event => ("outbox_events", "event_id"),
-        IdKind::Job => ("(SELECT job_id FROM outbox_jobs UNION ALL SELECT job_id FROM outbox_purges) AS j", "job_id"),
+    const IDS: &str = "SELECT DISTINCT {ID} FROM {TABLE} WHERE {ID} BETWEEN $1 AND $2 ORDER BY {ID} LIMIT $3";
+    statement!(LIST_DEAD_LETTER_IDS = IDS, TABLE = "outbox_dlq", ID = "delivery_id");
+    statement!(LIST_DELIVERY_IDS = IDS, TABLE = "outbox_deliveries", ID = "delivery_id");
+    statement!(LIST_EVENT_IDS = IDS, TABLE = "outbox_events", ID = "event_id");
+    statement!(
+        LIST_JOB_IDS = IDS,
+        TABLE = "(SELECT job_id FROM outbox_jobs UNION ALL SELECT job_id FROM outbox_purges) AS j",
+        ID = "job_id"
+    );
+    let statement = match kind {
+        IdKind::DeadLetter => &LIST_DEAD_LETTER_IDS,
+        IdKind::Delivery => &LIST_DELIVERY_IDS,
+        IdKind::Event => &LIST_EVENT_IDS,
+        IdKind::Job => &LIST_JOB_IDS,
     };
-    let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {id} BETWEEN $1 AND $2 ORDER BY {id} LIMIT $3");
-    let rows = database.session().await?.query(&sql, &[&first, &last, &limit]).await?;
+    let rows = database.session().await?.fetch_all(statement, &[&first, &last, &limit]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

@@ -5,13 +5,16 @@
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::dead_letters::{self, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
+use super::dead_letters::{self, COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
 use super::deliveries::{Delivery, DeliveryFilter, DeliveryStatus};
 use super::events::{Event, EventFilter};
 use crate::model::endpoint::Endpoint;
 use crate::store::history::{self, DeliverySelection};
+use crate::store::planned::fetch_planned;
+use crate::store::scoped_events::{IN_SCOPES, IS_SELECTED};
 use crate::store::session::Params;
-use crate::store::{Database, DatabaseError, Plan, scoped_events};
+use crate::store::sql::statement;
+use crate::store::{Database, DatabaseError, Plan};
 
 /// The largest page size. Paged lists allow one more row, which shows whether another page follows.
 pub const LIMIT_MAX: i64 = 10_000;
@@ -69,10 +72,24 @@ pub async fn list_subscribed_events(
     let Endpoint { endpoint_id, aggregate_id, .. } = endpoint;
     let mut rows = Vec::new();
     if let Some(event_id) = only {
-        let sql = newest_subscribed("outbox_events", "event_id = $4");
-        rows = Plan::Indexed.query(database, &sql, &[endpoint_id, aggregate_id, &limit, &event_id]).await?;
+        statement!(
+            FIND_SUBSCRIBED = NEWEST_SUBSCRIBED,
+            EVENTS = "outbox_events",
+            CONDITION = "event_id = $4",
+            IS_SELECTED
+        );
+        rows =
+            fetch_planned(Plan::Indexed, database, &FIND_SUBSCRIBED, &[endpoint_id, aggregate_id, &limit, &event_id])
+                .await?;
     } else {
-        let sql = newest_subscribed(IN_SCOPES_AND_PERIOD, "true");
+        statement!(
+            LIST_SUBSCRIBED = NEWEST_SUBSCRIBED,
+            EVENTS = IN_SCOPES,
+            RANGE = "e.created_at >= coalesce($4::timestamptz, '-infinity')
+                     AND e.created_at < coalesce($5::timestamptz, 'infinity')",
+            CONDITION = "true",
+            IS_SELECTED
+        );
         let mut before: Option<Timestamp> = None;
         for since in recent_starts(database, None).await?.into_iter().map(Some).chain([None]) {
             let remaining = limit - rows.len() as i64;
@@ -80,7 +97,13 @@ pub async fn list_subscribed_events(
                 break;
             }
             rows.extend(
-                Plan::Indexed.query(database, &sql, &[endpoint_id, aggregate_id, &remaining, &since, &before]).await?,
+                fetch_planned(
+                    Plan::Indexed,
+                    database,
+                    &LIST_SUBSCRIBED,
+                    &[endpoint_id, aggregate_id, &remaining, &since, &before],
+                )
+                .await?,
             );
             before = since;
         }
@@ -88,22 +111,16 @@ pub async fn list_subscribed_events(
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
-const IN_SCOPES_AND_PERIOD: &str = scoped_events::in_scopes!(
-    "e.created_at >= coalesce($4::timestamptz, '-infinity') AND e.created_at < coalesce($5::timestamptz, 'infinity')"
-);
-
-/// A query for the newest `$3` of `events` that satisfy `condition`, and to which endpoint `$1` subscribes.
-fn newest_subscribed(events: &str, condition: &str) -> String {
-    let is_selected = scoped_events::is_selected!();
-    // OFFSET 0 sorts first, so that subscriptions are evaluated only until the limit is reached.
-    format!(
-        "SELECT e.event_id
-           FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call FROM {events} AS e
-                  WHERE ($2::text IS NULL OR aggregate_id = $2) AND {condition}
-                  ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
-          WHERE {is_selected} ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $3"
-    )
-}
+/// A query for the newest `$3` of `{EVENTS}` that satisfy `{CONDITION}`, and to which endpoint `$1` subscribes. `$2` is
+/// its aggregate, if it has one. `OFFSET 0` sorts first, so that subscriptions are evaluated only until the limit is
+/// reached.
+const NEWEST_SUBSCRIBED: &str = "
+    SELECT e.event_id
+      FROM (SELECT event_id, event_type, aggregate_id, aggregate_name, created_at, position_in_call
+              FROM {EVENTS} AS e
+             WHERE ($2::text IS NULL OR aggregate_id = $2) AND {CONDITION}
+             ORDER BY created_at DESC, position_in_call DESC OFFSET 0) AS e
+     WHERE {IS_SELECTED} ORDER BY e.created_at DESC, e.position_in_call DESC LIMIT $3";
 
 /// Lists dead letters, most recently failed first.
 pub async fn list_dead_letters(
@@ -120,15 +137,19 @@ pub async fn list_dead_letters_after(
     selection: &DeadLetterSelection,
     after: Option<(Timestamp, Uuid)>,
 ) -> Result<Vec<DeadLetter>, DatabaseError> {
-    let sql = format!(
-        "SELECT {} FROM outbox_dlq
-          WHERE {MATCHES_FILTER} AND ($8::timestamptz IS NULL OR failed_at <= $8 AND (failed_at < $8 OR delivery_id > $9))
-          ORDER BY failed_at DESC, delivery_id LIMIT $10",
-        dead_letters::COLUMNS
+    statement!(
+        LIST_DEAD_LETTERS = "
+        SELECT {COLUMNS} FROM outbox_dlq
+         WHERE {MATCHES_FILTER}
+           AND ($8::timestamptz IS NULL OR failed_at <= $8 AND (failed_at < $8 OR delivery_id > $9))
+         ORDER BY failed_at DESC, delivery_id LIMIT $10",
+        COLUMNS,
+        MATCHES_FILTER
     );
     let (failed_at, id) = after.unzip();
     let limit = selection.filter.limit.clamp(0, LIMIT_MAX + 1);
     let page: Params<'_> = &[&failed_at, &id, &limit];
-    let rows = Plan::Custom.query(database, &sql, &[&selection.params()[..], page].concat()).await?;
+    let rows =
+        fetch_planned(Plan::Custom, database, &LIST_DEAD_LETTERS, &[&selection.params()[..], page].concat()).await?;
     rows.iter().map(dead_letters::from_row).collect()
 }

@@ -11,6 +11,7 @@ use super::dismiss::BLOCKS_LANE;
 use super::outdated::{Original, Topic};
 use super::replay::{Replayed, SubjectOf};
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// Dead letters read per query.
@@ -33,10 +34,18 @@ pub async fn preview_replay(
     selection: &DeadLetterSelection,
     subject_of: Option<SubjectOf>,
 ) -> Result<ReplayPreview, DatabaseError> {
-    let sql = select(&format!(
-        "state = 'dead' AND {MATCHES_FILTER} AND (event_created_at, lane_id, seq, delivery_id) > ($8, $9, $10, $11)
-         ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT {BATCH}"
-    ));
+    // `state = 'dead'` repeats the filter as a constant, which the partial index `outbox_dlq_in_order` needs.
+    statement!(
+        READ_NEXT_LETTERS = LETTER_FACTS,
+        COLUMNS,
+        BLOCKS_LANE,
+        CONDITION = "
+            state = 'dead' AND {MATCHES_FILTER}
+            AND (event_created_at, lane_id, seq, delivery_id) > ($8, $9, $10, $11)
+            ORDER BY event_created_at, lane_id, seq, delivery_id LIMIT {BATCH}",
+        MATCHES_FILTER,
+        BATCH
+    );
     let selection = selection.unresolved();
     let mut preview = ReplayPreview::default();
     let mut simulation = Simulation { subject_of, queued: HashMap::new() };
@@ -47,7 +56,7 @@ pub async fn preview_replay(
     loop {
         let session = database.session().await?;
         let cursor: Params<'_> = &[&event_at, &lane_id, &seq, &id];
-        let rows = session.query(&sql, &[&selection.params()[..], cursor].concat()).await?;
+        let rows = session.fetch_all(&READ_NEXT_LETTERS, &[&selection.params()[..], cursor].concat()).await?;
         if rows.is_empty() {
             return Ok(preview);
         }
@@ -75,19 +84,19 @@ pub async fn replay_refusal(
     subject_of: Option<SubjectOf>,
 ) -> Result<Option<Replayed>, DatabaseError> {
     let session = database.session().await?;
-    let Some(row) = session.query_opt(&select("delivery_id = $1"), &[&delivery_id]).await? else {
+    statement!(FIND_LETTER = LETTER_FACTS, COLUMNS, BLOCKS_LANE, CONDITION = "delivery_id = $1");
+    let Some(row) = session.fetch_optional(&FIND_LETTER, &[&delivery_id]).await? else {
         return Ok(Some(Replayed::Unknown));
     };
     Simulation { subject_of, queued: HashMap::new() }.refusal(&session, from_row(&row)?, &row).await
 }
 
-fn select(condition: &str) -> String {
-    format!(
-        "SELECT {COLUMNS}, {BLOCKS_LANE} AS blocks_lane,
-                NOT EXISTS (SELECT FROM endpoints AS p WHERE p.endpoint_id = q.endpoint_id AND p.state <> 'removed') AS is_removed
-           FROM outbox_dlq AS q WHERE {condition}"
-    )
-}
+/// A query for the dead letters `q` that satisfy `{CONDITION}`, with the facts that a [`Simulation`] needs.
+const LETTER_FACTS: &str = "
+    SELECT {COLUMNS}, {BLOCKS_LANE} AS blocks_lane,
+           NOT EXISTS (SELECT FROM endpoints AS p
+                        WHERE p.endpoint_id = q.endpoint_id AND p.state <> 'removed') AS is_removed
+      FROM outbox_dlq AS q WHERE {CONDITION}";
 
 struct Simulation {
     subject_of: Option<SubjectOf>,

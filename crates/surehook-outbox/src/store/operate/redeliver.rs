@@ -5,6 +5,8 @@ use uuid::Uuid;
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
+use crate::store::planned::fetch_planned;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).
@@ -52,14 +54,17 @@ pub async fn redeliver_in(
 /// Whether the delivery at this position is a redelivery under a new id.
 pub(crate) async fn has_new_id(database: &Database, lane_id: i64, seq: i64) -> Result<bool, DatabaseError> {
     // 0.6.0 does not set the column, so its redeliveries are recognized by their originals.
-    let sql = "
+    // `OFFSET 0` finds those by their event, and not by a scan of the lane.
+    statement!(
+        HAS_NEW_ID = "
         SELECT FROM outbox_deliveries AS d
          WHERE d.lane_id = $1 AND d.seq = $2 AND (d.has_new_id OR EXISTS (
                SELECT FROM (SELECT lane_id, seq, webhook_name, delivery_id FROM outbox_deliveries
                              WHERE event_id = d.event_id OFFSET 0) AS original
                 WHERE original.lane_id = d.lane_id AND original.seq < d.seq
-                  AND original.webhook_name = d.webhook_name AND original.delivery_id <> d.delivery_id))";
-    Ok(!Plan::Indexed.query(database, sql, &[&lane_id, &seq]).await?.is_empty())
+                  AND original.webhook_name = d.webhook_name AND original.delivery_id <> d.delivery_id))"
+    );
+    Ok(!fetch_planned(Plan::Indexed, database, &HAS_NEW_ID, &[&lane_id, &seq]).await?.is_empty())
 }
 
 /// A row of `outbox_deliveries`, with the state of its lane and endpoint.
@@ -73,13 +78,16 @@ struct Entry {
 }
 
 async fn newest_entry(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Option<Entry>, DatabaseError> {
-    let sql = "SELECT d.event_id, d.event_created_at, d.lane_id, d.seq, l.endpoint_id, l.ordering_key, l.last_seq,
-                      d.seq > l.done_seq AS pending, p.state = 'removed' AS endpoint_removed
-                 FROM outbox_deliveries AS d
-                 JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
-                 JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
-                WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1";
-    let Some(row) = transaction.query_opt(sql, &[&delivery_id]).await? else { return Ok(None) };
+    statement!(
+        FIND_NEWEST_ENTRY = "
+        SELECT d.event_id, d.event_created_at, d.lane_id, d.seq, l.endpoint_id, l.ordering_key, l.last_seq,
+               d.seq > l.done_seq AS pending, p.state = 'removed' AS endpoint_removed
+          FROM outbox_deliveries AS d
+          JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
+          JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
+         WHERE d.delivery_id = $1 ORDER BY d.lane_id DESC, d.seq DESC LIMIT 1"
+    );
+    let Some(row) = transaction.fetch_optional(&FIND_NEWEST_ENTRY, &[&delivery_id]).await? else { return Ok(None) };
     let original = read_row!(row => Original { endpoint_id, ordering_key, event_id, event_created_at; delivery_id });
     Ok(Some(read_row!(row => Entry { lane_id, seq, last_seq, pending, endpoint_removed; original })))
 }
@@ -98,8 +106,10 @@ async fn append(
     if let Some(outdated) = outdated(transaction, topic.as_ref(), 0).await? {
         return Ok(outdated);
     }
-    let lock = "SELECT last_seq, done_seq FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE";
-    let Some(lane) = transaction.query_opt(lock, &[&entry.lane_id]).await? else { return Ok(Replayed::Unknown) };
+    statement!(LOCK_LANE = "SELECT last_seq, done_seq FROM outbox_lanes WHERE lane_id = $1 FOR UPDATE");
+    let Some(lane) = transaction.fetch_optional(&LOCK_LANE, &[&entry.lane_id]).await? else {
+        return Ok(Replayed::Unknown);
+    };
     let last_seq: i64 = lane.try_get(0)?;
     let done_seq: i64 = lane.try_get(1)?;
     if newest_entry(transaction, original.delivery_id).await?.is_some_and(|newest| newest.seq != entry.seq) {
@@ -109,20 +119,8 @@ async fn append(
         return Ok(outdated);
     }
     let delivery_id = if settings.new_id { Uuid::new_v4() } else { original.delivery_id };
-    // Under a new id it is not a replay: the receiver cannot have seen it, so a 409 must not count as success.
-    let sql = "WITH added AS (
-                   INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, event_place,
-                                                  webhook_name, aggregate_id, replay, has_new_id, created_at)
-                   SELECT d.lane_id, $3, $4, d.event_id, d.event_created_at, e.ctid,
-                          d.webhook_name, d.aggregate_id, d.delivery_id = $4, d.delivery_id <> $4, clock_timestamp()
-                     FROM outbox_deliveries AS d
-                     JOIN outbox_events AS e ON e.event_id = d.event_id AND e.created_at = d.event_created_at
-                    WHERE d.lane_id = $1 AND d.seq = $2
-                   RETURNING seq
-               )
-               UPDATE outbox_lanes SET last_seq = added.seq, ready_at = coalesce(ready_at, clock_timestamp())
-                 FROM added WHERE lane_id = $1";
-    Ok(match transaction.execute(sql, &[&entry.lane_id, &entry.seq, &(last_seq + 1), &delivery_id]).await? {
+    statement!(APPEND_DELIVERY = include_str!("sql/redeliver_append.sql"));
+    Ok(match transaction.run(&APPEND_DELIVERY, &[&entry.lane_id, &entry.seq, &(last_seq + 1), &delivery_id]).await? {
         0 => Replayed::Unknown,
         _ => Replayed::Appended { delivery_id, ahead: last_seq - done_seq },
     })
@@ -131,11 +129,16 @@ async fn append(
 /// Returns whether the event exists and will be kept. Retention takes the same lock before it marks a partition for
 /// removal, and then sees the new delivery.
 async fn retain_event(transaction: &Transaction<'_>, original: &Original) -> Result<bool, DatabaseError> {
-    transaction.execute("SELECT FROM outbox_retention FOR SHARE", &[]).await?;
-    let sql = "SELECT FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2 AND NOT e.is_erased
-                  AND NOT EXISTS (SELECT FROM outbox_partitions AS p JOIN outbox_partition_notes AS n ON n.ends_at = p.ends_at
-                                   WHERE p.starts_at <= $2 AND p.ends_at > $2 AND n.leaving_since IS NOT NULL)";
-    Ok(transaction.query_opt(sql, &[&original.event_id, &original.event_created_at]).await?.is_some())
+    statement!(DELAY_RETENTION = "SELECT FROM outbox_retention FOR SHARE");
+    transaction.run(&DELAY_RETENTION, &[]).await?;
+    statement!(
+        IS_EVENT_KEPT = "
+        SELECT FROM outbox_events AS e WHERE e.event_id = $1 AND e.created_at = $2 AND NOT e.is_erased
+           AND NOT EXISTS (SELECT FROM outbox_partitions AS p
+                             JOIN outbox_partition_notes AS n ON n.ends_at = p.ends_at
+                            WHERE p.starts_at <= $2 AND p.ends_at > $2 AND n.leaving_since IS NOT NULL)"
+    );
+    Ok(transaction.fetch_optional(&IS_EVENT_KEPT, &[&original.event_id, &original.event_created_at]).await?.is_some())
 }
 
 async fn topic(

@@ -6,6 +6,7 @@ use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
 use super::outdated::{Original, Topic};
 use crate::crash::point;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
@@ -122,9 +123,8 @@ pub(in crate::store) async fn replay_in(
     };
     point("replay.chosen");
     // No lock is needed: after a concurrent removal, maintenance cancels the delivery.
-    let endpoint = transaction
-        .query_opt("SELECT 1 FROM endpoints WHERE endpoint_id = $1 AND state <> 'removed'", &[&letter.endpoint_id])
-        .await?;
+    statement!(ENDPOINT_EXISTS = "SELECT 1 FROM endpoints WHERE endpoint_id = $1 AND state <> 'removed'");
+    let endpoint = transaction.fetch_optional(&ENDPOINT_EXISTS, &[&letter.endpoint_id]).await?;
     if endpoint.is_none() {
         return Ok(Replayed::EndpointRemoved);
     }
@@ -152,13 +152,12 @@ pub(in crate::store) async fn replay_in(
 
 /// The last position in the dead letter's lane, or 0 if the lane was removed.
 async fn last_seq(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<i64, DatabaseError> {
-    let row = transaction
-        .query_opt(
-            "SELECT last_seq FROM outbox_lanes
-              WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2)",
-            &[&letter.endpoint_id, &letter.ordering_key],
-        )
-        .await?;
+    statement!(
+        READ_LAST_SEQ = "
+        SELECT last_seq FROM outbox_lanes
+         WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2)"
+    );
+    let row = transaction.fetch_optional(&READ_LAST_SEQ, &[&letter.endpoint_id, &letter.ordering_key]).await?;
     row.map_or(Ok(0), |row| Ok(row.try_get(0)?))
 }
 
@@ -177,26 +176,20 @@ struct Lane {
 /// Locks the lane and then the dead letter, in the same order as workers. Returns `None` if the dead letter is gone.
 async fn lock(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<Option<Lane>, DatabaseError> {
     // Maintenance may have removed the idle lane.
-    transaction
-        .execute(
-            "SELECT outbox_make_lanes(ARRAY[$1::uuid], ARRAY[$2::text], NULL)",
-            &[&letter.endpoint_id, &letter.ordering_key],
-        )
-        .await?;
-    let lane = transaction
-        .query_one(
-            "SELECT lane_id, last_seq, done_seq, coalesce(ready_at = 'infinity', false) AS blocked
-               FROM outbox_lanes
-              WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2) FOR UPDATE",
-            &[&letter.endpoint_id, &letter.ordering_key],
-        )
-        .await?;
-    let letter = transaction
-        .query_opt(
-            "SELECT state, lane_id, seq, replaced_by FROM outbox_dlq WHERE delivery_id = $1 FOR UPDATE",
-            &[&letter.delivery_id],
-        )
-        .await?;
+    statement!(CREATE_LANE = "SELECT outbox_make_lanes(ARRAY[$1::uuid], ARRAY[$2::text], NULL)");
+    transaction.run(&CREATE_LANE, &[&letter.endpoint_id, &letter.ordering_key]).await?;
+    statement!(
+        LOCK_LANE = "
+        SELECT lane_id, last_seq, done_seq, coalesce(ready_at = 'infinity', false) AS blocked
+          FROM outbox_lanes
+         WHERE lane_id = (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = $1 AND ordering_key = $2)
+           FOR UPDATE"
+    );
+    let lane = transaction.fetch_one(&LOCK_LANE, &[&letter.endpoint_id, &letter.ordering_key]).await?;
+    statement!(
+        LOCK_LETTER = "SELECT state, lane_id, seq, replaced_by FROM outbox_dlq WHERE delivery_id = $1 FOR UPDATE"
+    );
+    let letter = transaction.fetch_optional(&LOCK_LETTER, &[&letter.delivery_id]).await?;
     let Some(letter) = letter else { return Ok(None) };
     let lane_id: i64 = lane.try_get("lane_id")?;
     let done_seq: i64 = lane.try_get("done_seq")?;
@@ -221,62 +214,62 @@ async fn send_again(
     let delivery_id = if settings.new_id {
         replace(transaction, letter.delivery_id).await?
     } else {
-        transaction
-            .execute(
-                "UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp() WHERE delivery_id = $1",
-                &[&letter.delivery_id],
-            )
-            .await?;
+        statement!(
+            MARK_REPLAYING = "
+            UPDATE outbox_dlq SET state = 'replaying', replays = replays + 1, updated_at = clock_timestamp()
+             WHERE delivery_id = $1"
+        );
+        transaction.run(&MARK_REPLAYING, &[&letter.delivery_id]).await?;
         letter.delivery_id
     };
     let Lane { lane_id, last_seq, done_seq, .. } = *lane;
     if lane.is_blocked_by_dead_letter {
-        transaction
-            .execute(
-                "UPDATE outbox_deliveries SET delivery_id = $3 WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3",
-                &[&lane_id, &(done_seq + 1), &delivery_id],
-            )
-            .await?;
+        statement!(
+            SET_HEAD_ID =
+                "UPDATE outbox_deliveries SET delivery_id = $3 WHERE lane_id = $1 AND seq = $2 AND delivery_id <> $3"
+        );
+        transaction.run(&SET_HEAD_ID, &[&lane_id, &(done_seq + 1), &delivery_id]).await?;
         revive_head(transaction, lane_id).await?;
         return Ok(Replayed::Revived { delivery_id });
     }
-    transaction
-        .execute(
-            "INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, webhook_name, aggregate_id, replay, created_at)
-             SELECT $2, $3, q.delivery_id, q.event_id, q.event_created_at, q.webhook_name, q.aggregate_id, true, clock_timestamp()
-               FROM outbox_dlq AS q WHERE q.delivery_id = $1",
-            &[&delivery_id, &lane_id, &(last_seq + 1)],
-        )
-        .await?;
-    transaction
-        .execute(
-            "UPDATE outbox_lanes SET last_seq = last_seq + 1, ready_at = coalesce(ready_at, clock_timestamp()) WHERE lane_id = $1",
-            &[&lane_id],
-        )
-        .await?;
+    statement!(
+        INSERT_REPLAY = "
+        INSERT INTO outbox_deliveries (lane_id, seq, delivery_id, event_id, event_created_at, webhook_name,
+                                       aggregate_id, replay, created_at)
+        SELECT $2, $3, q.delivery_id, q.event_id, q.event_created_at, q.webhook_name, q.aggregate_id, true,
+               clock_timestamp()
+          FROM outbox_dlq AS q WHERE q.delivery_id = $1"
+    );
+    transaction.run(&INSERT_REPLAY, &[&delivery_id, &lane_id, &(last_seq + 1)]).await?;
+    statement!(
+        EXTEND_LANE = "
+        UPDATE outbox_lanes SET last_seq = last_seq + 1, ready_at = coalesce(ready_at, clock_timestamp())
+         WHERE lane_id = $1"
+    );
+    transaction.run(&EXTEND_LANE, &[&lane_id]).await?;
     Ok(Replayed::Appended { delivery_id, ahead: last_seq - done_seq })
 }
 
 /// Copies a dead letter under a new id, marks the original as replaced, and returns the new id.
 async fn replace(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Uuid, DatabaseError> {
     let new_id = Uuid::new_v4();
-    transaction
-        .execute(
-            "INSERT INTO outbox_dlq (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
-                    aggregate_name, webhook_name, format, headers, body, reason, attempts, last_status_code, last_error, lane_id, seq,
-                    event_created_at, failed_at, state, replays, updated_at)
-             SELECT $2, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name, webhook_name,
-                    format, headers, body, reason, 0, last_status_code, last_error, lane_id, seq, event_created_at, failed_at,
-                    'replaying', 1, clock_timestamp()
-               FROM outbox_dlq WHERE delivery_id = $1",
-            &[&delivery_id, &new_id],
-        )
-        .await?;
-    transaction
-        .execute(
-            "UPDATE outbox_dlq SET state = 'replaced', replaced_by = $2, updated_at = clock_timestamp() WHERE delivery_id = $1",
-            &[&delivery_id, &new_id],
-        )
-        .await?;
+    statement!(
+        COPY_LETTER = "
+        INSERT INTO outbox_dlq
+               (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
+                aggregate_name, webhook_name, format, headers, body, reason, attempts, last_status_code, last_error,
+                lane_id, seq, event_created_at, failed_at, state, replays, updated_at)
+        SELECT $2, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
+               aggregate_name, webhook_name, format, headers, body, reason, 0, last_status_code, last_error,
+               lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp()
+          FROM outbox_dlq WHERE delivery_id = $1"
+    );
+    transaction.run(&COPY_LETTER, &[&delivery_id, &new_id]).await?;
+    statement!(
+        MARK_REPLACED = "
+        UPDATE outbox_dlq SET state = 'replaced', replaced_by = $2, updated_at = clock_timestamp()
+         WHERE delivery_id = $1"
+    );
+    transaction.run(&MARK_REPLACED, &[&delivery_id, &new_id]).await?;
     Ok(new_id)
 }

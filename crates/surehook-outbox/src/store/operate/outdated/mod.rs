@@ -6,13 +6,14 @@ pub(crate) mod marking;
 pub(crate) mod rule;
 
 use jiff::Timestamp;
-use rule::{Counted, OutdatedRule, SubjectKind};
+use rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, find_dead_letter};
 use super::replay::{Replayed, SubjectOf};
-use crate::store::bodies::is_inspected;
+use crate::store::bodies::IS_INSPECTED;
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push
@@ -22,36 +23,6 @@ pub const COMPARED_MAX: i64 = 1_000;
 const PAGE: usize = 20;
 /// The pushes to the same ref whose payloads are compared, if the subject is not simply that ref.
 const PUSHES_COMPARED_MAX: u32 = 100;
-
-/// The payload, the position, and the ref of a push.
-const EVENT: &str = concat!(
-    "SELECT CASE WHEN ",
-    is_inspected!("payload", "event_type"),
-    " THEN payload END, position_in_call, CASE WHEN event_type = 'RepositoryPushed' THEN outbox_push_ref(payload) END
-       FROM outbox_events WHERE event_id = $1 AND created_at = $2"
-);
-
-/// The columns of [`EVENT`], from a dead letter. It counts as the last of its enqueue call.
-const LETTER_OF_EXPIRED_EVENT: &str = concat!(
-    "SELECT CASE WHEN ",
-    is_inspected!("body", "event_type"),
-    " THEN body END, 2147483647, NULL::text FROM outbox_dlq WHERE delivery_id = $1"
-);
-
-/// The events of the lane's deliveries after position `$7`. Age is that of the event, not the lane position, because a
-/// replay is queued behind newer events.
-const LATER_IN_LANE: &str = "
-    WITH newest AS (
-        SELECT d.delivery_id, d.event_id, d.event_created_at, d.seq
-          FROM outbox_lane_keys AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id
-         WHERE l.endpoint_id = $1 AND l.ordering_key = $2 AND d.event_id <> $5
-           AND d.seq > greatest($7, (SELECT min(mine.seq) FROM outbox_deliveries AS mine
-                                      WHERE mine.delivery_id = $3 AND mine.lane_id = l.lane_id AND NOT mine.replay))
-           AND d.event_created_at >= $4
-         ORDER BY d.seq DESC LIMIT $6)
-    SELECT n.event_id, n.event_created_at FROM newest AS n
-     WHERE (SELECT q.state FROM outbox_dlq AS q WHERE q.delivery_id = n.delivery_id) IS DISTINCT FROM 'dead'
-     ORDER BY n.seq DESC";
 
 /// The delivery that is about to be sent again.
 #[derive(Clone)]
@@ -114,25 +85,46 @@ impl Topic {
         letter: Original,
         subject_of: SubjectOf,
     ) -> Result<Option<Self>, DatabaseError> {
-        let row = match client.query_opt(EVENT, &[&letter.event_id, &letter.event_created_at]).await? {
+        statement!(
+            READ_EVENT = "
+            SELECT CASE WHEN {IS_INSPECTED} THEN payload END AS payload, position_in_call,
+                   CASE WHEN event_type = 'RepositoryPushed' THEN outbox_push_ref(payload) END AS ref
+              FROM outbox_events WHERE event_id = $1 AND created_at = $2",
+            IS_INSPECTED,
+            PAYLOAD = "payload",
+            EVENT_TYPE = "event_type"
+        );
+        // A dead letter counts as the last of its enqueue call.
+        statement!(
+            READ_LETTER_OF_EXPIRED_EVENT = "
+            SELECT CASE WHEN {IS_INSPECTED} THEN body END AS payload, 2147483647 AS position_in_call,
+                   NULL::text AS ref
+              FROM outbox_dlq WHERE delivery_id = $1",
+            IS_INSPECTED,
+            PAYLOAD = "body",
+            EVENT_TYPE = "event_type"
+        );
+        let row = match client.fetch_optional(&READ_EVENT, &[&letter.event_id, &letter.event_created_at]).await? {
             Some(event) => Some(event),
-            None => client.query_opt(LETTER_OF_EXPIRED_EVENT, &[&letter.delivery_id]).await?,
+            None => client.fetch_optional(&READ_LETTER_OF_EXPIRED_EVENT, &[&letter.delivery_id]).await?,
         };
         let Some(row) = row else { return Ok(None) };
         let rule = OutdatedRule::read(client).await?;
-        let indexed_ref = row.try_get::<_, Option<&str>>(2)?.filter(|_| rule.covers(SubjectKind::Ref));
-        let (subject, search) = match (row.try_get::<_, Option<&[u8]>>(0)?.and_then(subject_of), indexed_ref) {
+        let indexed_ref = row.try_get::<_, Option<&str>>("ref")?.filter(|_| rule.covers(SubjectKind::Ref));
+        let (subject, search) = match (row.try_get::<_, Option<&[u8]>>("payload")?.and_then(subject_of), indexed_ref) {
             (Some(subject), Some(name)) if subject == name => (subject, SubjectSearch::Rule(SubjectKind::Ref)),
             (Some(subject), Some(_)) => (subject, SubjectSearch::LaneAndRef),
             (Some(subject), None) => (subject, SubjectSearch::Lane),
             (None, _) if rule.covers(SubjectKind::PullRequest) => {
-                let sql = "SELECT ref FROM pull_request_changes WHERE event_id = $1";
-                let Some(change) = client.query_opt(sql, &[&letter.event_id]).await? else { return Ok(None) };
+                statement!(FIND_PULL_REQUEST = "SELECT ref FROM pull_request_changes WHERE event_id = $1");
+                let Some(change) = client.fetch_optional(&FIND_PULL_REQUEST, &[&letter.event_id]).await? else {
+                    return Ok(None);
+                };
                 (change.try_get(0)?, SubjectSearch::Rule(SubjectKind::PullRequest))
             }
             (None, _) => return Ok(None),
         };
-        Ok(Some(Self { letter, subject_of, subject, position: row.try_get(1)?, rule, search }))
+        Ok(Some(Self { letter, subject_of, subject, position: row.try_get("position_in_call")?, rule, search }))
     }
 
     pub(super) fn is_ordered(&self) -> bool {
@@ -157,7 +149,8 @@ impl Topic {
         }
         let params: Params<'_> =
             &[endpoint_id, ordering_key, delivery_id, event_created_at, event_id, &COMPARED_MAX, &after_seq];
-        for row in client.query(LATER_IN_LANE, params).await? {
+        statement!(LIST_LATER_IN_LANE = include_str!("sql/later_in_lane.sql"));
+        for row in client.fetch_all(&LIST_LATER_IN_LANE, params).await? {
             later.push((row.try_get(0)?, row.try_get(1)?));
         }
         self.compare_payloads(client, &later).await
@@ -189,25 +182,15 @@ impl Topic {
         client: &impl Sql,
         events: &[(Uuid, Timestamp)],
     ) -> Result<Option<Replayed>, DatabaseError> {
-        let delivery = self.rule.counted_delivery(Counted::All);
-        let is_inspected = is_inspected!("e.payload", "e.event_type");
-        // No forge sends an application's event that `never` has withheld.
-        let sql = format!(
-            "SELECT counted.delivery_id, e.payload, counted.state = 'published'
-               FROM (SELECT $1::uuid AS endpoint_id) AS own
-              CROSS JOIN unnest($2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS newer (event_id, queued_since, nth)
-               JOIN outbox_events AS e ON e.event_id = newer.event_id AND e.created_at = newer.queued_since
-              CROSS JOIN LATERAL ({delivery}) AS counted
-              WHERE (e.created_at > $4 OR e.position_in_call > $5) AND {is_inspected}
-                AND (counted.state <> 'withheld' OR e.event_type = 'RepositoryPushed')
-              ORDER BY newer.nth"
-        );
+        let statement = read_newer_payloads(self.rule);
         let Original { endpoint_id, event_created_at, .. } = &self.letter;
         for page in events.chunks(PAGE) {
             let (ids, times): (Vec<Uuid>, Vec<Timestamp>) = page.iter().copied().unzip();
-            for row in client.query(&sql, &[endpoint_id, &ids, &times, event_created_at, &self.position]).await? {
-                if (self.subject_of)(row.try_get(1)?).as_deref() == Some(self.subject.as_str()) {
-                    return Ok(Some(self.refusal(row.try_get(0)?, row.try_get(2)?)));
+            for row in
+                client.fetch_all(&statement, &[endpoint_id, &ids, &times, event_created_at, &self.position]).await?
+            {
+                if (self.subject_of)(row.try_get("payload")?).as_deref() == Some(self.subject.as_str()) {
+                    return Ok(Some(self.refusal(row.try_get("delivery_id")?, row.try_get("is_published")?)));
                 }
             }
         }
@@ -217,4 +200,25 @@ impl Topic {
     fn refusal(&self, by: Uuid, published: bool) -> Replayed {
         Replayed::Outdated { by, published, subject: self.subject.clone() }
     }
+}
+
+statement! {
+    /// Reads those of the events `$2` at the times `$3` that follow the time `$4` and position `$5`, and count at endpoint
+    /// `$1`. No forge sends an application's event that `never` has withheld.
+    fn read_newer_payloads(rule: OutdatedRule) = "
+        SELECT counted.delivery_id, e.payload, counted.state = 'published' AS is_published
+          FROM (SELECT $1::uuid AS endpoint_id) AS own
+         CROSS JOIN unnest($2::uuid[], $3::timestamptz[]) WITH ORDINALITY AS newer (event_id, queued_since, nth)
+          JOIN outbox_events AS e ON e.event_id = newer.event_id AND e.created_at = newer.queued_since
+         CROSS JOIN LATERAL ({COUNTED_DELIVERY}) AS counted
+         WHERE (e.created_at > $4 OR e.position_in_call > $5) AND {IS_INSPECTED}
+           AND (counted.state <> 'withheld' OR e.event_type = 'RepositoryPushed')
+         ORDER BY newer.nth",
+        COUNTED_DELIVERY,
+        COUNTS_PENDING = Counted::All.counts_pending(),
+        NEEDS_NO_BUILD = rule.needs_no_build(),
+        IS_INSPECTED,
+        PAYLOAD = "e.payload",
+        EVENT_TYPE = "e.event_type";
+    shapes = OutdatedRule::SHAPES.map(read_newer_payloads);
 }

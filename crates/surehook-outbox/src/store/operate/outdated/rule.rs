@@ -7,59 +7,25 @@
 //! In the SQL fragments, `own` has the `endpoint_id`, `event_id` and `created_at` of the event in question.
 
 use jiff::Timestamp;
+use strum::VariantArray;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use crate::store::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
-/// The newer pushes to the ref, through the index `outbox_events_by_repository_ref`. That index cuts long names.
-const NEWER_PUSHES: &str = r#"
-    SELECT e.event_id, e.created_at AS queued_since, e.created_at AS happened_at, e.position_in_call AS tiebreak
-      FROM outbox_events AS e
-     WHERE e.event_type = 'RepositoryPushed' AND e.created_at >= own.created_at
-       AND (e.aggregate_id || ' ' || surehook_push_field(e.payload, 'ref')) COLLATE "C"
-           = subject.aggregate_id || ' ' || subject.indexed_ref
-       AND (length(subject.indexed_ref) < 500 OR outbox_push_ref(e.payload) = subject.ref)
-       AND (e.created_at > own.created_at OR e.position_in_call > subject.position_in_call)"#;
+/// A query for up to `{LIMIT}` deliveries that outdate the push `own`, among the newest `{EXAMINED_MAX}` events. It
+/// contains `{COUNTED_DELIVERY}`.
+const OUTDATING_PUSHES: &str = fragment!(include_str!("sql/rule_outdating_pushes.sql"));
 
-const OWN_PUSH: &str = "
-    SELECT aggregate_id, position_in_call,
-           surehook_push_field(payload, 'ref') AS indexed_ref, outbox_push_ref(payload) AS ref
-      FROM outbox_events
-     WHERE event_id = own.event_id AND created_at = own.created_at AND event_type = 'RepositoryPushed'";
+/// Like [`OUTDATING_PUSHES`], for an event of a pull request.
+pub(in crate::store) const OUTDATING_CHANGES: &str = fragment!(include_str!("sql/rule_outdating_changes.sql"));
 
-/// The newer changes of the pull request's head or state, by the forge's clock, because its events can arrive in any
-/// order. Every event of a draft or a closed pull request has a row, even a label, so those must differ from `subject`.
-const NEWER_CHANGES: &str = "
-    SELECT c.event_id, '-infinity'::timestamptz AS queued_since, c.updated_at AS happened_at, c.created_at AS tiebreak
-      FROM pull_request_changes AS c
-     WHERE c.repository_id = subject.repository_id AND c.ref = subject.ref
-       AND (c.updated_at, c.created_at) > (subject.updated_at, subject.created_at)
-       AND CASE c.change WHEN 'closed' THEN subject.change <> 'closed'
-                         WHEN 'draft' THEN subject.change <> 'draft' OR c.head_sha <> subject.head_sha
-                         ELSE true END";
+/// A query for the delivery by which the event `newer` outdates older ones at the endpoint of `own`, if there is one.
+/// It contains `{COUNTS_PENDING}` and `{NEEDS_NO_BUILD}`.
+pub(in crate::store) const COUNTED_DELIVERY: &str = fragment!(include_str!("sql/rule_counted_delivery.sql"));
 
-const OWN_CHANGE: &str = "
-    SELECT repository_id, ref, change, head_sha, updated_at, created_at
-      FROM pull_request_changes WHERE event_id = own.event_id";
-
-/// The deliveries of event `newer` at the endpoint. `state` is NULL if one failed, or was skipped by an operator.
-const DELIVERIES: &str = "
-    SELECT d.delivery_id, d.event_created_at, d.seq, bool_or(a.is_withheld) OVER () AS was_event_withheld,
-           CASE WHEN a.is_published THEN 'published'
-                WHEN a.is_withheld THEN 'withheld'
-                WHEN d.seq > l.done_seq AND (l.ready_at < 'infinity' OR NOT a.has_ended) THEN 'pending' END AS state
-      FROM outbox_deliveries AS d
-     CROSS JOIN LATERAL (SELECT lane_id, done_seq, ready_at FROM outbox_lanes
-                          WHERE lane_id = d.lane_id AND endpoint_id IS NOT DISTINCT FROM own.endpoint_id
-                          LIMIT 1) AS l
-     CROSS JOIN LATERAL (SELECT count(*) > 0 AS has_ended, bool_or(ends = 'published') AS is_published,
-                                bool_or(outbox_is_withheld(ends, cause_code, worker)) AS is_withheld
-                           FROM outbox_attempts
-                          WHERE lane_id = l.lane_id AND seq = d.seq AND ends IS NOT NULL
-                            AND created_at >= d.created_at) AS a
-     WHERE d.event_id = newer.event_id AND d.created_at >= newer.queued_since";
-
+/// Whether the event `newer` is known to need no build at the endpoint of `own`.
 const NEEDS_NO_BUILD: &str = "
     (SELECT b.state = 'dismissed' AND ending.reason IN ('declined', 'skip_requested', 'filtered')
        FROM expected_builds AS b JOIN build_endings AS ending USING (event_id, endpoint_id)
@@ -72,14 +38,35 @@ pub(in crate::store) enum SubjectKind {
     PullRequest,
 }
 
+impl SubjectKind {
+    /// The query for the deliveries that outdate such an event.
+    pub(super) fn outdating_deliveries(self) -> &'static str {
+        match self {
+            Self::Ref => OUTDATING_PUSHES,
+            Self::PullRequest => OUTDATING_CHANGES,
+        }
+    }
+}
+
 /// The deliveries of newer events that a check considers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, VariantArray)]
 pub(in crate::store) enum Counted {
     All,
     /// No pending ones, which can still fail.
     Ended,
     /// For a dead letter that blocks an ordered lane. It is sent before the pending ones, unless the forge sends those.
     AheadOfLane,
+}
+
+impl Counted {
+    /// The value of `{COUNTS_PENDING}` in [`COUNTED_DELIVERY`].
+    pub(in crate::store) fn counts_pending(self) -> &'static str {
+        match self {
+            Self::All => "true",
+            Self::Ended => "false",
+            Self::AheadOfLane => "(SELECT send <> 'always' FROM endpoints WHERE endpoint_id = own.endpoint_id)",
+        }
+    }
 }
 
 /// A delivery that outdates an event.
@@ -110,16 +97,22 @@ pub async fn outdating_event(
 }
 
 impl OutdatedRule {
+    /// The rules whose SQL differs, for the shapes of statements.
+    pub(in crate::store) const SHAPES: [Self; 2] =
+        [Self { has_ref_index: true, has_builds: false }, Self { has_ref_index: true, has_builds: true }];
+
     pub(in crate::store) async fn read(client: &impl Sql) -> Result<Self, DatabaseError> {
-        let sql = "
+        statement!(
+            READ_AVAILABLE_TABLES = "
             SELECT to_regclass('outbox_events_by_repository_ref') IS NOT NULL AS has_ref_index,
                    bool_and(has_table_privilege(to_regclass(name), 'SELECT') IS TRUE) AS has_builds
-              FROM unnest(ARRAY['pull_request_changes', 'expected_builds', 'build_endings']) AS name";
-        let row = client.query_one(sql, &[]).await?;
+              FROM unnest(ARRAY['pull_request_changes', 'expected_builds', 'build_endings']) AS name"
+        );
+        let row = client.fetch_one(&READ_AVAILABLE_TABLES, &[]).await?;
         Ok(read_row!(row => OutdatedRule { has_ref_index, has_builds }))
     }
 
-    /// Whether [`Self::outdating_deliveries`] works for such events.
+    /// Whether [`SubjectKind::outdating_deliveries`] works for such events.
     pub(in crate::store) fn covers(self, kind: SubjectKind) -> bool {
         match kind {
             SubjectKind::Ref => self.has_ref_index,
@@ -131,50 +124,12 @@ impl OutdatedRule {
         Vec::from_iter([SubjectKind::Ref, SubjectKind::PullRequest].into_iter().filter(|kind| self.covers(*kind)))
     }
 
-    /// A query for the delivery by which the event `newer` outdates older ones, if there is one. `newer` has an
-    /// `event_id`, and a time `queued_since` before which it has no deliveries.
-    pub(in crate::store) fn counted_delivery(self, counted: Counted) -> String {
-        let needs_no_build = if self.has_builds { NEEDS_NO_BUILD } else { "false" };
-        let counts_pending = match counted {
-            Counted::All => "true",
-            Counted::Ended => "false",
-            Counted::AheadOfLane => "(SELECT send <> 'always' FROM endpoints WHERE endpoint_id = own.endpoint_id)",
-        };
-        format!(
-            "SELECT delivery_id, event_created_at, state FROM ({DELIVERIES}) AS delivery
-              WHERE (state IN ('published', 'withheld') OR state = 'pending' AND {counts_pending})
-                AND (was_event_withheld AND {needs_no_build}) IS NOT TRUE
-              ORDER BY state = 'published' DESC, seq DESC LIMIT 1"
-        )
+    /// The value of `{NEEDS_NO_BUILD}` in [`COUNTED_DELIVERY`].
+    pub(in crate::store) fn needs_no_build(self) -> &'static str {
+        if self.has_builds { NEEDS_NO_BUILD } else { "false" }
     }
 
-    /// A query for up to `limit` deliveries that outdate `own`, newest event first, with the columns of `NewerDelivery`.
-    /// `examined_max` limits it to that many of the newest events.
-    pub(in crate::store) fn outdating_deliveries(
-        self,
-        kind: SubjectKind,
-        counted: Counted,
-        examined_max: Option<u32>,
-        limit: u32,
-    ) -> String {
-        let (subject, newer) = match kind {
-            SubjectKind::Ref => (OWN_PUSH, NEWER_PUSHES),
-            SubjectKind::PullRequest => (OWN_CHANGE, NEWER_CHANGES),
-        };
-        let examined_max = examined_max.map_or_else(|| "ALL".to_owned(), |events| events.to_string());
-        let delivery = self.counted_delivery(counted);
-        format!(
-            "SELECT found.delivery_id, found.event_id, found.event_created_at, found.state = 'published' AS is_published
-               FROM ({subject} LIMIT 1) AS subject
-              CROSS JOIN LATERAL (
-                    SELECT delivery_id, event_id, event_created_at, state
-                      FROM ({newer} ORDER BY happened_at DESC, tiebreak DESC LIMIT {examined_max}) AS newer
-                     CROSS JOIN LATERAL ({delivery}) AS counted
-                     ORDER BY happened_at DESC, tiebreak DESC LIMIT {limit}) AS found"
-        )
-    }
-
-    /// Runs [`Self::outdating_deliveries`] for one endpoint and event.
+    /// Finds up to `limit` deliveries that outdate an event at an endpoint, newest event first.
     pub(super) async fn find(
         self,
         client: &impl Sql,
@@ -183,16 +138,10 @@ impl OutdatedRule {
         counted: Counted,
         limit: u32,
     ) -> Result<Vec<NewerDelivery>, DatabaseError> {
-        let outdating = self.outdating_deliveries(kind, counted, None, limit);
-        let sql = format!(
-            "SELECT o.delivery_id, o.event_id, o.event_created_at, o.is_published
-               FROM (SELECT $1::uuid AS endpoint_id, $2::uuid AS event_id, min(created_at) AS created_at
-                       FROM (SELECT created_at FROM outbox_events WHERE event_id = $2 OFFSET 0) AS stored) AS own
-              CROSS JOIN LATERAL ({outdating}) AS o"
-        );
+        let statement = find_outdating(self, kind, counted, limit);
         let read =
             |row: &Row| Ok(read_row!(row => NewerDelivery { delivery_id, event_id, event_created_at, is_published }));
-        client.query(&sql, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
+        client.fetch_all(&statement, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
     }
 
     pub(super) async fn newest_event(
@@ -209,4 +158,28 @@ impl OutdatedRule {
         }
         Ok(None)
     }
+}
+
+statement! {
+    /// `OFFSET 0` finds the event by its id, and keeps the planner from computing `min` by a scan in the order of time.
+    fn find_outdating(rule: OutdatedRule, kind: SubjectKind, counted: Counted, limit: u32) = "
+        SELECT o.delivery_id, o.event_id, o.event_created_at, o.is_published
+          FROM (SELECT $1::uuid AS endpoint_id, $2::uuid AS event_id, min(created_at) AS created_at
+                  FROM (SELECT created_at FROM outbox_events WHERE event_id = $2 OFFSET 0) AS stored) AS own
+         CROSS JOIN LATERAL ({OUTDATING_DELIVERIES}) AS o",
+        OUTDATING_DELIVERIES = kind.outdating_deliveries(),
+        EXAMINED_MAX = "ALL",
+        LIMIT = limit,
+        COUNTED_DELIVERY,
+        COUNTS_PENDING = counted.counts_pending(),
+        NEEDS_NO_BUILD = rule.needs_no_build();
+    shapes = {
+        let mut shapes = Vec::new();
+        for rule in OutdatedRule::SHAPES {
+            for kind in rule.covered_kinds() {
+                shapes.extend(Counted::VARIANTS.iter().map(|counted| find_outdating(rule, kind, *counted, 1)));
+            }
+        }
+        shapes
+    };
 }

@@ -1,0 +1,19 @@
+-- Lists the latest delivery of each webhook that an event has at an endpoint.
+--
+-- $1  The endpoint.
+-- $2  The event.
+--
+-- Returns an EventWebhook for each, in the order of their lane.
+SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
+       outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld
+  FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
+          -- OFFSET 0 reads the view by event, and keeps the planner from starting at the endpoint's lanes.
+          FROM (SELECT delivery_id, status, lane_id, seq, webhook_name, endpoint_id
+                  FROM outbox_status WHERE event_id = $2 OFFSET 0) AS of_event
+         WHERE endpoint_id = $1
+         ORDER BY webhook_name, lane_id DESC, seq DESC) AS s
+  -- The attempt that ended the delivery, if there is one.
+  LEFT JOIN LATERAL (SELECT created_at, ends, cause_code, worker, response_headers FROM outbox_attempts
+                      WHERE lane_id = s.lane_id AND seq = s.seq AND ends IS NOT NULL
+                      ORDER BY created_at DESC LIMIT 1) AS a ON true
+ ORDER BY s.lane_id, s.seq
