@@ -65,7 +65,9 @@ pub mod sql {
 
 /// The correction of stored times after the database's clock was set back.
 pub mod clock {
-    pub use crate::store::clock::{OUTBOX_TIMES, TimeColumns, TimeRule, correct_times};
+    pub use crate::store::clock::{
+        CHECK_TIMES, OUTBOX_TIMES, TimeColumns, TimeRule, UPDATE_TIMES, correct_outbox_times, correct_times,
+    };
 }
 
 /// The conditions under which idle loops have work.

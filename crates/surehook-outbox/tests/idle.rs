@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use surehook_outbox::internal::conditions::{Condition, evaluate};
+use surehook_outbox::internal::sql::statement;
 use surehook_outbox::{Database, Sessions, Wake, Worker, WorkerSettings};
 use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};
@@ -16,7 +17,8 @@ const HEARTBEATS: &str = "SELECT coalesce(sum(heartbeat), 0)::bigint FROM outbox
 async fn the_first_poll_after_a_change_ends_a_wait() {
     let outbox = Outbox::new().await;
     outbox.sql.batch_execute("CREATE SEQUENCE polls; CREATE TABLE flags ()").await.unwrap();
-    let flagged = Condition::new(&outbox.database, "nextval('polls') < 0 OR EXISTS (SELECT FROM flags)");
+    statement!(COUNT_AND_CHECK = "SELECT nextval('polls') < 0 OR EXISTS (SELECT FROM flags)");
+    let flagged = Condition::new(&outbox.database, &COUNT_AND_CHECK);
     // A slow poll ends a wait early, so this repeats until one has lasted.
     let further_polls = eventually(DEADLINE, async || {
         let mut met = pin!(flagged.met());
@@ -41,9 +43,11 @@ async fn an_error_or_a_lock_counts_as_work() {
     let holder = outbox.test_database.client().await;
     holder.batch_execute("BEGIN; LOCK TABLE flags").await.unwrap();
     let mut session = outbox.database.session().await.unwrap();
-    assert!(evaluate(&mut session, &["EXISTS (SELECT FROM flags)".to_owned()]).await.is_err());
+    statement!(HAS_FLAGS = "SELECT EXISTS (SELECT FROM flags)");
+    assert!(evaluate(&mut session, std::slice::from_ref(&HAS_FLAGS)).await.is_err());
 
-    Condition::new(&outbox.database, "1 / (nextval('polls') * 0) = 1").met().await;
+    statement!(COUNT_AND_FAIL = "SELECT 1 / (nextval('polls') * 0) = 1");
+    Condition::new(&outbox.database, &COUNT_AND_FAIL).met().await;
     assert_eq!(outbox.count(POLLS).await, 1, "the wait ends at the first failure");
 }
 

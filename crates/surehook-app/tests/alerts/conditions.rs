@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
+use surehook_outbox::internal::sql::Statement;
 use surehook_outbox::store::history::statistics::roll_up;
 use surehook_store::conditions::{HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES};
 use surehook_test_app::{ForgeSite, TestApp};
@@ -10,8 +11,8 @@ use surehook_testkit::receiver::Receiver;
 use surehook_testkit::{DEADLINE, eventually};
 
 /// Repeats an evaluation that has timed out.
-async fn is_met(test: &TestApp, condition: &str) -> bool {
-    let conditions = [condition.to_owned()];
+async fn is_met(test: &TestApp, condition: &Statement) -> bool {
+    let conditions = [condition.clone()];
     let mut session = test.database.session().await.unwrap();
     eventually(DEADLINE, async || evaluate(&mut session, &conditions).await.ok()).await[0]
 }
@@ -23,9 +24,9 @@ async fn each_feature_meets_its_condition() {
     let receiver = Receiver::accepting().await;
     test.create_repository("app").await;
     test.add_endpoint("plain", &receiver.url("/"), json!({ "repository": "app" })).await;
-    let all = [HAS_BUILD_DEADLINES, HAS_JOBS, HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES];
+    let all = [&HAS_BUILD_DEADLINES, &HAS_JOBS, &HAS_FORGES, &HAS_IMPORTS, &HAS_MISSING_BUILDS, &HAS_REMOTES];
     for condition in all {
-        assert!(!is_met(test, condition).await, "{condition}");
+        assert!(!is_met(test, condition).await, "{condition:?}");
     }
 
     test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "app", "expect_status": "ci" })).await;
@@ -40,22 +41,22 @@ async fn each_feature_meets_its_condition() {
     )
     .await;
     for condition in all {
-        assert!(is_met(test, condition).await, "{condition}");
+        assert!(is_met(test, condition).await, "{condition:?}");
     }
 }
 
 #[tokio::test]
 async fn statistics_are_needed_in_each_minute_and_for_a_backlog() {
     let test = TestApp::new().await;
-    assert!(is_met(&test, NEEDS_STATISTICS).await);
+    assert!(is_met(&test, &NEEDS_STATISTICS).await);
     // A new minute can begin between the two.
     eventually(DEADLINE, async || {
         roll_up(&test.database).await.unwrap();
-        (!is_met(&test, NEEDS_STATISTICS).await).then_some(())
+        (!is_met(&test, &NEEDS_STATISTICS).await).then_some(())
     })
     .await;
     test.execute("UPDATE outbox_statistics_progress SET counted_until = now() - interval '1 minute'").await;
-    assert!(is_met(&test, NEEDS_STATISTICS).await);
+    assert!(is_met(&test, &NEEDS_STATISTICS).await);
 
     let receiver = Receiver::accepting().await;
     test.add_endpoint("ci", &receiver.url("/"), json!({ "repository": "*" })).await;
@@ -64,7 +65,7 @@ async fn statistics_are_needed_in_each_minute_and_for_a_backlog() {
          SELECT outbox_enqueue('Happened', 'a', '{}')",
     )
     .await;
-    assert!(is_met(&test, NEEDS_STATISTICS).await);
+    assert!(is_met(&test, &NEEDS_STATISTICS).await);
 }
 
 #[tokio::test]

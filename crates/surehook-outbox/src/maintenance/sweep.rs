@@ -78,7 +78,7 @@ impl PeriodicTask for Sweep {
 /// Sweeps once.
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
-    let corrected = clock::correct_times(&mut session, clock::OUTBOX_TIMES).await;
+    let corrected = clock::correct_outbox_times(&mut session).await;
     let created = maintenance::ensure_partitions(&session).await?;
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");

@@ -2,6 +2,8 @@
 
 use jiff::Timestamp;
 
+use super::planned::fetch_planned;
+use super::sql::statement;
 use super::{Database, DatabaseError, Plan, read_row};
 
 /// The undelivered work of one aggregate at one endpoint that is not removed.
@@ -24,48 +26,6 @@ pub struct AggregateBacklog {
     pub ends_in_dead_letter: bool,
 }
 
-/// Reads at most 2,000 waiting lanes of each endpoint, and prefers those that are blocked or backing off.
-const BACKLOGS: &str = "
-    WITH waiting AS (
-        SELECT head.aggregate_id, e.name AS endpoint, min(head.created_at) AS oldest_pending_at,
-               bool_or(l.last_error IS NOT NULL) AS is_retrying, bool_or(l.ready_at = 'infinity') AS is_blocked
-          FROM endpoints AS e
-         CROSS JOIN LATERAL (
-                   SELECT lane_id, done_seq, last_error, ready_at FROM outbox_lanes
-                    WHERE endpoint_id = e.endpoint_id AND ready_at IS NOT NULL
-                      AND (NOT e.ordered OR ordering_key = ANY ($1::text[]) OR ordering_key LIKE '%/%')
-                    ORDER BY ready_at DESC LIMIT 2000) AS l
-         CROSS JOIN LATERAL (
-                   SELECT aggregate_id, created_at FROM outbox_deliveries
-                    WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS head
-         WHERE e.state <> 'removed' AND head.aggregate_id = ANY ($1)
-         GROUP BY 1, 2
-    ), letters AS (
-        SELECT aggregate_id, endpoint_id, count(*) AS dead_letters, max(failed_at) AS failed_at,
-               (array_agg(lane_id ORDER BY failed_at DESC, seq DESC))[1] AS lane_id,
-               (array_agg(seq ORDER BY failed_at DESC, seq DESC))[1] AS seq
-          FROM outbox_dlq
-         WHERE aggregate_id = ANY ($1) AND state = 'dead'
-         GROUP BY 1, 2
-    ), dead AS (
-        SELECT q.aggregate_id, e.name AS endpoint, q.dead_letters,
-               coalesce((SELECT done_seq <= q.seq FROM outbox_lanes WHERE e.ordered AND lane_id = q.lane_id ORDER BY turn DESC LIMIT 1),
-                        (SELECT last_success_at < q.failed_at FROM endpoint_successes WHERE endpoint_id = q.endpoint_id),
-                        true) AS ends_in_dead_letter
-          FROM letters AS q JOIN endpoints AS e USING (endpoint_id)
-         WHERE e.state <> 'removed'
-    )
-    SELECT aggregate_id, endpoint, min(oldest_pending_at) AS oldest_pending_at, bool_or(is_retrying) AS is_retrying,
-           bool_or(is_blocked) AS is_blocked, sum(dead_letters)::bigint AS dead_letters,
-           bool_or(ends_in_dead_letter) AS ends_in_dead_letter
-      FROM (SELECT aggregate_id, endpoint, oldest_pending_at, is_retrying, is_blocked, 0 AS dead_letters,
-                   false AS ends_in_dead_letter
-              FROM waiting
-             UNION ALL
-            SELECT aggregate_id, endpoint, NULL, false, false, dead_letters, ends_in_dead_letter FROM dead) AS both_kinds
-     GROUP BY 1, 2
-     ORDER BY 1, 2";
-
 /// Reads them in one statement. An ordering key must be the aggregate's id, or contain a slash as that of a relayed event does.
 pub async fn aggregate_backlogs(
     database: &Database,
@@ -76,5 +36,6 @@ pub async fn aggregate_backlogs(
             aggregate_id, endpoint, oldest_pending_at, is_retrying, is_blocked, dead_letters, ends_in_dead_letter,
         }))
     };
-    Plan::Indexed.query(database, BACKLOGS, &[&aggregate_ids]).await?.iter().map(read).collect()
+    statement!(READ_BACKLOGS = include_str!("sql/aggregate_backlogs.sql"));
+    fetch_planned(Plan::Indexed, database, &READ_BACKLOGS, &[&aggregate_ids]).await?.iter().map(read).collect()
 }

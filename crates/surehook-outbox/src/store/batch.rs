@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::enqueue::{Enqueued, NewEvent, Rendering, fan_out};
 use super::routing::{COLUMNS, Router, read_subscription};
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Transaction};
 use crate::model::routing::{Decision, Event, Subscription, storable};
 use crate::model::target::NATIVE;
@@ -113,19 +114,10 @@ async fn decide(
     let Some((event_type, aggregate_id, aggregate_name)) = batch.first().map(audience) else {
         return Ok(Default::default());
     };
-    // Endpoints with routing settings come last, because only they can be left to the job service. The subquery hides
-    // the values from the planner, which would otherwise plan every call anew, at 20 times the cost of running it.
-    let sql = format!(
-        "SELECT {COLUMNS}, e.name, now() FROM (
-             SELECT e.endpoint_id, e.name, e.format, e.event_types, e.routing, e.key_id, e.template_secrets, e.template_safe,
-                    sum(size.bytes) OVER (ORDER BY size.bytes, e.endpoint_id ROWS UNBOUNDED PRECEDING) AS total_bytes
-               FROM (SELECT $1::text AS type, $2::text AS id, $3::text AS name, $4::text[] AS formats OFFSET 0) AS given,
-                    outbox_subscribed_endpoints(given.type, given.id, given.name) AS s JOIN endpoints AS e USING (endpoint_id),
-                    LATERAL (SELECT coalesce(octet_length(e.routing::text), 0) AS bytes) AS size
-              WHERE s.routed OR s.format = ANY (given.formats)
-         ) AS e WHERE total_bytes <= {ROUTING_BYTES_MAX} ORDER BY total_bytes"
-    );
-    let rows = transaction.query(&sql, &[&event_type, &aggregate_id, &aggregate_name, &router.formats()]).await?;
+    statement!(LIST_ROUTED_SUBSCRIPTIONS = include_str!("sql/batch_subscriptions.sql"), COLUMNS, ROUTING_BYTES_MAX);
+    let rows = transaction
+        .fetch_all(&LIST_ROUTED_SUBSCRIPTIONS, &[&event_type, &aggregate_id, &aggregate_name, &router.formats()])
+        .await?;
     let Some(first) = rows.first() else { return Ok(Default::default()) };
     let now = first.try_get("now")?;
     let mut subscriptions = Vec::with_capacity(rows.len());

@@ -13,9 +13,14 @@ use uuid::Uuid;
 use super::bodies::BodyKey;
 pub(crate) use super::claim_statements::POLL_DUE_ENDPOINTS;
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
+use super::claim_statements::{
+    CLAIM_LANES, CLAIM_NATIVE_LANES, POLL_BUSY_ENDPOINTS, READ_NATIVE_RANGES, READ_RANGES, READ_RANGES_ANYWHERE,
+    READ_TARGET,
+};
 use super::encryption::EndpointSecrets;
 use super::encryption::template::TemplateSecrets;
 use super::endpoint_rows::read_settings;
+use super::sql::{RunStatement as _, Statement, statement};
 use super::{DatabaseError, Session, Sql, column};
 pub use crate::compat::in_claim::*;
 use crate::model::clock::milliseconds;
@@ -81,7 +86,7 @@ pub struct ActiveEndpoint {
 
 /// Returns the active endpoints that have work or are listed in `known`.
 pub async fn poll_endpoints(session: &Session, known: &[Uuid]) -> Result<DueEndpoints, DatabaseError> {
-    let Polled { due, decrypted, .. } = poll_readable_endpoints(session, POLL_ENDPOINTS, known).await?;
+    let Polled { due, decrypted, .. } = poll_readable_endpoints(session, &POLL_BUSY_ENDPOINTS, known).await?;
     decrypted.map(|()| due)
 }
 
@@ -98,10 +103,10 @@ pub(crate) struct Polled {
 /// Runs a polling statement.
 pub(crate) async fn poll_readable_endpoints(
     session: &Session,
-    statement: &str,
+    statement: &Statement,
     known: &[Uuid],
 ) -> Result<Polled, DatabaseError> {
-    let rows = session.query(statement, &[&known]).await?;
+    let rows = session.fetch_all(statement, &[&known]).await?;
     let mut endpoints = Vec::with_capacity(rows.len());
     let mut decrypted = Ok(());
     let mut large_bytes = HashMap::new();
@@ -124,7 +129,7 @@ pub(crate) async fn poll_readable_endpoints(
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
 pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Target>, DatabaseError> {
-    let row = session.query_opt(super::claim_statements::TARGET, &[&endpoint_id]).await?;
+    let row = session.fetch_optional(&READ_TARGET, &[&endpoint_id]).await?;
     row.map(|row| target(session, &row)).transpose()
 }
 
@@ -192,8 +197,8 @@ pub async fn claim_suspect(
 /// The public functions return large bodies too. A worker loads those separately, within the memory budget.
 async fn with_whole_bodies(session: &Session, mut claimed: Claimed) -> Result<Claimed, DatabaseError> {
     for lane in claimed.lanes.iter_mut().filter(|lane| lane.deliveries.iter().any(|delivery| delivery.body.is_none())) {
-        let endpoint =
-            session.query_one("SELECT format FROM endpoints WHERE endpoint_id = $1", &[&lane.endpoint_id]).await?;
+        statement!(READ_FORMAT = "SELECT format FROM endpoints WHERE endpoint_id = $1");
+        let endpoint = session.fetch_one(&READ_FORMAT, &[&lane.endpoint_id]).await?;
         load_bodies(session, &mut lane.deliveries, endpoint.try_get(0)?).await?;
     }
     Ok(claimed)
@@ -222,8 +227,8 @@ pub(crate) async fn claim_of(
     bytes_max: i64,
 ) -> Result<Claimed, DatabaseError> {
     let rows = session
-        .query(
-            if reading.only_native { CLAIM_NATIVE } else { CLAIM },
+        .fetch_all(
+            if reading.only_native { &CLAIM_NATIVE_LANES } else { &CLAIM_LANES },
             &[
                 &worker,
                 &column(quotas, |q| q.endpoint_id),
@@ -241,7 +246,7 @@ pub(crate) async fn claim_of(
     let mut lanes: Vec<ClaimedLane> = Vec::new();
     let mut indexes: HashMap<i64, usize> = HashMap::new();
     for row in &rows {
-        let Some(lane_id) = row.get::<_, Option<i64>>(0) else { continue };
+        let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
         let index = *indexes.entry(lane_id).or_insert_with(|| {
             lanes.push(claimed(lane_id, row));
             lanes.len() - 1
@@ -251,7 +256,7 @@ pub(crate) async fn claim_of(
     for lane in &mut lanes {
         in_order(&mut lane.deliveries);
     }
-    let chosen = rows.first().map_or(0, |row| row.get::<_, i64>(25));
+    let chosen = rows.first().map_or(0, |row| row.get::<_, i64>("chosen"));
     let some_changed = usize::try_from(chosen).is_ok_and(|chosen| chosen > lanes.len());
     Ok(Claimed { lanes, some_changed })
 }
@@ -261,25 +266,25 @@ fn in_order(deliveries: &mut [delivery::Delivery]) {
     deliveries.sort_by_key(|delivery| delivery.seq);
 }
 
-/// Reads the lane's columns, which follow the delivery's, by index.
+/// Reads the lane's columns of `sql/claim.sql`.
 fn claimed(lane_id: i64, row: &Row) -> ClaimedLane {
-    let count = |index: usize| u32::try_from(row.get::<_, i32>(index)).unwrap_or(0);
+    let count = |name: &str| u32::try_from(row.get::<_, i32>(name)).unwrap_or(0);
     ClaimedLane {
         lane_id,
-        endpoint_id: row.get(13),
-        epoch: row.get(14),
-        done_seq: row.get(15),
-        last_seq: row.get(16),
+        endpoint_id: row.get("endpoint_id"),
+        epoch: row.get("epoch"),
+        done_seq: row.get("done_seq"),
+        last_seq: row.get("last_seq"),
         head: Head {
-            attempts: count(17),
-            strikes: count(18),
-            unanswered: count(19),
-            may_have_arrived: row.get(21),
-            age: Duration::from_secs_f64(row.get::<_, f64>(22).max(0.0)),
-            others_got_through: row.get(23),
+            attempts: count("attempts"),
+            strikes: count("strikes"),
+            unanswered: count("unanswered"),
+            may_have_arrived: row.get("may_have_arrived"),
+            age: Duration::from_secs_f64(row.get::<_, f64>("age_s").max(0.0)),
+            others_got_through: row.get("others"),
         },
-        crashes: row.get(20),
-        lease: Duration::from_millis(u64::try_from(row.get::<_, i64>(24)).unwrap_or(0)),
+        crashes: row.get("crashes"),
+        lease: Duration::from_millis(u64::try_from(row.get::<_, i64>("lease_ms")).unwrap_or(0)),
         deliveries: Vec::new(),
     }
 }
@@ -324,7 +329,7 @@ pub(crate) async fn read_within(
     not_before: Timestamp,
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    let statement = if ranges.iter().all(|range| range.format == NATIVE) { READ_NATIVE } else { READ };
+    let statement = if ranges.iter().all(|range| range.format == NATIVE) { &READ_NATIVE_RANGES } else { &READ_RANGES };
     read_by(statement, session, ranges, not_before, bytes_max).await
 }
 
@@ -334,7 +339,7 @@ pub(crate) async fn read_anywhere_within(
     ranges: &[Range],
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
-    read_by(READ_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
+    read_by(&READ_RANGES_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
 }
 
 async fn ranges_with_whole_bodies(
@@ -351,14 +356,14 @@ async fn ranges_with_whole_bodies(
 }
 
 async fn read_by(
-    statement: &str,
+    statement: &Statement,
     session: &Session,
     ranges: &[Range],
     not_before: Timestamp,
     bytes_max: i64,
 ) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
     let rows = session
-        .query(
+        .fetch_all(
             statement,
             &[
                 &column(ranges, |r| r.lane_id),
@@ -372,27 +377,26 @@ async fn read_by(
         .await?;
     let mut lanes: HashMap<i64, Vec<delivery::Delivery>> = HashMap::new();
     for row in &rows {
-        lanes.entry(row.get(0)).or_default().extend(delivery(row));
+        lanes.entry(row.get("lane_id")).or_default().extend(delivery(row));
     }
     lanes.values_mut().for_each(|deliveries| in_order(deliveries));
     Ok(lanes)
 }
 
-/// Reads columns 1 to 11 of `deliveries!` by index, because a lookup by name costs more than decoding. Returns `None`
-/// if no delivery was visible to the claim.
+/// Reads the columns of `sql/claim_deliveries.sql`. Returns `None` if no delivery was visible to the claim.
 fn delivery(row: &Row) -> Option<delivery::Delivery> {
     Some(delivery::Delivery {
-        seq: row.get::<_, Option<i64>>(1)?,
-        delivery_id: row.get(2),
-        event_id: row.get(3),
-        event_type: row.get(4),
-        aggregate_id: row.get(5),
-        aggregate_name: row.get(6),
-        webhook_name: row.get(7),
-        replay: row.get(8),
-        event_created_at: row.get(9),
-        headers: row.get(10),
-        body: row.get::<_, Option<Vec<u8>>>(11).map(Bytes::from),
+        seq: row.get::<_, Option<i64>>("seq")?,
+        delivery_id: row.get("delivery_id"),
+        event_id: row.get("event_id"),
+        event_type: row.get("event_type"),
+        aggregate_id: row.get("aggregate_id"),
+        aggregate_name: row.get("aggregate_name"),
+        webhook_name: row.get("webhook_name"),
+        replay: row.get("replay"),
+        event_created_at: row.get("event_created_at"),
+        headers: row.get("headers"),
+        body: row.get::<_, Option<Vec<u8>>>("body").map(Bytes::from),
     })
 }
 

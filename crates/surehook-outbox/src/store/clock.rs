@@ -3,6 +3,7 @@
 //! The queries that find due work compare with the clock and nothing else. A periodic task applies the rules here instead,
 //! so that none of those queries needs a case for a wrong clock.
 
+use super::sql::{RunStatement as _, Statement, statement};
 use super::{DatabaseError, Session, conditions};
 
 /// The subquery is evaluated once and after the statement's snapshot, so no visible row was written later.
@@ -136,14 +137,46 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
     TimeColumns { table: "outbox_statistics_progress", rows: "true", columns: &[("counted_until", TimeRule::Past)] },
 ];
 
+/// Whether a table needs a correction. `{broken_rows}` is [`TimeColumns::broken_rows`].
+pub const CHECK_TIMES: &str = "SELECT EXISTS (SELECT {broken_rows})";
+
+/// Corrects the rows that are not locked. The placeholders are the members of [`TimeColumns`] with the same names.
+/// `OFFSET 0` keeps the subquery apart, so that all uses of `clock.now` in a row have one value.
+pub const UPDATE_TIMES: &str = "
+    UPDATE {table} AS t SET {assignments} FROM (SELECT clock_timestamp() AS now OFFSET 0) AS clock
+     WHERE t.ctid = ANY (ARRAY(SELECT t.ctid {broken_rows} FOR NO KEY UPDATE OF t SKIP LOCKED))";
+
+statement! {
+    fn check_times(times: &TimeColumns) = CHECK_TIMES, broken_rows = times.broken_rows();
+    shapes = OUTBOX_TIMES.iter().map(check_times);
+}
+
+statement! {
+    fn update_times(times: &TimeColumns) = UPDATE_TIMES,
+        table = times.table, assignments = times.assignments(), broken_rows = times.broken_rows();
+    shapes = OUTBOX_TIMES.iter().map(update_times);
+}
+
+/// Applies [`OUTBOX_TIMES`], as [`correct_times`] does.
+pub async fn correct_outbox_times(session: &mut Session) -> Result<(), DatabaseError> {
+    correct_times(session, OUTBOX_TIMES, check_times, update_times).await
+}
+
 /// Corrects each table, even if an earlier one fails, and returns the first error. Locked rows wait for the next call.
 /// May be repeated.
-pub async fn correct_times(session: &mut Session, tables: &[TimeColumns]) -> Result<(), DatabaseError> {
-    let checks = Vec::from_iter(tables.iter().map(|times| format!("EXISTS (SELECT {})", times.broken_rows())));
+///
+/// The caller declares `check` and `update` from [`CHECK_TIMES`] and [`UPDATE_TIMES`], with a shape for each table.
+pub async fn correct_times(
+    session: &mut Session,
+    tables: &[TimeColumns],
+    check: fn(&TimeColumns) -> Statement,
+    update: fn(&TimeColumns) -> Statement,
+) -> Result<(), DatabaseError> {
+    let checks = Vec::from_iter(tables.iter().map(check));
     let are_broken = conditions::evaluate(session, &checks).await.unwrap_or_else(|_| vec![true; tables.len()]);
     let mut result = Ok(());
     for (times, _) in tables.iter().zip(are_broken).filter(|(_, is_broken)| *is_broken) {
-        match times.correct(session).await {
+        match session.run(&update(times), &[]).await {
             Ok(0) => {}
             Ok(rows) => {
                 let table = times.table;
@@ -162,19 +195,17 @@ pub async fn correct_times(session: &mut Session, tables: &[TimeColumns]) -> Res
 impl TimeColumns {
     /// Returns the number of corrected rows.
     pub(super) async fn correct(&self, session: &Session) -> Result<u64, DatabaseError> {
-        let Self { table, columns, .. } = self;
-        let values = Vec::from_iter(columns.iter().map(|(name, rule)| format!("{name} = {}", rule.value(name))));
-        let values = values.join(", ");
-        let broken_rows = self.broken_rows();
-        let sql = format!(
-            "UPDATE {table} AS t SET {values} FROM (SELECT clock_timestamp() AS now OFFSET 0) AS clock
-              WHERE t.ctid = ANY (ARRAY(SELECT t.ctid {broken_rows} FOR NO KEY UPDATE OF t SKIP LOCKED))"
-        );
-        session.execute(&sql, &[]).await
+        session.run(&update_times(self), &[]).await
+    }
+
+    /// The SET list that corrects a row.
+    pub fn assignments(&self) -> String {
+        let values = Vec::from_iter(self.columns.iter().map(|(name, rule)| format!("{name} = {}", rule.value(name))));
+        values.join(", ")
     }
 
     /// The FROM and WHERE clauses for the rows that need a correction.
-    fn broken_rows(&self) -> String {
+    pub fn broken_rows(&self) -> String {
         let Self { table, rows, columns } = self;
         let conditions = Vec::from_iter(columns.iter().map(|(name, rule)| rule.is_broken(name)));
         format!("FROM {table} AS t WHERE {rows} AND ({})", conditions.join(" OR "))

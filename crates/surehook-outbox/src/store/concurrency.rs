@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, column, read_row};
 pub use crate::compat::in_concurrency::*;
 
@@ -66,18 +67,10 @@ pub async fn write(
     let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
     let ms = |duration: Option<Duration>| duration.map(|d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX));
     if !changed.is_empty() {
+        statement!(STORE_STATES = include_str!("sql/concurrency_store.sql"));
         session
-            .execute(
-                "INSERT INTO outbox_windows AS w (endpoint_id, worker_id, in_flight, in_flight_limit, silences_in_a_row, circuit,
-                                                  opened_at, next_probe_at, updated_at)
-                 SELECT s.endpoint_id, $1, s.in_flight, s.in_flight_limit, s.silences, CASE WHEN s.open_ms IS NULL THEN 'closed' ELSE 'open' END,
-                        now() - s.open_ms * interval '1 millisecond', now() + s.probe_ms * interval '1 millisecond', now()
-                   FROM unnest($2::uuid[], $3::integer[], $4::integer[], $5::bigint[], $6::bigint[], $7::bigint[])
-                     AS s (endpoint_id, in_flight, in_flight_limit, silences, open_ms, probe_ms)
-                 ON CONFLICT (endpoint_id, worker_id) DO UPDATE
-                    SET in_flight = excluded.in_flight, in_flight_limit = excluded.in_flight_limit,
-                        silences_in_a_row = excluded.silences_in_a_row, circuit = excluded.circuit,
-                        opened_at = excluded.opened_at, next_probe_at = excluded.next_probe_at, updated_at = excluded.updated_at",
+            .run(
+                &STORE_STATES,
                 &[
                     &worker,
                     &column(changed, |s| s.endpoint_id),
@@ -91,26 +84,22 @@ pub async fn write(
             .await?;
     }
     if !forgotten.is_empty() {
-        session
-            .execute(
-                "DELETE FROM outbox_windows WHERE worker_id = $1 AND endpoint_id = ANY ($2)",
-                &[&worker, &forgotten],
-            )
-            .await?;
+        statement!(FORGET_ENDPOINTS = "DELETE FROM outbox_windows WHERE worker_id = $1 AND endpoint_id = ANY ($2)");
+        session.run(&FORGET_ENDPOINTS, &[&worker, &forgotten]).await?;
     }
     Ok(())
 }
 
 /// The states of an endpoint at all registered workers.
 pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<StoredConcurrency>, DatabaseError> {
-    let rows = session
-        .query(
-            "SELECT k.node, w.in_flight, w.in_flight_limit, w.silences_in_a_row, w.circuit, w.opened_at, w.next_probe_at, w.updated_at
-               FROM outbox_windows AS w JOIN outbox_workers AS k ON k.worker_id = w.worker_id
-              WHERE w.endpoint_id = $1 ORDER BY k.node, w.worker_id",
-            &[&endpoint_id],
-        )
-        .await?;
+    statement!(
+        LIST_STATES = "
+        SELECT k.node, w.in_flight, w.in_flight_limit, w.silences_in_a_row, w.circuit, w.opened_at, w.next_probe_at,
+               w.updated_at
+          FROM outbox_windows AS w JOIN outbox_workers AS k ON k.worker_id = w.worker_id
+         WHERE w.endpoint_id = $1 ORDER BY k.node, w.worker_id"
+    );
+    let rows = session.fetch_all(&LIST_STATES, &[&endpoint_id]).await?;
     let read = |row: &tokio_postgres::Row| {
         Ok(read_row!(row => StoredConcurrency {
             node, in_flight, in_flight_limit, silences_in_a_row, circuit, opened_at, next_probe_at, updated_at,
@@ -121,11 +110,11 @@ pub async fn of_endpoint(session: &Session, endpoint_id: Uuid) -> Result<Vec<Sto
 
 /// Deletes the states of workers that are no longer registered.
 pub async fn sweep(session: &Session) -> Result<u64, DatabaseError> {
-    session
-        .execute(
-            "DELETE FROM outbox_windows AS w WHERE NOT EXISTS (SELECT FROM outbox_workers AS k WHERE k.worker_id = w.worker_id)
-                AND w.updated_at < now() - interval '1 minute'",
-            &[],
-        )
-        .await
+    statement!(
+        DELETE_ORPHANED_STATES = "
+        DELETE FROM outbox_windows AS w
+         WHERE NOT EXISTS (SELECT FROM outbox_workers AS k WHERE k.worker_id = w.worker_id)
+           AND w.updated_at < now() - interval '1 minute'"
+    );
+    session.run(&DELETE_ORPHANED_STATES, &[]).await
 }

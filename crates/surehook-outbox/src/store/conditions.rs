@@ -10,24 +10,39 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::{Database, DatabaseError, Plan, Session};
+use super::planned::INDEXED_SETTINGS;
+use super::sql::{RunStatement as _, Statement, statement};
+use super::{Database, DatabaseError, Session};
 use crate::error::error_chain;
 
-/// A lane has pending deliveries, whether or not they are due.
-pub(crate) const HAS_PENDING_LANES: &str = "EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)";
-/// A job is running, or a lane waits for its release.
-pub(crate) const HAS_JOB_WORK: &str = "EXISTS (SELECT FROM outbox_jobs WHERE state = 'running')
-    OR EXISTS (SELECT FROM outbox_purges WHERE state = 'running')
-    OR EXISTS (SELECT FROM outbox_lanes WHERE held_since IS NOT NULL)";
-/// There is a job in any state.
-pub const HAS_JOBS: &str = "EXISTS (SELECT FROM outbox_jobs) OR EXISTS (SELECT FROM outbox_purges)";
-/// An endpoint has a build deadline.
-pub const HAS_BUILD_DEADLINES: &str =
-    "EXISTS (SELECT FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')";
-/// There is a backlog to sample, or the current minute has no sample yet. Attempts can wait for that, because readers
-/// count those that are not rolled up.
-pub const NEEDS_STATISTICS: &str = "EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)
-    OR NOT EXISTS (SELECT FROM outbox_statistics_progress WHERE counted_until >= date_bin('1 minute', now(), 'epoch'))";
+statement!(
+    /// A lane has pending deliveries, whether or not they are due.
+    pub(crate) HAS_PENDING_LANES = "SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)"
+);
+statement!(
+    /// A job is running, or a lane waits for its release.
+    pub(crate) HAS_JOB_WORK = "
+    SELECT EXISTS (SELECT FROM outbox_jobs WHERE state = 'running')
+        OR EXISTS (SELECT FROM outbox_purges WHERE state = 'running')
+        OR EXISTS (SELECT FROM outbox_lanes WHERE held_since IS NOT NULL)"
+);
+statement!(
+    /// There is a job in any state.
+    pub HAS_JOBS = "SELECT EXISTS (SELECT FROM outbox_jobs) OR EXISTS (SELECT FROM outbox_purges)"
+);
+statement!(
+    /// An endpoint has a build deadline.
+    pub HAS_BUILD_DEADLINES = "
+    SELECT EXISTS (SELECT FROM endpoints WHERE expect_status IS NOT NULL AND state <> 'removed')"
+);
+statement!(
+    /// There is a backlog to sample, or the current minute has no sample yet. Attempts can wait for that, because
+    /// readers count those that are not rolled up.
+    pub NEEDS_STATISTICS = "
+    SELECT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL)
+        OR NOT EXISTS (SELECT FROM outbox_statistics_progress
+                        WHERE counted_until >= date_bin('1 minute', now(), 'epoch'))"
+);
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,22 +53,18 @@ const KEEP_FOR: Duration = Duration::from_secs(10);
 /// A loop also runs this often without its condition, which covers clean-ups and a condition that is too narrow.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The statement uses many tables, so it must neither wait for a lock while it holds others, nor keep them for long.
-const LIMITS: &str = "SET LOCAL lock_timeout = '1ms'; SET LOCAL statement_timeout = '250ms';
-    SET LOCAL idle_in_transaction_session_timeout = '30s'";
-
-/// A boolean SQL expression that is true whenever a loop may have work.
+/// A query that returns true whenever a loop may have work.
 #[derive(Clone, Debug)]
 pub struct Condition {
     database: Database,
-    sql: String,
+    query: Statement,
 }
 
 /// The shared poll of one [`Database`].
 #[derive(Debug, Default)]
 pub(super) struct ConditionPoll {
-    /// When each condition was last used.
-    used: Mutex<BTreeMap<String, Instant>>,
+    /// Each condition and the time of its last use, by its text.
+    used: Mutex<BTreeMap<String, (Statement, Instant)>>,
     latest: tokio::sync::Mutex<Option<PollResult>>,
 }
 
@@ -64,9 +75,9 @@ struct PollResult {
 }
 
 impl Condition {
-    /// `sql` has no parameters, and should take well under a millisecond.
-    pub fn new(database: &Database, sql: impl Into<String>) -> Self {
-        Self { database: database.clone(), sql: sql.into() }
+    /// `query` has no parameters, returns one boolean, and should take well under a millisecond.
+    pub fn new(database: &Database, query: &Statement) -> Self {
+        Self { database: database.clone(), query: query.clone() }
     }
 
     /// Completes within about a second after the condition has become true, and after a minute at the latest. Safe to
@@ -80,8 +91,9 @@ impl Condition {
 
     /// If the condition is false, the time of the next poll.
     async fn unmet_until(&self) -> Option<Instant> {
+        let text = self.query.text().to_owned();
         let poll = self.database.condition_poll();
-        poll.used.lock().insert(self.sql.clone(), Instant::now());
+        poll.used.lock().insert(text.clone(), (self.query.clone(), Instant::now()));
         let mut latest = poll.latest.lock().await;
         let began = Instant::now();
         if latest.as_ref().is_none_or(|result| result.valid_until <= began) {
@@ -92,7 +104,7 @@ impl Condition {
                 None => PollResult { unmet: Vec::new(), valid_until: began + SUSPEND_FOR },
             });
         }
-        latest.as_ref().filter(|result| result.unmet.contains(&self.sql)).map(|result| result.valid_until)
+        latest.as_ref().filter(|result| result.unmet.contains(&text)).map(|result| result.valid_until)
     }
 }
 
@@ -108,33 +120,45 @@ impl ConditionPoll {
                 return None;
             }
         };
-        Some(conditions.into_iter().zip(values).filter(|(_, is_met)| !is_met).map(|(sql, _)| sql).collect())
+        let unmet = conditions.iter().zip(values).filter(|(_, is_met)| !is_met);
+        Some(unmet.map(|(query, _)| query.text().to_owned()).collect())
     }
 
-    fn in_use(&self) -> Vec<String> {
+    fn in_use(&self) -> Vec<Statement> {
         let mut used = self.used.lock();
-        used.retain(|_, used_at| used_at.elapsed() < KEEP_FOR);
-        used.keys().cloned().collect()
+        used.retain(|_, (_, used_at)| used_at.elapsed() < KEEP_FOR);
+        used.values().map(|(query, _)| query.clone()).collect()
     }
 }
 
 /// Waits for a loop's configured interval, and then for its condition. An interval below that of the shared poll has no
 /// condition, which would lengthen it. Safe to cancel.
-pub(crate) async fn wait_for_work(database: &Database, interval: Duration, condition: impl FnOnce() -> String) {
+pub(crate) async fn wait_for_work(database: &Database, interval: Duration, condition: impl FnOnce() -> Statement) {
     sleep(interval).await;
     if interval >= POLL_EVERY {
-        Condition::new(database, condition()).met().await;
+        Condition::new(database, &condition()).met().await;
     }
 }
 
-/// Evaluates boolean SQL expressions in one statement. NULL counts as true. Fails instead of waiting for a lock or
+/// Runs the queries of conditions in one statement. NULL counts as true. Fails instead of waiting for a lock or
 /// running for long, and the caller should then assume that all are true.
-pub async fn evaluate(session: &mut Session, conditions: &[String]) -> Result<Vec<bool>, DatabaseError> {
-    let values = Vec::from_iter(conditions.iter().map(|condition| format!("({condition}) IS NOT FALSE")));
-    let sql = format!("SELECT ARRAY[{}]::boolean[]", values.join(", "));
+pub async fn evaluate(session: &mut Session, conditions: &[Statement]) -> Result<Vec<bool>, DatabaseError> {
+    // The conditions use many tables, so they must neither wait for a lock while holding others, nor keep any for long.
+    statement!(
+        SET_LIMITS = "
+        SET LOCAL lock_timeout = '1ms'; SET LOCAL statement_timeout = '250ms';
+        SET LOCAL idle_in_transaction_session_timeout = '30s'; {INDEXED_SETTINGS}",
+        INDEXED_SETTINGS
+    );
+    // Each condition is declared too, and becomes a subquery here.
+    statement! {
+        fn evaluate_all(conditions: &[Statement]) = "SELECT ARRAY[{values}]::boolean[]",
+            values = super::column(conditions, |query| format!("({}) IS NOT FALSE", query.text())).join(", ");
+        shapes = [evaluate_all(&[]), evaluate_all(&[HAS_PENDING_LANES.clone(), HAS_JOB_WORK.clone()])];
+    }
     let transaction = session.transaction().await?;
-    transaction.batch_execute(&format!("{LIMITS}; {}", Plan::Indexed.settings())).await?;
-    let values = transaction.query_one(&sql, &[]).await?.try_get(0)?;
+    transaction.run_batch(&SET_LIMITS).await?;
+    let values = transaction.fetch_one(&evaluate_all(conditions), &[]).await?.try_get(0)?;
     transaction.commit().await?;
     Ok(values)
 }

@@ -15,9 +15,10 @@ use super::metered::refused;
 use super::plans;
 use super::pool::{self, Connections, Manager, Object, Pool};
 use super::pooler::{ParameterTypes, Pooler};
-use super::schema::set_search_path;
+use super::schema::use_schema;
 use super::session::{DriverCall, Session};
 use super::shortage::{Purpose, Queues, SharedPools, is_refusal};
+use super::sql::{RunStatement as _, statement};
 use crate::model::admission;
 use crate::model::pause::PauseMemory;
 
@@ -321,15 +322,15 @@ impl Database {
         let opened = self.connections.open(purpose, Some(self.response_timeout), None, on_message).await;
         let client = opened.map_err(|error| pool::error(PoolError::Backend(error)))?;
         if let (Some(schema), Pooler::None) = (self.settings().schema(), self.pooler()) {
-            client.batch_execute(&set_search_path("SESSION", Some(schema))).await?;
+            client.run_batch(&use_schema(schema)).await?;
         }
         Ok(client)
     }
 
     /// The server's major version, such as 15.
     pub async fn major_version(&self) -> Result<u32, DatabaseError> {
-        let number: i32 =
-            self.session().await?.query_one("SELECT current_setting('server_version_num')::integer", &[]).await?.get(0);
+        statement!(READ_SERVER_VERSION = "SELECT current_setting('server_version_num')::integer");
+        let number: i32 = self.session().await?.fetch_one(&READ_SERVER_VERSION, &[]).await?.get(0);
         Ok(u32::try_from(number / 10_000).unwrap_or_default())
     }
 

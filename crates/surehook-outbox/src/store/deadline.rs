@@ -15,6 +15,7 @@ use tokio_postgres::SimpleQueryMessage;
 use tokio_postgres::error::SqlState;
 
 use super::connection::{ConnectError, Connector};
+use super::sql::statement;
 
 /// The time without a response after which a call is checked.
 const CHECK_AFTER: Duration = Duration::from_secs(10);
@@ -23,14 +24,6 @@ const CHECK_PAUSE: Duration = Duration::from_secs(2);
 /// A call is lost once no server has responded to the checks for this long.
 const UNREACHABLE_MAX: Duration = Duration::from_secs(20);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The age in seconds of this role's oldest running statement. Without activity tracking, any call may be running.
-const OLDEST_STATEMENT: &str = "
-    SELECT coalesce(max(CASE state WHEN 'active' THEN extract(epoch FROM clock_timestamp() - query_start) ELSE 1e6 END), 0)::float8
-      FROM pg_catalog.pg_stat_activity
-     WHERE datname = current_database() AND usename = session_user AND pid <> pg_backend_pid() AND state IN ('active', 'disabled')
-       AND application_name = current_setting('application_name')
-    HAVING NOT pg_is_in_recovery()";
 
 /// The calls in flight on one connection, and the time of its last I/O.
 #[derive(Debug)]
@@ -145,6 +138,7 @@ impl Deadlines {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it must not prepare a statement")]
 async fn ask(connector: &Connector) -> Primary {
     let (client, mut messages) = match connector.connect("").await {
         Ok(opened) => opened,
@@ -154,7 +148,18 @@ async fn ask(connector: &Connector) -> Primary {
         Err(_) => return Primary::Unreachable,
     };
     let closed = async { while let Some(Ok(_)) = messages.next().await {} };
-    let query = timeout(QUERY_TIMEOUT, client.simple_query(OLDEST_STATEMENT));
+    // The age in seconds of this role's oldest running statement. Without activity tracking, any call may be running.
+    statement!(
+        READ_OLDEST_STATEMENT_AGE = "
+        SELECT coalesce(max(CASE state WHEN 'active' THEN extract(epoch FROM clock_timestamp() - query_start)
+                                 ELSE 1e6 END), 0)::float8
+          FROM pg_catalog.pg_stat_activity
+         WHERE datname = current_database() AND usename = session_user AND pid <> pg_backend_pid()
+           AND state IN ('active', 'disabled')
+           AND application_name = current_setting('application_name')
+        HAVING NOT pg_is_in_recovery()"
+    );
+    let query = timeout(QUERY_TIMEOUT, client.simple_query(READ_OLDEST_STATEMENT_AGE.text()));
     let rows = match select(Box::pin(query), Box::pin(closed)).await {
         Either::Left((Ok(Ok(rows)), _)) => rows,
         // A role that may not read the view cannot tell.

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, read_row};
 
 /// A snapshot of the outbox and its database.
@@ -35,30 +36,8 @@ pub struct Health {
 /// Reads the snapshot in one statement.
 pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
     let session = database.session().await?;
-    let row = session
-        .query_one(
-            "SELECT current_setting('server_version') AS server_version,
-                    (SELECT max(name) FROM surehook_migrations) AS schema_version,
-                    ARRAY(SELECT name FROM endpoints WHERE state = 'paused' ORDER BY owner IS NOT NULL, name LIMIT 100) AS endpoints_paused,
-                    (SELECT count(*) FROM outbox_dlq WHERE state = 'dead') AS dead_letters,
-                    (SELECT coalesce(sum(last_seq - done_seq), 0)::bigint FROM outbox_lanes WHERE ready_at IS NOT NULL)
-                      + (SELECT count(*) FROM outbox_staged_events) AS pending,
-                    (SELECT least(min(d.created_at), (SELECT staged_at FROM outbox_staged_events ORDER BY staged_id LIMIT 1))
-                       FROM (SELECT lane_id, done_seq FROM outbox_lanes WHERE ready_at IS NOT NULL LIMIT 10000) AS l
-                      -- LIMIT keeps the planner from reading whole partitions for a hash join.
-                      CROSS JOIN LATERAL (SELECT created_at FROM outbox_deliveries
-                                           WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS d) AS oldest_pending_at,
-                    (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
-                    (SELECT count(*)::integer FROM generate_series(1, 8) AS w
-                      WHERE to_regclass('outbox_deliveries' || to_char(date_trunc('week', now() AT TIME ZONE 'UTC') + w * interval '1 week',
-                                                                      '_IYYY\"w\"IW')) IS NOT NULL) AS weeks_ahead,
-                    (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s') AS workers,
-                    (SELECT coalesce(extract(epoch FROM max(clock_timestamp() - xact_start)), 0)::float8 FROM pg_stat_activity
-                      WHERE datname = current_database() AND pid <> pg_backend_pid()) AS oldest_transaction_s,
-                    clock_timestamp() AS now",
-            &[],
-        )
-        .await?;
+    statement!(READ_HEALTH = include_str!("sql/diagnostics_health.sql"));
+    let row = session.fetch_one(&READ_HEALTH, &[]).await?;
     Ok(read_row!(row => Health {
         server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,
         weeks_ahead, workers, oldest_transaction_s, now,
@@ -67,41 +46,51 @@ pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
 
 /// Whether the outbox has no endpoints and no recorded events.
 pub async fn is_empty(database: &Database) -> Result<bool, DatabaseError> {
-    let sql = "SELECT NOT (EXISTS (SELECT FROM endpoints) OR EXISTS (SELECT FROM outbox_events))";
-    Ok(database.session().await?.query_one(sql, &[]).await?.try_get(0)?)
+    statement!(IS_EMPTY = "SELECT NOT (EXISTS (SELECT FROM endpoints) OR EXISTS (SELECT FROM outbox_events))");
+    Ok(database.session().await?.fetch_one(&IS_EMPTY, &[]).await?.try_get(0)?)
 }
 
 /// Fails if privileges or a publication prevent the writes that delivery needs. Changes no row.
 pub async fn probe_writes(database: &Database) -> Result<(), DatabaseError> {
-    let sql = "SET LOCAL lock_timeout = '10s';
-               UPDATE outbox_lanes SET epoch = epoch WHERE false;
-               UPDATE outbox_workers SET heartbeat = heartbeat WHERE false;
-               INSERT INTO outbox_attempts (lane_id) SELECT 0 WHERE false";
-    database.session().await?.batch_execute(sql).await
+    statement!(
+        PROBE_WRITES = "
+        SET LOCAL lock_timeout = '10s';
+        UPDATE outbox_lanes SET epoch = epoch WHERE false;
+        UPDATE outbox_workers SET heartbeat = heartbeat WHERE false;
+        INSERT INTO outbox_attempts (lane_id) SELECT 0 WHERE false"
+    );
+    database.session().await?.run_batch(&PROBE_WRITES).await
 }
 
 /// The running workers that make no progress: the node, and the loop that hangs or fails.
 pub async fn stalled_workers(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
-    let sql = "SELECT DISTINCT node, stalled FROM outbox_workers
-                WHERE stalled IS NOT NULL AND heartbeat_at > now() - interval '15 s' ORDER BY node LIMIT 100";
-    let rows = database.session().await?.query(sql, &[]).await?;
+    statement!(
+        LIST_STALLED_WORKERS = "
+        SELECT DISTINCT node, stalled FROM outbox_workers
+         WHERE stalled IS NOT NULL AND heartbeat_at > now() - interval '15 s' ORDER BY node LIMIT 100"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_STALLED_WORKERS, &[]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// Makes earlier asynchronous commits durable, by committing a write that changes no value.
 pub async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
-    database.session().await?.batch_execute("UPDATE surehook_migrations SET applied_at = applied_at").await
+    statement!(FLUSH_COMMITS = "UPDATE surehook_migrations SET applied_at = applied_at");
+    database.session().await?.run_batch(&FLUSH_COMMITS).await
 }
 
 /// REVOKE statements for the privileges that let every role act as the owner of the outbox.
 pub async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, DatabaseError> {
-    let sql = "WITH home AS (SELECT relnamespace::regnamespace AS schema FROM pg_class WHERE oid = 'outbox_lanes'::regclass)
-               SELECT format('REVOKE CREATE ON SCHEMA %s FROM PUBLIC;', schema) FROM home
-                WHERE has_schema_privilege('public', schema, 'CREATE')
-               UNION ALL
-               SELECT format('REVOKE EXECUTE ON FUNCTION %s.%I FROM PUBLIC;', schema, proname)
-                 FROM home JOIN pg_proc AS p ON pronamespace = schema
-                WHERE prosecdef AND starts_with(proname, 'outbox_') AND has_function_privilege('public', p.oid, 'EXECUTE')";
-    let rows = database.session().await?.query(sql, &[]).await?;
+    statement!(
+        LIST_UNSAFE_GRANTS = "
+        WITH home AS (SELECT relnamespace::regnamespace AS schema FROM pg_class WHERE oid = 'outbox_lanes'::regclass)
+        SELECT format('REVOKE CREATE ON SCHEMA %s FROM PUBLIC;', schema) FROM home
+         WHERE has_schema_privilege('public', schema, 'CREATE')
+        UNION ALL
+        SELECT format('REVOKE EXECUTE ON FUNCTION %s.%I FROM PUBLIC;', schema, proname)
+          FROM home JOIN pg_proc AS p ON pronamespace = schema
+         WHERE prosecdef AND starts_with(proname, 'outbox_') AND has_function_privilege('public', p.oid, 'EXECUTE')"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_UNSAFE_GRANTS, &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

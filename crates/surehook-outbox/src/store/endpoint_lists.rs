@@ -9,6 +9,7 @@ use uuid::Uuid;
 use super::claim_statements::{COLUMNS_WITHOUT_AUTHORITIES, SETTINGS_COLUMNS, SUBSCRIPTION_COLUMNS};
 use super::endpoint_rows::{OTHER_COLUMNS, from_row};
 use super::metered::refused;
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, Sql, read_row};
 use crate::model::admission;
 use crate::model::settings::StoredEndpoint;
@@ -16,14 +17,6 @@ use crate::tls;
 
 /// A batch ends with the endpoint that reaches this size.
 const BATCH_BYTES: i64 = 4 * 1024 * 1024;
-
-/// The approximate size of each endpoint with its routing. Of a CA bundle, only the subjects are kept.
-const SIZES: &str = "
-    SELECT e.endpoint_id,
-           2048::bigint + coalesce(octet_length(e.ca_certificates), 0) / 8 + coalesce(octet_length(e.ciphertext), 0)
-               + octet_length(concat(e.headers, e.event_types, e.scopes, e.excluded_scopes, e.routing, e.client_certificate,
-                                     e.client_key, e.state_reason))
-      FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n";
 
 /// An endpoint without its settings.
 #[derive(Clone, Debug)]
@@ -59,21 +52,25 @@ pub async fn names(
     owner: Option<&str>,
     with_removed: bool,
 ) -> Result<Vec<EndpointName>, DatabaseError> {
-    let condition = if owner.is_some() { "owner = $1" } else { "$1::text IS NULL" };
-    let sql = format!(
-        "SELECT endpoint_id, name, state = 'removed' AS is_removed, owner IS NOT NULL AS has_owner
-           FROM endpoints WHERE {condition} AND ($2 OR state <> 'removed')
-          ORDER BY state = 'removed', name, created_at, endpoint_id"
-    );
-    let rows = database.session().await?.query(&sql, &[&owner, &with_removed]).await?;
+    const NAMES: &str = "
+        SELECT endpoint_id, name, state = 'removed' AS is_removed, owner IS NOT NULL AS has_owner
+          FROM endpoints WHERE {CONDITION} AND ($2 OR state <> 'removed')
+         ORDER BY state = 'removed', name, created_at, endpoint_id";
+    statement!(LIST_NAMES_OF_OWNER = NAMES, CONDITION = "owner = $1");
+    statement!(LIST_ALL_NAMES = NAMES, CONDITION = "$1::text IS NULL");
+    let statement = if owner.is_some() { &LIST_NAMES_OF_OWNER } else { &LIST_ALL_NAMES };
+    let rows = database.session().await?.fetch_all(statement, &[&owner, &with_removed]).await?;
     let read = |row: &Row| Ok(read_row!(row => EndpointName { endpoint_id, name, is_removed, has_owner }));
     rows.iter().map(read).collect()
 }
 
 /// The URLs of the in-process subscribers that are not removed. These URLs are never encrypted.
 pub(crate) async fn subscriber_urls(database: &Database) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT url FROM endpoints WHERE state <> 'removed' AND starts_with(url, 'subscriber:')";
-    database.session().await?.query(sql, &[]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    statement!(
+        LIST_SUBSCRIBER_URLS = "SELECT url FROM endpoints WHERE state <> 'removed' AND starts_with(url, 'subscriber:')"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_SUBSCRIBER_URLS, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Divides all endpoints into batches, in the order of [`names`].
@@ -89,7 +86,17 @@ pub async fn batches(
     ids: &[Uuid],
     with_removed: bool,
 ) -> Result<Vec<EndpointBatch>, DatabaseError> {
-    let rows = database.session().await?.query(SIZES, &[&ids]).await?;
+    // The approximate size of each endpoint with its routing. Of a CA bundle, only the subjects are kept.
+    statement!(
+        READ_SIZES = "
+        SELECT e.endpoint_id,
+               2048::bigint + coalesce(octet_length(e.ca_certificates), 0) / 8 + coalesce(octet_length(e.ciphertext), 0)
+                   + octet_length(concat(e.headers, e.event_types, e.scopes, e.excluded_scopes, e.routing,
+                                         e.client_certificate, e.client_key, e.state_reason))
+          FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id)
+         ORDER BY n"
+    );
+    let rows = database.session().await?.fetch_all(&READ_SIZES, &[&ids]).await?;
     let mut batches = Vec::new();
     let mut ids = Vec::new();
     let mut bytes = 0;
@@ -114,27 +121,32 @@ impl EndpointBatch {
         database: &Database,
         columns: EndpointColumns,
     ) -> Result<Vec<StoredEndpoint>, DatabaseError> {
-        let settings = match columns {
-            EndpointColumns::Subscription => SUBSCRIPTION_COLUMNS,
-            EndpointColumns::WithoutAuthorities => COLUMNS_WITHOUT_AUTHORITIES,
-            EndpointColumns::All => SETTINGS_COLUMNS,
+        const BATCH: &str = "
+            SELECT {SETTINGS}, {OTHER_COLUMNS}
+              FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id)
+             WHERE $2 OR e.state <> 'removed' ORDER BY n";
+        statement!(READ_SUBSCRIPTIONS = BATCH, SETTINGS = SUBSCRIPTION_COLUMNS, OTHER_COLUMNS);
+        statement!(READ_WITHOUT_AUTHORITIES = BATCH, SETTINGS = COLUMNS_WITHOUT_AUTHORITIES, OTHER_COLUMNS);
+        statement!(READ_ALL_SETTINGS = BATCH, SETTINGS = SETTINGS_COLUMNS, OTHER_COLUMNS);
+        let statement = match columns {
+            EndpointColumns::Subscription => &READ_SUBSCRIPTIONS,
+            EndpointColumns::WithoutAuthorities => &READ_WITHOUT_AUTHORITIES,
+            EndpointColumns::All => &READ_ALL_SETTINGS,
         };
-        let sql = format!(
-            "SELECT {settings}, {OTHER_COLUMNS}
-               FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id)
-              WHERE $2 OR e.state <> 'removed' ORDER BY n"
-        );
         let session = database.session().await?;
-        let rows = session.query(&sql, &[&self.ids, &self.with_removed]).await?;
+        let rows = session.fetch_all(statement, &[&self.ids, &self.with_removed]).await?;
         rows.iter().map(|row| from_row(&session, row)).collect()
     }
 }
 
 /// The subjects of the CA certificates of those endpoints that have any. Reads one bundle at a time.
 pub async fn ca_subjects(database: &Database, ids: &[Uuid]) -> Result<HashMap<Uuid, Vec<String>>, DatabaseError> {
-    let sql = "SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND ca_certificates IS NOT NULL
-                ORDER BY octet_length(ca_certificates)";
-    let rows = database.session().await?.query(sql, &[&ids]).await?;
+    statement!(
+        LIST_WITH_CERTIFICATES = "
+        SELECT endpoint_id FROM endpoints WHERE endpoint_id = ANY ($1) AND ca_certificates IS NOT NULL
+         ORDER BY octet_length(ca_certificates)"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_WITH_CERTIFICATES, &[&ids]).await?;
     let mut found = HashMap::new();
     // Many endpoints have the same bundle, and parsing it takes long.
     let mut previous_pem = None;
@@ -154,6 +166,6 @@ pub async fn ca_subjects(database: &Database, ids: &[Uuid]) -> Result<HashMap<Uu
 }
 
 async fn certificates(client: &impl Sql, endpoint_id: Uuid) -> Result<Option<String>, DatabaseError> {
-    let sql = "SELECT ca_certificates FROM endpoints WHERE endpoint_id = $1";
-    Ok(client.query_one(sql, &[&endpoint_id]).await?.try_get(0)?)
+    statement!(READ_CERTIFICATES = "SELECT ca_certificates FROM endpoints WHERE endpoint_id = $1");
+    Ok(client.fetch_one(&READ_CERTIFICATES, &[&endpoint_id]).await?.try_get(0)?)
 }

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::claim_statements::SETTINGS_COLUMNS;
 use super::encryption::{Cipher, EndpointSecrets};
 use super::maintenance::{self, Cancelled};
+use super::sql::{RunStatement as _, Statement, statement};
 use super::{Database, DatabaseError, Sql, column, purges};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
@@ -21,7 +22,7 @@ use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
 use crate::model::{credentials, mask, scope};
 
-/// The columns of a [`StoredEndpoint`] that workers do not read.
+/// The columns of a [`StoredEndpoint`] that workers do not read. They need `endpoints AS e`.
 pub(super) const OTHER_COLUMNS: &str = "e.state, e.state_reason, e.disabled_at, e.created_at, e.scopes::text AS scopes,
     e.excluded_scopes::text AS excluded_scopes,
     e.has_default_scope AND (e.aggregate_group = e.owner) IS TRUE AS has_default_scope,
@@ -103,30 +104,27 @@ pub async fn update(
     name_or_id: &str,
     change: SettingsChange,
 ) -> Result<StoredEndpoint, SaveError> {
-    let stored = select(transaction, name_or_id, "FOR UPDATE").await?;
+    statement!(LOCK_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "FOR UPDATE");
+    let stored = select(transaction, name_or_id, &LOCK_ENDPOINT).await?;
     save(transaction, (stored.endpoint_id, &stored.name, &stored.format), stored.settings, change).await
 }
 
 /// Subscribes the endpoints of the aggregates `from` to the aggregate `to` instead, and returns their names. An endpoint
 /// that excludes one of those aggregates then excludes `to`.
 pub async fn resubscribe(client: &impl Sql, from: &[String], to: &str) -> Result<Vec<String>, DatabaseError> {
-    let exclusions = "
+    statement!(
+        REPLACE_EXCLUSIONS = "
         UPDATE endpoints
            SET excluded_scopes = (SELECT jsonb_agg(CASE WHEN scope ->> 'aggregate_id' = ANY ($1::text[])
-                                                        THEN jsonb_build_object('aggregate_id', $2::text) ELSE scope END ORDER BY nth)
+                                                        THEN jsonb_build_object('aggregate_id', $2::text)
+                                                        ELSE scope END ORDER BY nth)
                                     FROM jsonb_array_elements(excluded_scopes) WITH ORDINALITY AS s (scope, nth))
-         WHERE state <> 'removed' AND jsonb_path_query_array(excluded_scopes, '$[*].aggregate_id') ?| $1";
-    client.execute(exclusions, &[&from, &to]).await?;
-    let sql = "
-        UPDATE endpoints
-           SET aggregate_id = CASE WHEN aggregate_id IS NOT NULL THEN $2::text END, updated_at = clock_timestamp(),
-               scopes = (SELECT jsonb_agg(CASE WHEN scope ->> 'aggregate_id' = ANY ($1::text[])
-                                               THEN jsonb_build_object('aggregate_id', $2) ELSE scope END ORDER BY nth)
-                           FROM jsonb_array_elements(scopes) WITH ORDINALITY AS s (scope, nth))
-         WHERE state <> 'removed'
-           AND (aggregate_id = ANY ($1) OR aggregate_group = $3 AND jsonb_path_query_array(scopes, '$[*].aggregate_id') ?| $1)
-        RETURNING name";
-    client.query(sql, &[&from, &to, &scope::MULTIPLE]).await?.iter().map(|row| Ok(row.try_get(0)?)).collect()
+         WHERE state <> 'removed' AND jsonb_path_query_array(excluded_scopes, '$[*].aggregate_id') ?| $1"
+    );
+    client.run(&REPLACE_EXCLUSIONS, &[&from, &to]).await?;
+    statement!(REPLACE_SCOPES = include_str!("sql/endpoint_rows_replace_scopes.sql"));
+    let rows = client.fetch_all(&REPLACE_SCOPES, &[&from, &to, &scope::MULTIPLE]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// The id and name of each endpoint whose scopes include a repository, whatever its event types. Ordered by name.
@@ -135,32 +133,43 @@ pub async fn in_scope(
     aggregate_id: &str,
     aggregate_name: &str,
 ) -> Result<Vec<(Uuid, String)>, DatabaseError> {
-    let sql = "SELECT s.endpoint_id, (SELECT name FROM endpoints WHERE endpoint_id = s.endpoint_id)
-                 FROM outbox_scoped_endpoints($1, $2) AS s WHERE NOT outbox_scope_omits_pushes(s.endpoint_id) ORDER BY 2";
-    let rows = client.query(sql, &[&aggregate_id, &aggregate_name]).await?;
+    statement!(
+        LIST_IN_SCOPE = "
+        SELECT s.endpoint_id, (SELECT name FROM endpoints WHERE endpoint_id = s.endpoint_id)
+          FROM outbox_scoped_endpoints($1, $2) AS s WHERE NOT outbox_scope_omits_pushes(s.endpoint_id) ORDER BY 2"
+    );
+    let rows = client.fetch_all(&LIST_IN_SCOPE, &[&aggregate_id, &aggregate_name]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 /// One endpoint by its name or id. A removed one is found by its id only.
 pub async fn find(client: &impl Sql, name_or_id: &str) -> Result<StoredEndpoint, EndpointError> {
-    select(client, name_or_id, "").await
+    statement!(FIND_ENDPOINT = BY_NAME_OR_ID, SETTINGS_COLUMNS, OTHER_COLUMNS, LOCK = "");
+    select(client, name_or_id, &FIND_ENDPOINT).await
 }
 
 /// Lists endpoints by name. With `with_removed`, removed endpoints follow the others. It holds every setting of all of
 /// them, so surehook itself uses [`super::endpoint_lists`].
 pub(super) async fn list(database: &Database, with_removed: bool) -> Result<Vec<StoredEndpoint>, DatabaseError> {
     let session = database.session().await?;
-    let sql = format!(
-        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE $1 OR state <> 'removed'
-          ORDER BY state = 'removed', name, created_at, endpoint_id"
+    statement!(
+        LIST_ENDPOINTS = "
+        SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE $1 OR state <> 'removed'
+         ORDER BY state = 'removed', name, created_at, endpoint_id",
+        SETTINGS_COLUMNS,
+        OTHER_COLUMNS
     );
-    session.query(&sql, &[&with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
+    session.fetch_all(&LIST_ENDPOINTS, &[&with_removed]).await?.iter().map(|row| from_row(&session, row)).collect()
 }
 
 /// Finds an endpoint, including a removed one. Unlike [`find`], it ignores another endpoint that is named like the id.
 pub async fn find_by_id(client: &impl Sql, endpoint_id: Uuid) -> Result<StoredEndpoint, EndpointError> {
-    let sql = format!("SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1");
-    let row = client.query_opt(&sql, &[&endpoint_id]).await?;
+    statement!(
+        FIND_BY_ID = "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1",
+        SETTINGS_COLUMNS,
+        OTHER_COLUMNS
+    );
+    let row = client.fetch_optional(&FIND_BY_ID, &[&endpoint_id]).await?;
     Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(endpoint_id.to_string()))?)?)
 }
 
@@ -203,18 +212,22 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndp
 
 /// Hides the tokens in the URL of a removed endpoint, and in the copies that its dead letters have.
 async fn hide_url_tokens(client: &impl Sql, endpoint_id: Uuid, hide: fn(&str) -> String) -> Result<(), DatabaseError> {
-    let read =
-        "SELECT url FROM endpoints WHERE endpoint_id = $1 UNION SELECT url FROM outbox_dlq WHERE endpoint_id = $1";
-    let urls = column(&client.query(read, &[&endpoint_id]).await?, |row| row.get::<_, String>(0));
+    statement!(
+        LIST_STORED_URLS =
+            "SELECT url FROM endpoints WHERE endpoint_id = $1 UNION SELECT url FROM outbox_dlq WHERE endpoint_id = $1"
+    );
+    let urls = column(&client.fetch_all(&LIST_STORED_URLS, &[&endpoint_id]).await?, |row| row.get::<_, String>(0));
     let hidden = column(&urls, |url| hide(url));
-    let write = "
+    statement!(
+        REPLACE_URLS = "
         WITH changed AS (
             SELECT url, hidden FROM unnest($2::text[], $3::text[]) AS u (url, hidden) WHERE url <> hidden
         ), letters AS (
             UPDATE outbox_dlq AS q SET url = c.hidden FROM changed AS c WHERE q.endpoint_id = $1 AND q.url = c.url
         )
-        UPDATE endpoints AS e SET url = c.hidden FROM changed AS c WHERE e.endpoint_id = $1 AND e.url = c.url";
-    client.execute(write, &[&endpoint_id, &urls, &hidden]).await.map(drop)
+        UPDATE endpoints AS e SET url = c.hidden FROM changed AS c WHERE e.endpoint_id = $1 AND e.url = c.url"
+    );
+    client.run(&REPLACE_URLS, &[&endpoint_id, &urls, &hidden]).await.map(drop)
 }
 
 /// A removed endpoint can only be removed again.
@@ -225,22 +238,25 @@ pub(super) async fn set_state(
     reason: Option<&str>,
 ) -> Result<StoredEndpoint, EndpointError> {
     let endpoint_id = find(client, name_or_id).await?.endpoint_id;
-    let sql = format!(
-        "UPDATE endpoints AS e SET state = $2, state_reason = $3, updated_at = clock_timestamp()
-          WHERE endpoint_id = $1 AND state IN ('active', 'paused', $2) RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}"
+    statement!(
+        SET_STATE = "
+        UPDATE endpoints AS e SET state = $2, state_reason = $3, updated_at = clock_timestamp()
+         WHERE endpoint_id = $1 AND state IN ('active', 'paused', $2) RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}",
+        SETTINGS_COLUMNS,
+        OTHER_COLUMNS
     );
-    let row = client.query_opt(&sql, &[&endpoint_id, &state.as_str(), &reason]).await?;
+    let row = client.fetch_optional(&SET_STATE, &[&endpoint_id, &state.as_str(), &reason]).await?;
     Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
 }
 
-async fn select(client: &impl Sql, name_or_id: &str, lock: &str) -> Result<StoredEndpoint, EndpointError> {
-    // A name may look like an id, so the name goes first.
-    let sql = format!(
-        "SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e
-          WHERE (name = $1 AND state <> 'removed') OR endpoint_id = $2
-          ORDER BY (name = $1 AND state <> 'removed') DESC LIMIT 1 {lock}"
-    );
-    let row = client.query_opt(&sql, &[&name_or_id, &Uuid::parse_str(name_or_id).ok()]).await?;
+/// Selects the endpoint with the name `$1` or the id `$2`. A name may look like an id, so the name goes first.
+const BY_NAME_OR_ID: &str = "
+    SELECT {SETTINGS_COLUMNS}, {OTHER_COLUMNS} FROM endpoints AS e
+     WHERE (name = $1 AND state <> 'removed') OR endpoint_id = $2
+     ORDER BY (name = $1 AND state <> 'removed') DESC LIMIT 1 {LOCK}";
+
+async fn select(client: &impl Sql, name_or_id: &str, statement: &Statement) -> Result<StoredEndpoint, EndpointError> {
+    let row = client.fetch_optional(statement, &[&name_or_id, &Uuid::parse_str(name_or_id).ok()]).await?;
     Ok(from_row(client, &row.ok_or_else(|| EndpointError::NotFound(name_or_id.into()))?)?)
 }
 
@@ -261,54 +277,38 @@ async fn save(
     }
     let cipher = Cipher::current(client).await?;
     let (secrets, ciphertext) = secrets_of(&settings).into_stored(&cipher, endpoint_id)?;
-    let key_id = cipher.key_id();
+    let key_id = cipher.key_id().to_owned();
     let ranges = settings.allowed_ranges.to_strings();
     let (scopes, excluded_scopes) =
         scope::to_columns(&settings.scopes).map_err(|problem| invalid("scopes", problem))?;
-    let certificate = settings.client_identity.as_ref().map(|identity| identity.certificate.as_str());
-    let client_key_id = certificate.map(|_| key_id);
-    let mut columns: Vec<Column<'_>> = vec![
-        ("url", "", &secrets.url),
-        ("url_credentials", "", &secrets.url_credentials),
-        ("headers", "::text::jsonb", &secrets.headers),
-        ("secret", "", &secrets.secret),
-        ("secret_next", "", &secrets.secret_next),
-        ("key_id", "", &key_id),
-        ("ciphertext", "", &ciphertext),
-        ("aggregate_id", "", &settings.aggregate_id),
-        ("aggregate_group", "", &settings.aggregate_group),
-        ("scopes", "::text::jsonb", &scopes),
-        ("has_default_scope", "", &settings.has_default_scope),
-        ("excluded_scopes", "::text::jsonb", &excluded_scopes),
-        ("client_certificate", "", &certificate),
-        ("client_key", "", &secrets.client_key),
-        ("client_key_id", "", &client_key_id),
-        ("event_types", "", &settings.event_types),
-        ("ca_certificates", "", &settings.ca_certificates),
-        ("allowed_ranges", "::text[]::cidr[]", &ranges),
-        ("timeout_fixed", "", &settings.timeout_fixed),
-    ];
-    columns.extend(option_columns(&settings));
+    let certificate = settings.client_identity.as_ref().map(|identity| identity.certificate.clone());
+    let client_key_id = certificate.is_some().then(|| key_id.clone());
+    let values = ColumnValues {
+        settings,
+        secrets,
+        key_id,
+        ciphertext,
+        scopes,
+        excluded_scopes,
+        certificate,
+        client_key_id,
+        ranges,
+    };
 
     let mut parameters: Vec<&(dyn ToSql + Sync)> = vec![&endpoint_id, &name, &format, &reset_timeout, &is_new_url];
-    let mut names = Vec::new();
-    let mut values = Vec::new();
-    for (column, cast, value) in columns {
-        parameters.push(value);
-        names.push(column);
-        values.push(format!("${}{cast}", parameters.len()));
+    parameters.extend(written_columns().map(|(_, _, value)| value(&values)));
+    statement! {
+        fn save_endpoint() = "
+        INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
+        ON CONFLICT (endpoint_id) DO UPDATE
+           SET ({names}) = ({values}), updated_at = clock_timestamp(),
+               adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END,
+               url_changed_at = CASE WHEN $5 THEN clock_timestamp() ELSE e.url_changed_at END
+        RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}",
+            names = column_names(), values = column_parameters(), SETTINGS_COLUMNS, OTHER_COLUMNS;
+        shapes = [save_endpoint()];
     }
-    let names = names.join(", ");
-    let values = values.join(", ");
-    let sql = format!(
-        "INSERT INTO endpoints AS e (endpoint_id, name, format, {names}) VALUES ($1, $2, $3, {values})
-         ON CONFLICT (endpoint_id) DO UPDATE
-            SET ({names}) = ({values}), updated_at = clock_timestamp(),
-                adaptive_timeout_ms = CASE WHEN NOT $4 THEN e.adaptive_timeout_ms END,
-                url_changed_at = CASE WHEN $5 THEN clock_timestamp() ELSE e.url_changed_at END
-         RETURNING {SETTINGS_COLUMNS}, {OTHER_COLUMNS}"
-    );
-    match client.query_one(&sql, &parameters).await {
+    match client.fetch_one(&save_endpoint(), &parameters).await {
         Ok(row) => Ok(from_row(client, &row)?),
         Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => {
             Err(EndpointError::NameTaken(name.into()).into())
@@ -332,8 +332,8 @@ async fn check_owned(client: &impl Sql, owner: &str, name: &str, endpoint_id: Uu
 /// A name takes precedence over an id, so an endpoint with such a name would get the changes that are meant for the other.
 async fn is_id_of_another_endpoint(client: &impl Sql, name: &str, own_id: Uuid) -> Result<bool, DatabaseError> {
     let Ok(id) = Uuid::parse_str(name) else { return Ok(false) };
-    let sql = "SELECT FROM endpoints WHERE endpoint_id = $1 AND endpoint_id <> $2";
-    Ok(client.query_opt(sql, &[&id, &own_id]).await?.is_some())
+    statement!(IS_ID_OF_ANOTHER = "SELECT FROM endpoints WHERE endpoint_id = $1 AND endpoint_id <> $2");
+    Ok(client.fetch_optional(&IS_ID_OF_ANOTHER, &[&id, &own_id]).await?.is_some())
 }
 
 pub(super) fn new_secret() -> Result<SecretString, DatabaseError> {
@@ -383,14 +383,61 @@ pub(super) fn from_row(client: &impl Sql, row: &Row) -> Result<StoredEndpoint, D
     })
 }
 
+/// The settings of an endpoint, and the values that are derived from them for storage.
+struct ColumnValues {
+    settings: Settings,
+    secrets: EndpointSecrets,
+    key_id: String,
+    ciphertext: Option<String>,
+    scopes: Option<String>,
+    excluded_scopes: Option<String>,
+    certificate: Option<String>,
+    client_key_id: Option<String>,
+    ranges: Vec<String>,
+}
+
 /// A column's name, the cast of its parameter, and its value.
-type Column<'a> = (&'static str, &'static str, &'a (dyn ToSql + Sync));
+type Column = (&'static str, &'static str, fn(&ColumnValues) -> &(dyn ToSql + Sync));
+
+/// The written columns that are not in `endpoint_options`.
+const BASE_COLUMNS: &[Column] = &[
+    ("url", "", |row| &row.secrets.url),
+    ("url_credentials", "", |row| &row.secrets.url_credentials),
+    ("headers", "::text::jsonb", |row| &row.secrets.headers),
+    ("secret", "", |row| &row.secrets.secret),
+    ("secret_next", "", |row| &row.secrets.secret_next),
+    ("key_id", "", |row| &row.key_id),
+    ("ciphertext", "", |row| &row.ciphertext),
+    ("aggregate_id", "", |row| &row.settings.aggregate_id),
+    ("aggregate_group", "", |row| &row.settings.aggregate_group),
+    ("scopes", "::text::jsonb", |row| &row.scopes),
+    ("has_default_scope", "", |row| &row.settings.has_default_scope),
+    ("excluded_scopes", "::text::jsonb", |row| &row.excluded_scopes),
+    ("client_certificate", "", |row| &row.certificate),
+    ("client_key", "", |row| &row.secrets.client_key),
+    ("client_key_id", "", |row| &row.client_key_id),
+    ("event_types", "", |row| &row.settings.event_types),
+    ("ca_certificates", "", |row| &row.settings.ca_certificates),
+    ("allowed_ranges", "::text[]::cidr[]", |row| &row.ranges),
+    ("timeout_fixed", "", |row| &row.settings.timeout_fixed),
+];
+
+fn written_columns() -> impl Iterator<Item = &'static Column> {
+    BASE_COLUMNS.iter().chain(OPTION_COLUMNS)
+}
+
+fn column_names() -> String {
+    Vec::from_iter(written_columns().map(|(name, ..)| *name)).join(", ")
+}
+
+/// The parameters of the written columns, which follow the five others of [`save`].
+fn column_parameters() -> String {
+    Vec::from_iter(written_columns().zip(6..).map(|((_, cast, _), number)| format!("${number}{cast}"))).join(", ")
+}
 
 macro_rules! define_columns {
     ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
-        fn option_columns(settings: &Settings) -> Vec<Column<'_>> {
-            vec![$((stringify!($name), "", &settings.$name)),*]
-        }
+        const OPTION_COLUMNS: &[Column] = &[$((stringify!($name), "", |row| &row.settings.$name)),*];
 
         /// Reads a row that includes [`SETTINGS_COLUMNS`]. Ranges that were made invalid through SQL allow nothing.
         pub(super) fn read_settings(secrets: EndpointSecrets, row: &Row) -> Result<Settings, DatabaseError> {

@@ -9,6 +9,7 @@ use uuid::Uuid;
 
 use super::claim::{ClaimedLane, READ_BYTES_MAX, lease};
 use super::session::{LARGE_MESSAGE_BYTES, Params, expect_large_message};
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql, column};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
@@ -94,20 +95,6 @@ pub async fn enqueue_many(
     fan_out(transaction, events, rendered_formats, renderings, None).await
 }
 
-const ENQUEUE_MANY: &str = "
-    SELECT event_id, already FROM outbox_enqueue_many($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ORDER BY event_position";
-const FAN_OUT: &str = "
-    SELECT event_id, already FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
-     ORDER BY event_position";
-
-/// [`FAN_OUT`], where a body that is NULL stands for the payload of its event.
-const FAN_OUT_LARGE: &str = "
-    SELECT event_id, already FROM outbox_fan_out($1, $2, $3::bytea[], $4, $5, $6, $7, $8, $9::integer[], $10, $11, $12,
-           ARRAY(SELECT coalesce(b.body, ($3::bytea[])[b.event])
-                   FROM unnest($13::bytea[], $9::integer[]) WITH ORDINALITY AS b (body, event, nth) ORDER BY b.nth),
-           $14::text::jsonb)
-     ORDER BY event_position";
-
 /// The payloads of a statement. Large ones leave room for the following parameters, which would otherwise double the
 /// driver's buffer.
 #[derive(Debug)]
@@ -160,13 +147,35 @@ pub(super) async fn fan_out(
         &column(renderings, |r| (!is_omitted(r)).then_some(r.body)),
         &decisions,
     ];
+    // Here, a body that is NULL stands for the payload of its event.
+    statement!(
+        FAN_OUT_LARGE = "
+        SELECT event_id, already
+          FROM outbox_fan_out($1, $2, $3::bytea[], $4, $5, $6, $7, $8, $9::integer[], $10, $11, $12,
+               ARRAY(SELECT coalesce(b.body, ($3::bytea[])[b.event])
+                       FROM unnest($13::bytea[], $9::integer[]) WITH ORDINALITY AS b (body, event, nth)
+                      ORDER BY b.nth),
+               $14::text::jsonb)
+         ORDER BY event_position"
+    );
+    statement!(
+        FAN_OUT = "
+        SELECT event_id, already
+          FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14::text::jsonb)
+         ORDER BY event_position"
+    );
+    statement!(
+        ENQUEUE_MANY = "
+        SELECT event_id, already FROM outbox_enqueue_many($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
+         ORDER BY event_position"
+    );
     // An application's role may call only outbox_enqueue_many.
-    let (sql, params) = match decisions {
-        Some(_) if omits_copies => (FAN_OUT_LARGE, params),
-        Some(_) => (FAN_OUT, params),
-        None => (ENQUEUE_MANY, &params[..13]),
+    let (statement, params) = match decisions {
+        Some(_) if omits_copies => (&FAN_OUT_LARGE, params),
+        Some(_) => (&FAN_OUT, params),
+        None => (&ENQUEUE_MANY, &params[..13]),
     };
-    let rows = transaction.query(sql, params).await?;
+    let rows = transaction.fetch_all(statement, params).await?;
     Ok(rows
         .iter()
         .map(|row| if row.get(1) { Enqueued::Already(row.get(0)) } else { Enqueued::New(row.get(0)) })
@@ -192,10 +201,14 @@ pub(crate) async fn enqueue_and_claim(
     targets: &[(Arc<Target>, Timestamp)],
 ) -> Result<Claimed, DatabaseError> {
     let held_for = |target: &Target| lease(target.timeout, 1);
+    statement!(
+        ENQUEUE_AND_CLAIM = "
+        SELECT enqueued_id, already, lane_id, seq, delivery_id, created_at, endpoint_id, epoch, others
+          FROM outbox_enqueue_and_claim($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+    );
     let rows = transaction
-        .query(
-            "SELECT enqueued_id, already, lane_id, seq, delivery_id, created_at, endpoint_id, epoch, others
-               FROM outbox_enqueue_and_claim($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
+        .fetch_all(
+            &ENQUEUE_AND_CLAIM,
             &[
                 &event.event_type,
                 &event.aggregate_id,
@@ -213,23 +226,23 @@ pub(crate) async fn enqueue_and_claim(
         .await?;
     let first =
         rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_and_claim returned no row".into()))?;
-    let event_id: Uuid = first.get(0);
-    let enqueued = if first.get(1) { Enqueued::Already(event_id) } else { Enqueued::New(event_id) };
+    let event_id: Uuid = first.get("enqueued_id");
+    let enqueued = if first.get("already") { Enqueued::Already(event_id) } else { Enqueued::New(event_id) };
     let mut claimed = Claimed { enqueued, lanes: Vec::new(), more_is_due: false };
     let body = handed_over(event.payload);
     for row in &rows {
-        let Some(lane_id) = row.get::<_, Option<i64>>(2) else { continue };
-        let endpoint_id: Option<Uuid> = row.get(6);
+        let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
+        let endpoint_id: Option<Uuid> = row.get("endpoint_id");
         let target = targets.iter().find(|(target, _)| Some(target.endpoint_id) == endpoint_id);
         let Some((target, _)) = target else {
             claimed.more_is_due = true;
             continue;
         };
-        let seq: i64 = row.get(3);
-        let created_at: Timestamp = row.get(5);
+        let seq: i64 = row.get("seq");
+        let created_at: Timestamp = row.get("created_at");
         let delivery = Delivery {
             seq,
-            delivery_id: row.get(4),
+            delivery_id: row.get("delivery_id"),
             event_id,
             event_type: event.event_type.into(),
             aggregate_id: event.aggregate_id.into(),
@@ -243,10 +256,10 @@ pub(crate) async fn enqueue_and_claim(
         claimed.lanes.push(ClaimedLane {
             lane_id,
             endpoint_id: target.endpoint_id,
-            epoch: row.get(7),
+            epoch: row.get("epoch"),
             done_seq: seq - 1,
             last_seq: seq,
-            head: Head { others_got_through: row.get(8), ..Head::default() },
+            head: Head { others_got_through: row.get("others"), ..Head::default() },
             crashes: 0,
             lease: held_for(target),
             deliveries: vec![delivery],
@@ -260,6 +273,14 @@ fn handed_over(payload: &[u8]) -> Option<Bytes> {
     i64::try_from(payload.len()).is_ok_and(|bytes| bytes <= READ_BYTES_MAX).then(|| Bytes::copy_from_slice(payload))
 }
 
+statement!(
+    #[cfg_attr(not(feature = "sqlx"), allow(dead_code, reason = "a test prepares it without the feature too"))]
+    ENQUEUE_ONE = "
+    SELECT event_id, already
+      FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3::bytea], ARRAY[$4::uuid],
+                               ARRAY[$5], ARRAY[$6], ARRAY[$7])"
+);
+
 /// Records an event in a sqlx transaction.
 #[cfg(feature = "sqlx")]
 pub mod sqlx_adapter {
@@ -267,18 +288,16 @@ pub mod sqlx_adapter {
 
     /// Like [`super::enqueue`], in a sqlx transaction (`&mut *transaction`). An error aborts the transaction.
     pub async fn enqueue(connection: &mut sqlx::PgConnection, event: &NewEvent<'_>) -> Result<Enqueued, sqlx::Error> {
-        let (event_id, already): (uuid::Uuid, bool) = sqlx::query_as(
-            "SELECT event_id, already FROM outbox_enqueue_many(ARRAY[$1], ARRAY[$2], ARRAY[$3], ARRAY[$4], ARRAY[$5], ARRAY[$6], ARRAY[$7])",
-        )
-        .bind(event.event_type)
-        .bind(event.aggregate_id)
-        .bind(event.payload)
-        .bind(event.event_id)
-        .bind(event.aggregate_name)
-        .bind(event.ordering_key)
-        .bind(event.idempotency_key)
-        .fetch_one(connection)
-        .await?;
+        let (event_id, already): (uuid::Uuid, bool) = sqlx::query_as(super::ENQUEUE_ONE.text())
+            .bind(event.event_type)
+            .bind(event.aggregate_id)
+            .bind(event.payload)
+            .bind(event.event_id)
+            .bind(event.aggregate_name)
+            .bind(event.ordering_key)
+            .bind(event.idempotency_key)
+            .fetch_one(connection)
+            .await?;
         Ok(if already { Enqueued::Already(event_id) } else { Enqueued::New(event_id) })
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! A direct connection gets session settings. Behind a transaction pooler those would leak to other clients and miss our
 //! next transaction, so each transaction sets its own. Only `synchronous_commit = off` is overridden.
+#![expect(clippy::disallowed_methods, reason = "these statements surround those that a session runs")]
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,29 +11,49 @@ use futures_util::future::{BoxFuture, join3};
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
 use super::DatabaseError;
-use super::schema::{Schema, set_search_path};
+use super::schema::{Schema, set_search_path, with_and_without_schema};
+use super::sql::statement;
 
-/// For a direct connection. Pinning `synchronous_commit` protects against a reload that turns it off; repeating this
-/// picks up a reload that strengthens it.
-///
-/// The TCP settings make the server notice a lost client, whose locks would otherwise remain for hours.
-pub(super) const FOR_SESSION: &str = "SET default_transaction_isolation = 'read committed'; SET jit = off;
+statement! {
+    /// For a direct connection. Pinning `synchronous_commit` protects against a reload that turns it off; repeating
+    /// this picks up a reload that strengthens it.
+    ///
+    /// The TCP settings make the server notice a lost client, whose locks would otherwise remain for hours.
+    pub(super) fn configure_session(schema: Option<&Schema>) = "
+    {search_path}SET default_transaction_isolation = 'read committed'; SET jit = off;
     SET tcp_keepalives_idle = 15; SET tcp_keepalives_interval = 5; SET tcp_user_timeout = 30000;
     RESET synchronous_commit;
-    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), false)";
+    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'),
+                      false)",
+        search_path = set_search_path("SESSION", schema);
+    shapes = with_and_without_schema(configure_session);
+}
 
-const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off;
-    SELECT FROM set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true)";
+statement! {
+    fn begin_transaction(schema: Option<&Schema>) = "
+    BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off;
+    SELECT FROM set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'),
+                           true);
+    {search_path}",
+        search_path = set_search_path("LOCAL", schema);
+    shapes = with_and_without_schema(begin_transaction);
+}
 
 /// Commands that have forms which cannot run in a transaction block.
 const STANDALONE: [&str; 9] = ["ALTER", "CALL", "CLUSTER", "CREATE", "DISCARD", "DO", "DROP", "REINDEX", "VACUUM"];
 
 /// For a transaction that has just begun behind a pooler. Takes no snapshot, so the caller can still `SET TRANSACTION`.
 pub(super) async fn apply_to_transaction(client: &Client, schema: Option<&Schema>) -> Result<(), Error> {
-    let sql = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; SHOW synchronous_commit";
-    let rows = client.simple_query(&format!("{sql}; {}", set_search_path("LOCAL", schema))).await?;
+    statement! {
+        fn configure_transaction(schema: Option<&Schema>) = "
+        SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL jit = off; SHOW synchronous_commit; {search_path}",
+            search_path = set_search_path("LOCAL", schema);
+        shapes = with_and_without_schema(configure_transaction);
+    }
+    let rows = client.simple_query(configure_transaction(schema).text()).await?;
     if rows.iter().any(|row| matches!(row, SimpleQueryMessage::Row(row) if row.get(0) == Some("off"))) {
-        client.batch_execute("SET LOCAL synchronous_commit = on").await?;
+        statement!(COMMIT_DURABLY = "SET LOCAL synchronous_commit = on");
+        client.batch_execute(COMMIT_DURABLY.text()).await?;
     }
     Ok(())
 }
@@ -63,11 +84,12 @@ impl Autocommit {
         if self.runs_unwrapped(sql)? {
             return Ok(statement.await?);
         }
-        let begin = format!("{BEGIN}; {}", set_search_path("LOCAL", self.schema.as_ref()));
+        statement!(COMMIT = "COMMIT");
+        let begin = begin_transaction(self.schema.as_ref());
         // The first poll queues all three in order. That costs one round trip, and a cancelled caller leaves no open
         // transaction. After an error, COMMIT rolls back.
         let (begun, result, committed) =
-            join3(client.batch_execute(&begin), statement, client.batch_execute("COMMIT")).await;
+            join3(client.batch_execute(begin.text()), statement, client.batch_execute(COMMIT.text())).await;
         begun?;
         let value = result?;
         committed?;

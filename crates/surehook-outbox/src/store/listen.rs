@@ -8,17 +8,17 @@ use tokio::sync::Notify;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::sync::CancellationToken;
 
+use super::pool::PING;
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, Session};
 pub use crate::compat::in_listen::*;
 
-const NOTIFY: &str = "NOTIFY surehook_work";
-/// Notifications are useless after a crash, so this connection does not wait for the disk.
-const LISTEN: &str = "SET synchronous_commit = off; LISTEN surehook_work; LISTEN surehook_schedule";
+statement!(NOTIFY = "NOTIFY surehook_work");
 const SCHEDULE_CHANNEL: &str = "surehook_schedule";
 
 /// Notifies current listeners that there may be work. Runs in its own transaction.
 pub async fn notify(session: &Session) -> Result<(), DatabaseError> {
-    session.batch_execute(NOTIFY).await
+    session.run_batch(&NOTIFY).await
 }
 
 /// The sending half of a LISTEN connection. Dropping it closes the connection.
@@ -66,9 +66,12 @@ pub async fn listen(database: &Database) -> Result<(NotificationSender, Notifica
         }
     });
     let client = client.await?;
-    let process_id: i32 = client.query_one("SELECT pg_backend_pid()", &[]).await?.get(0);
+    statement!(READ_PROCESS_ID = "SELECT pg_backend_pid()");
+    let process_id: i32 = client.fetch_one(&READ_PROCESS_ID, &[]).await?.get(0);
     let _ = own.set(process_id);
-    client.batch_execute(LISTEN).await?;
+    // Notifications are useless after a crash, so this connection does not wait for the disk.
+    statement!(LISTEN = "SET synchronous_commit = off; LISTEN surehook_work; LISTEN surehook_schedule");
+    client.run_batch(&LISTEN).await?;
     Ok((
         NotificationSender { client, ping_interval: database.response_timeout() / 2 },
         NotificationReceiver { notifications, schedule, ended },
@@ -78,14 +81,14 @@ pub async fn listen(database: &Database) -> Result<(NotificationSender, Notifica
 impl NotificationSender {
     /// Like [`notify`]. The connection ignores its own notifications.
     pub async fn tell(&self) -> Result<(), DatabaseError> {
-        Ok(self.client.batch_execute(NOTIFY).await?)
+        self.client.run_batch(&NOTIFY).await
     }
 
     /// Waits for the ping interval, then pings the server. [`ListenEvent::End`] follows if it does not respond. Cancel safe.
     pub async fn ask(&self) {
         tokio::time::sleep(self.ping_interval).await;
         // A failure closes the connection, which the receiving half reports.
-        let _ = self.client.batch_execute("").await;
+        let _ = self.client.run_batch(&PING).await;
     }
 }
 

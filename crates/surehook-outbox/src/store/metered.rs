@@ -1,4 +1,5 @@
 //! Charges the current request for the rows that it reads, while they arrive.
+#![expect(clippy::disallowed_methods, reason = "it is a part of a session's calls into the driver")]
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};

@@ -10,6 +10,7 @@ use tokio_postgres::error::SqlState;
 
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, migrations};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
@@ -99,13 +100,6 @@ const PUBLISH: &str = "20261225_publish";
 /// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
 const DEADLOCK_RETRIES: usize = 5;
 
-/// Otherwise a command could report a lagging standby's data as current.
-const REFUSE_READ_ONLY: &str = "DO $$ BEGIN
-    IF current_setting('transaction_read_only')::boolean THEN
-        RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
-    END IF;
-END $$";
-
 /// The name of a set of migrations, and its members in order.
 pub type Component<'a> = (&'a str, &'a [Migration]);
 
@@ -135,7 +129,16 @@ pub async fn migrate(
 pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
     database.refuse_unknown_pooler().await?;
     let session = database.session().await?;
-    session.batch_execute(REFUSE_READ_ONLY).await?;
+    // Otherwise a command could report a lagging standby's data as current.
+    statement!(
+        REFUSE_READ_ONLY = "
+        DO $$ BEGIN
+            IF current_setting('transaction_read_only')::boolean THEN
+                RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
+            END IF;
+        END $$"
+    );
+    session.run_batch(&REFUSE_READ_ONLY).await?;
     if Plan::read(&session, components).await?.is_empty() {
         return Ok(Migrated::UpToDate);
     }
@@ -152,19 +155,25 @@ pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> R
 /// Whether any migration was ever applied to this database.
 pub async fn was_applied(database: &Database) -> Result<bool, DatabaseError> {
     let session = database.session().await?;
-    Ok(session.query_one("SELECT to_regclass('surehook_migrations') IS NOT NULL", &[]).await?.get(0))
+    statement!(HAS_HISTORY = "SELECT to_regclass('surehook_migrations') IS NOT NULL");
+    Ok(session.fetch_one(&HAS_HISTORY, &[]).await?.get(0))
 }
 
 /// The explicitly chosen schemas that hold an installation with this table.
 pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<String>, DatabaseError> {
-    let sql = "SELECT n.nspname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
-                WHERE c.relname = 'surehook_migrations' AND obj_description(c.oid, 'pg_class') = $1
-                  AND EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = $2::text) ORDER BY 1";
-    let rows = database.session().await?.query(sql, &[&statements::IN_NAMED_SCHEMA, &table]).await?;
+    statement!(
+        LIST_NAMED_SCHEMAS = "
+        SELECT n.nspname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+         WHERE c.relname = 'surehook_migrations' AND obj_description(c.oid, 'pg_class') = $1
+           AND EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = $2::text) ORDER BY 1"
+    );
+    let rows =
+        database.session().await?.fetch_all(&LIST_NAMED_SCHEMAS, &[&statements::IN_NAMED_SCHEMA, &table]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
 /// Creates the database's schema, if it has one and that is missing, for restoring a dump into. May be repeated.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
 pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -173,6 +182,7 @@ pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
 }
 
 /// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
 pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
@@ -189,6 +199,7 @@ impl Migration {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
 async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
     let schema = database.settings().schema();
     let mut session = database.session().await?;
@@ -199,9 +210,11 @@ async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migr
     let plan = Plan::read(&transaction, components).await?;
     transaction.batch_execute(&locks::statement(components, &plan.migrations)).await?;
     for (component, migration) in &plan.migrations {
-        let record = "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, $3)";
+        statement!(
+            RECORD_MIGRATION = "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, $3)"
+        );
         transaction.batch_execute(migration.sql).await?;
-        transaction.execute(record, &[component, &migration.name, &migration.hash()]).await?;
+        transaction.run(&RECORD_MIGRATION, &[component, &migration.name, &migration.hash()]).await?;
     }
     transaction.batch_execute(&statements::finish(components, plan.functions_are_due)).await?;
     transaction.commit().await?;

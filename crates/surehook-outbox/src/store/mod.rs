@@ -1,5 +1,4 @@
 //! The outbox's SQL, by table. No other module of this crate may query PostgreSQL.
-#![expect(clippy::disallowed_methods, reason = "SQL is confined to this module")]
 
 pub(crate) mod aggregate_backlogs;
 pub(crate) mod alert_endpoints;

@@ -6,8 +6,9 @@ use std::time::Duration;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::claim_statements::{timeout_is_adaptive, timeout_ms};
+use super::claim_statements::{TIMEOUT_IS_ADAPTIVE, TIMEOUT_MS};
 use super::endpoints::EndpointError;
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, Sql};
 use crate::model::clock::milliseconds;
 pub use crate::model::settings::CA_BYTES_MAX;
@@ -65,15 +66,16 @@ pub async fn get(client: &impl Sql, endpoint_id: Uuid) -> Result<DeliveryOptions
 
 /// Reads the options of these endpoints, in the same order. Unknown ids are left out.
 pub async fn get_many(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<DeliveryOptions>, DatabaseError> {
-    let sql = concat!(
-        "SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth,
-                allowed_ranges::text[] AS allowed_ranges, ",
-        timeout_is_adaptive!(),
-        " AS adaptive, ",
-        timeout_ms!(),
-        " AS timeout_ms FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n"
+    statement!(
+        READ_OPTIONS = "
+        SELECT ca_certificates, accept_statuses, signature_prefix, url_credentials IS NOT NULL AS basic_auth,
+               allowed_ranges::text[] AS allowed_ranges, {TIMEOUT_IS_ADAPTIVE} AS adaptive, {TIMEOUT_MS} AS timeout_ms
+          FROM endpoints AS e JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id)
+         ORDER BY n",
+        TIMEOUT_IS_ADAPTIVE,
+        TIMEOUT_MS
     );
-    client.query(sql, &[&endpoint_ids]).await?.iter().map(from_row).collect()
+    client.fetch_all(&READ_OPTIONS, &[&endpoint_ids]).await?.iter().map(from_row).collect()
 }
 
 fn from_row(row: &Row) -> Result<DeliveryOptions, DatabaseError> {
@@ -96,22 +98,12 @@ pub async fn set(client: &impl Sql, endpoint_id: Uuid, change: &DeliveryOptionsC
     let prefix = new.signature_prefix;
     let statuses = change.accept_statuses.is_some().then_some(new.accept_statuses);
     let ranges = change.allowed_ranges.is_some().then(|| new.allowed_ranges.to_strings());
-    // One statement, because `client` need not be in a transaction.
-    let sql = "UPDATE endpoints
-                  SET ca_certificates = CASE WHEN $2 THEN $3 ELSE ca_certificates END,
-                      accept_statuses = coalesce($4, accept_statuses),
-                      allowed_ranges = coalesce($8::text[]::cidr[], allowed_ranges),
-                      signature_prefix = CASE WHEN $5 THEN $6 ELSE signature_prefix END,
-                      timeout_fixed = timeout_fixed AND NOT $7,
-                      timeout_ms = CASE WHEN $7 THEN 10000 ELSE timeout_ms END,
-                      adaptive_timeout_ms = CASE WHEN NOT $7 THEN adaptive_timeout_ms END,
-                      updated_at = clock_timestamp()
-                WHERE endpoint_id = $1";
+    statement!(SET_OPTIONS = include_str!("sql/options_set.sql"));
     let sets_pem = change.ca_certificates.is_some();
     let sets_prefix = change.signature_prefix.is_some();
     match client
-        .execute(
-            sql,
+        .run(
+            &SET_OPTIONS,
             &[&endpoint_id, &sets_pem, &pem, &statuses, &sets_prefix, &prefix, &change.reset_timeout, &ranges],
         )
         .await?
@@ -140,20 +132,29 @@ pub(crate) async fn adapt_timeout(
 ) -> Result<(), DatabaseError> {
     match change {
         TimeoutChange::Extend(timeout) => {
-            let sql = "UPDATE endpoints SET adaptive_timeout_ms = $2, updated_at = clock_timestamp()
-                        WHERE endpoint_id = $1 AND coalesce(adaptive_timeout_ms, 0) < $2";
-            session.execute(sql, &[&endpoint_id, &milliseconds(timeout)]).await?
+            statement!(
+                EXTEND_TIMEOUT = "
+                UPDATE endpoints SET adaptive_timeout_ms = $2, updated_at = clock_timestamp()
+                 WHERE endpoint_id = $1 AND coalesce(adaptive_timeout_ms, 0) < $2"
+            );
+            session.run(&EXTEND_TIMEOUT, &[&endpoint_id, &milliseconds(timeout)]).await?
         }
         TimeoutChange::Confirm => {
-            let sql = "UPDATE endpoints SET slow_response_at = clock_timestamp()
-                        WHERE endpoint_id = $1 AND (slow_response_at > clock_timestamp() - interval '1 minute') IS NOT TRUE";
-            session.execute(sql, &[&endpoint_id]).await?
+            statement!(
+                CONFIRM_TIMEOUT = "
+                UPDATE endpoints SET slow_response_at = clock_timestamp()
+                 WHERE endpoint_id = $1 AND (slow_response_at > clock_timestamp() - interval '1 minute') IS NOT TRUE"
+            );
+            session.run(&CONFIRM_TIMEOUT, &[&endpoint_id]).await?
         }
         TimeoutChange::Reset => {
-            let sql = "UPDATE endpoints SET adaptive_timeout_ms = NULL, updated_at = clock_timestamp()
-                        WHERE endpoint_id = $1 AND adaptive_timeout_ms IS NOT NULL
-                          AND (slow_response_at > clock_timestamp() - interval '1 day') IS NOT TRUE";
-            session.execute(sql, &[&endpoint_id]).await?
+            statement!(
+                RESET_TIMEOUT = "
+                UPDATE endpoints SET adaptive_timeout_ms = NULL, updated_at = clock_timestamp()
+                 WHERE endpoint_id = $1 AND adaptive_timeout_ms IS NOT NULL
+                   AND (slow_response_at > clock_timestamp() - interval '1 day') IS NOT TRUE"
+            );
+            session.run(&RESET_TIMEOUT, &[&endpoint_id]).await?
         }
     };
     Ok(())

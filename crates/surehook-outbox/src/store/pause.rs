@@ -3,6 +3,7 @@
 //! A process that finds other data never writes a pause, because it may have reached the original by mistake.
 
 use super::macros::read_row;
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, Session};
 use crate::model::pause::{PauseMemory, PauseReading, PauseState};
 
@@ -10,8 +11,8 @@ use crate::model::pause::{PauseMemory, PauseReading, PauseState};
 /// cannot be read: only a database that the binary has opened has that table.
 pub async fn watch(database: &Database) -> Result<PauseState, DatabaseError> {
     let session = database.session().await?;
-    let is_readable = "SELECT has_table_privilege(to_regclass('surehook_installation'), 'SELECT') IS TRUE";
-    if !is_watched(database) && session.query_one(is_readable, &[]).await?.try_get::<_, bool>(0)? {
+    statement!(IS_READABLE = "SELECT has_table_privilege(to_regclass('surehook_installation'), 'SELECT') IS TRUE");
+    if !is_watched(database) && session.fetch_one(&IS_READABLE, &[]).await?.try_get::<_, bool>(0)? {
         let found = read(&session).await?;
         return Ok(database.pause_memory().lock().insert(PauseMemory::new(found)).state);
     }
@@ -47,9 +48,13 @@ pub(crate) fn is_watched(database: &Database) -> bool {
 
 async fn read(session: &Session) -> Result<PauseReading, DatabaseError> {
     // The dump of an earlier release lacks the columns that are read through JSON.
-    let sql = "SELECT installation_id, is_paused, later.pause_id, later.resumed_at, later.created_at, clock_timestamp() AS read_at
-                 FROM surehook_installation AS i,
-                      jsonb_to_record(to_jsonb(i)) AS later (pause_id uuid, resumed_at timestamptz, created_at timestamptz)";
-    let row = session.query_one(sql, &[]).await?;
+    statement!(
+        READ_PAUSE = "
+        SELECT installation_id, is_paused, later.pause_id, later.resumed_at, later.created_at,
+               clock_timestamp() AS read_at
+          FROM surehook_installation AS i,
+               jsonb_to_record(to_jsonb(i)) AS later (pause_id uuid, resumed_at timestamptz, created_at timestamptz)"
+    );
+    let row = session.fetch_one(&READ_PAUSE, &[]).await?;
     Ok(read_row!(row => PauseReading { installation_id, pause_id, is_paused, resumed_at, created_at, read_at }))
 }

@@ -3,8 +3,13 @@
 use tokio_postgres::Row;
 
 use super::session::Params;
-use super::sql::Statement;
+use super::sql::{RunStatement as _, Statement, statement};
 use super::{Database, DatabaseError};
+
+/// The settings of [`Plan::Indexed`], for one transaction.
+pub(super) const INDEXED_SETTINGS: &str = "
+    SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
+    SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL max_parallel_workers_per_gather = 0";
 
 /// How a query is planned.
 #[derive(Clone, Copy, Debug)]
@@ -18,24 +23,26 @@ pub enum Plan {
 
 impl Plan {
     /// Runs a query in its own transaction and returns all rows.
+    #[expect(clippy::disallowed_methods, reason = "applications pass their own SQL")]
     pub async fn query(self, database: &Database, sql: &str, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
         let mut session = database.session().await?;
         let transaction = session.transaction().await?;
-        transaction.batch_execute(self.settings()).await?;
+        transaction.run_batch(self.settings()).await?;
         let rows = transaction.query(sql, params).await?;
         transaction.commit().await?;
         Ok(rows)
     }
 
-    pub(super) fn settings(self) -> &'static str {
+    pub(super) fn settings(self) -> &'static Statement {
+        statement!(PLAN_INDEXED = INDEXED_SETTINGS);
+        statement!(
+            PLAN_CUSTOM = "
+            SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off;
+            SET LOCAL enable_bitmapscan = on"
+        );
         match self {
-            Self::Indexed => {
-                "SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off;
-                 SET LOCAL enable_hashjoin = off; SET LOCAL enable_mergejoin = off; SET LOCAL max_parallel_workers_per_gather = 0"
-            }
-            Self::Custom => {
-                "SET LOCAL plan_cache_mode = force_custom_plan; SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = on"
-            }
+            Self::Indexed => &PLAN_INDEXED,
+            Self::Custom => &PLAN_CUSTOM,
         }
     }
 }

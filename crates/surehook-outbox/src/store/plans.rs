@@ -13,30 +13,22 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::connection::ConnectError;
 use super::pool::Connection;
+use super::sql::statement;
 
 type HookResult = Result<(), HookError<ConnectError>>;
 
 /// The session settings of worker connections. The idle timeout releases the locks of a lost client whose connection a
 /// proxy keeps open.
 pub const SETTINGS: &str = "SET plan_cache_mode = force_generic_plan; SET enable_seqscan = off; SET enable_bitmapscan = off; SET jit = off; SET idle_in_transaction_session_timeout = '30s'";
-
-/// Returns the previous and the current list of tables that were small at their last vacuum and have outgrown that size.
-/// The list changes whenever one of them grows fourfold. Tables that were never vacuumed are not planned as empty.
-const GROWN_TABLES: &str = "
-    SELECT coalesce(current_setting('surehook.grown_tables', true), '');
-    SELECT set_config('surehook.grown_tables', coalesce(string_agg(
-               concat_ws(':', oid, relfrozenxid, floor(ln(pages) / ln(4))), ' ' ORDER BY oid), ''), false)
-      FROM (SELECT oid, relfrozenxid, relpages, (pg_relation_size(oid) / 8192)::float8 AS pages FROM pg_class
-             WHERE relname ~ '^outbox_(lane|deliveries|events|bodies|attempts|staged)' AND relkind = 'r'
-               AND reltuples >= 0 AND relpages < 128 AND pg_table_is_visible(oid) OFFSET 0) AS small
-     WHERE pages >= 4 * greatest(relpages, 1)";
+statement!(pub(super) CONFIGURE_WORKER = SETTINGS);
 
 /// The longest interval between checks.
 const PLAN_AGE_MAX_S: u64 = 16;
 
 /// Configures a new connection.
+#[expect(clippy::disallowed_methods, reason = "the caller needs the driver's error")]
 pub(super) fn begin<'a>(connection: &'a mut Connection, _: &Metrics) -> BoxFuture<'a, HookResult> {
-    Box::pin(async { connection.client.batch_execute(SETTINGS).await.map_err(rejected) })
+    Box::pin(async { connection.client.batch_execute(CONFIGURE_WORKER.text()).await.map_err(rejected) })
 }
 
 /// Discards stale plans when a connection is reused.
@@ -52,14 +44,17 @@ pub(super) fn renew<'a>(connection: &'a mut Connection, metrics: &Metrics) -> Bo
 }
 
 /// Discards the connection's plans if a table has outgrown them.
+#[expect(clippy::disallowed_methods, reason = "the caller needs the driver's error")]
 pub(super) async fn discard_outgrown(client: &Client) -> Result<(), tokio_postgres::Error> {
-    let response = client.simple_query(GROWN_TABLES).await?;
+    statement!(LIST_GROWN_TABLES = include_str!("sql/plans_grown_tables.sql"));
+    let response = client.simple_query(LIST_GROWN_TABLES.text()).await?;
     let mut lists = response.iter().filter_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0),
         _ => None,
     });
     if lists.next() != lists.next() {
-        client.batch_execute("DISCARD PLANS").await?;
+        statement!(DISCARD_PLANS = "DISCARD PLANS");
+        client.batch_execute(DISCARD_PLANS.text()).await?;
     }
     Ok(())
 }

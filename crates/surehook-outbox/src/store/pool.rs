@@ -22,7 +22,8 @@ use super::connection::refusals::LastRefusal;
 use super::connection::{ConnectError, Connector};
 use super::deadline::{Deadlines, Traffic};
 use super::error_code::TOO_MANY_CONNECTIONS;
-use super::schema::{Schema, set_search_path};
+use super::schema::Schema;
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Pooler, guarantees};
 
 /// How long [`Connections::close`] waits for sessions to end by themselves.
@@ -38,6 +39,11 @@ const CONFIGURE_EVERY: Duration = Duration::from_secs(30);
 /// A connection that waits this long counts as refused.
 const QUEUED_MAX: Duration = Duration::from_secs(2);
 const QUEUED: &str = "in time: the login succeeded, but no statement runs; behind a pooler in session mode, raise its pool size (default_pool_size in PgBouncer)";
+
+statement!(
+    /// An empty query, which only shows that the server responds.
+    pub(super) PING = ""
+);
 
 pub(super) type Pool = managed::Pool<Manager>;
 pub(super) type Object = managed::Object<Manager>;
@@ -118,6 +124,7 @@ impl managed::Manager for Manager {
 }
 
 /// Applies the session settings if they are due. A connection on which that fails leaves the pool.
+#[expect(clippy::disallowed_methods, reason = "the caller needs the driver's error")]
 pub(super) async fn configure(
     mut object: Object,
     schema: Option<&Schema>,
@@ -126,9 +133,9 @@ pub(super) async fn configure(
     if object.configured_at.is_some_and(|at| at.elapsed() < CONFIGURE_EVERY) {
         return Ok(object);
     }
-    let settings = set_search_path("SESSION", schema) + guarantees::FOR_SESSION;
+    let settings = guarantees::configure_session(schema);
     let call = object.traffic.call();
-    let result = tokio::time::timeout(timeout, object.client.batch_execute(&settings)).await;
+    let result = tokio::time::timeout(timeout, object.client.batch_execute(settings.text())).await;
     drop(call);
     let error = match result {
         Ok(Ok(())) => {
@@ -283,8 +290,7 @@ impl Connections {
 
     /// Fails if a new connection gets no server process. Any other failure is left to its first real statement.
     async fn wait_until_served(&self, client: &Client) -> Result<(), ConnectError> {
-        if self.pooler == Pooler::Transaction
-            || tokio::time::timeout(QUEUED_MAX, client.batch_execute("")).await.is_ok()
+        if self.pooler == Pooler::Transaction || tokio::time::timeout(QUEUED_MAX, client.run_batch(&PING)).await.is_ok()
         {
             return Ok(());
         }

@@ -8,8 +8,9 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::DatabaseError;
-use super::schema::{Schema, set_search_path};
+use super::schema::{Schema, set_search_path, with_and_without_schema};
 use super::session::Params;
+use super::sql::statement;
 
 /// The kind of connection pooler in front of PostgreSQL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -73,15 +74,20 @@ impl ParameterTypes {
 
 /// Uses a single message, which runs as one transaction in one server process. The statement name is random, so it
 /// cannot collide even if it is left behind.
+#[expect(clippy::disallowed_methods, reason = "it must send a single message")]
 async fn query_types(client: &Client, schema: Option<&Schema>, sql: &str) -> Result<Arc<[Type]>, DatabaseError> {
     let name = format!("surehook_{}", uuid::Uuid::new_v4().simple());
-    let search_path = set_search_path("LOCAL", schema);
-    let query = format!(
-        "{search_path}PREPARE {name} AS {sql};
-         SELECT array_to_string(parameter_types::oid[], ' ') FROM pg_catalog.pg_prepared_statements WHERE name = '{name}';
-         DEALLOCATE {name}"
-    );
-    let response = client.simple_query(&query).await?;
+    // `sql` comes last, because an application's text may contain what looks like another placeholder.
+    statement! {
+        fn read_parameter_types(schema: Option<&Schema>, name: &str, sql: &str) = "
+        {search_path}PREPARE {name} AS {sql};
+        SELECT array_to_string(parameter_types::oid[], ' ') FROM pg_catalog.pg_prepared_statements
+         WHERE name = '{name}';
+        DEALLOCATE {name}",
+            search_path = set_search_path("LOCAL", schema), name, sql;
+        shapes = with_and_without_schema(|schema| read_parameter_types(schema, "example", "SELECT 1"));
+    }
+    let response = client.simple_query(read_parameter_types(schema, &name, sql).text()).await?;
     let oids = response.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0),
         _ => None,

@@ -3,6 +3,8 @@
 use uuid::Uuid;
 
 use super::enqueue::NewEvent;
+use super::schema::with_and_without_schema;
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Schema, Sql};
 
 pub(crate) async fn stage(
@@ -12,8 +14,8 @@ pub(crate) async fn stage(
 ) -> Result<Uuid, DatabaseError> {
     let NewEvent { event_type, aggregate_id, payload, event_id, aggregate_name, ordering_key, idempotency_key } = event;
     let row = transaction
-        .query_one(
-            &statement(schema),
+        .fetch_one(
+            &publish_event(schema),
             &[event_type, aggregate_id, payload, event_id, ordering_key, idempotency_key, aggregate_name],
         )
         .await?;
@@ -26,7 +28,7 @@ pub(crate) async fn stage_sqlx(
     schema: Option<&Schema>,
     event: &NewEvent<'_>,
 ) -> Result<Uuid, sqlx::Error> {
-    sqlx::query_scalar(&statement(schema))
+    sqlx::query_scalar(publish_event(schema).text())
         .bind(event.event_type)
         .bind(event.aggregate_id)
         .bind(event.payload)
@@ -38,7 +40,9 @@ pub(crate) async fn stage_sqlx(
         .await
 }
 
-fn statement(schema: Option<&Schema>) -> String {
-    let prefix = schema.map(|schema| schema.quoted() + ".").unwrap_or_default();
-    format!("SELECT {prefix}outbox_publish($1, $2, convert_from($3, 'UTF8')::jsonb, $4, $5, $6, $7)")
+statement! {
+    fn publish_event(schema: Option<&Schema>)
+        = "SELECT {prefix}outbox_publish($1, $2, convert_from($3, 'UTF8')::jsonb, $4, $5, $6, $7)",
+        prefix = schema.map(|schema| schema.quoted() + ".").unwrap_or_default();
+    shapes = with_and_without_schema(publish_event);
 }

@@ -7,7 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::bodies::stored_body;
+use super::bodies::STORED_BODY;
+use super::sql::{RunStatement as _, fragment, statement};
 use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};
 use crate::model::clock::milliseconds;
@@ -178,92 +179,11 @@ pub struct Written {
     pub is_due: bool,
 }
 
-macro_rules! record {
-    ($causes:literal, $headers:literal, $codes:literal) => { concat!("
-    WITH said AS (
-        SELECT lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
-               release, delay_ms, lease_ms
-          FROM unnest($2::bigint[], $3::bigint[], $4::bigint[], $5::integer[], $6::integer[], $7::integer[], $8::boolean[],
-                      $9::timestamptz[], $10::text[], $11::boolean[], $12::bigint[], $24::bigint[])
-            AS s (lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error, release, delay_ms, lease_ms)
-    ), held AS MATERIALIZED (
-        SELECT l.lane_id, l.epoch = s.epoch AND l.owner IS NOT DISTINCT FROM $1 AS mine, l.epoch = s.epoch AND l.owner IS NULL AS ended,
-               l.done_seq, l.attempts, l.leased_until, l.place
-          FROM (SELECT lane_id, epoch FROM said ORDER BY lane_id) AS s
-         CROSS JOIN LATERAL (SELECT x.lane_id, x.epoch, x.owner, x.done_seq, x.attempts, x.leased_until, x.ctid AS place FROM outbox_lanes AS x
-                              WHERE x.lane_id = s.lane_id ORDER BY x.turn DESC LIMIT 1 FOR UPDATE SKIP LOCKED) AS l
-    ), moved AS (
-        UPDATE outbox_lanes AS l
-           SET done_seq = s.done_seq, attempts = s.attempts, strikes = s.strikes, unanswered = s.unanswered,
-               may_have_arrived = s.may_have_arrived,
-               last_error = CASE WHEN s.done_seq = l.done_seq THEN coalesce(s.last_error, l.last_error) ELSE s.last_error END,
-               first_tried_at = CASE WHEN s.attempts = 0 THEN NULL WHEN s.done_seq = l.done_seq THEN coalesce(l.first_tried_at, s.first_tried_at)
-                                     ELSE s.first_tried_at END,
-               crashes = CASE WHEN s.done_seq > l.done_seq OR s.attempts > l.attempts THEN 0 ELSE l.crashes END,
-               owner = CASE WHEN s.release OR l.last_seq = s.done_seq THEN NULL ELSE l.owner END,
-               leased_until = CASE WHEN s.release OR l.last_seq = s.done_seq THEN NULL ELSE n.held_until END,
-               ready_at = CASE WHEN l.last_seq = s.done_seq THEN NULL
-                               WHEN NOT s.release THEN n.held_until
-                               WHEN s.delay_ms < 0 THEN 'infinity'::timestamptz
-                               ELSE clock_timestamp() + s.delay_ms * interval '1 millisecond' END,
-               updated_at = clock_timestamp()
-          FROM (SELECT s.done_seq, s.attempts, s.strikes, s.unanswered, s.may_have_arrived, s.first_tried_at, s.last_error,
-                       s.release, s.delay_ms, s.lease_ms,
-                       h.done_seq AS previous_seq, h.attempts AS tried, h.leased_until, h.place
-                  FROM held AS h JOIN said AS s ON s.lane_id = h.lane_id WHERE h.mine OFFSET 0) AS s
-         CROSS JOIN LATERAL (SELECT CASE WHEN s.leased_until < clock_timestamp() + s.lease_ms * interval '0.5 millisecond'
-                                         THEN clock_timestamp() + s.lease_ms * interval '1 millisecond' ELSE s.leased_until END AS held_until) AS n
-         WHERE l.ctid = s.place
-        RETURNING l.lane_id, l.last_seq, l.leased_until, l.ready_at, s.previous_seq, s.tried
-    ), attempted AS (
-        INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body,
-                                     started_at, duration_ms, worker, created_at, cause, response_headers, cause_code)
-        SELECT a.lane_id, a.seq, a.attempt, a.delivery_id, a.outcome, a.ends, a.status_code, a.error, a.response_body,
-               a.started_at, a.duration_ms, $1, clock_timestamp(), a.cause, a.response_headers, a.cause_code
-          FROM unnest($13::bigint[], $14::bigint[], $15::integer[], $16::uuid[], $17::text[], $18::text[], $19::integer[], $20::text[],
-                      $21::bytea[], $22::timestamptz[], $23::integer[], ", $causes, "::text[], ", $headers, "::bytea[], ", $codes, "::text[])
-            AS a (lane_id, seq, attempt, delivery_id, outcome, ends, status_code, error, response_body, started_at, duration_ms, cause, response_headers,
-                  cause_code)
-          JOIN moved AS m ON m.lane_id = a.lane_id AND (a.seq > m.previous_seq + 1 OR (a.seq = m.previous_seq + 1 AND a.attempt > m.tried))
-    )
-    SELECT h.lane_id, h.mine, h.ended, h.done_seq, coalesce(m.ready_at <= clock_timestamp(), false) AS due,
-           coalesce(m.last_seq, 0) AS last_seq, (extract(epoch FROM m.leased_until - clock_timestamp()) * 1000)::bigint AS lease_ms
-      FROM held AS h LEFT JOIN moved AS m ON m.lane_id = h.lane_id WHERE m.lane_id IS NOT NULL OR NOT h.mine") };
-}
+const RECORD_TEMPLATE: &str = fragment!(include_str!("sql/record.sql"));
 
 /// Locks lanes in id order, checks their epoch and owner, and writes lanes and attempts. Skips locked lanes, so that
 /// one producer's open transaction does not delay the others.
-///
-/// An idle lane is released. Any other keeps its lease, and only a renewal updates the index on `ready_at`. Sequence
-/// and attempt numbers identify attempts that an earlier call already stored. Lanes are updated by ctid to save a
-/// second lookup, so nothing is written for one that changed between the snapshot and the lock.
-pub const RECORD: &str = record!("NULL", "NULL", "NULL");
-/// [`RECORD`] with three more parameters, for the [`Extra`] of each attempt.
-const RECORD_WITH_EXTRAS: &str = record!("$25", "$26", "$27");
-
-/// The worker's copy of a rendered path is replaced if the stored one was encrypted while the request was in flight.
-/// A large body is not passed in, but copied inside the database.
-const DEAD: &str = concat!(
-    "
-    INSERT INTO outbox_dlq (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id, aggregate_name,
-                            webhook_name, format, headers, body, reason, attempts, last_status_code, last_error, lane_id, seq,
-                            event_created_at, failed_at, updated_at)
-    SELECT $1, e.endpoint_id, e.name, e.url, l.ordering_key, $2, $3, $4, $5, $6, e.format,
-           ($7::text)::jsonb || coalesce((
-               SELECT jsonb_build_object(':path', b.headers -> ':path') FROM outbox_bodies AS b
-                WHERE starts_with(($7::text)::jsonb ->> ':path', '/') AND starts_with(b.headers ->> ':path', 'encrypted:')
-                  AND (b.event_id, b.format, b.webhook_name, b.created_at) = ($2, e.format, $6, $15)), '{}'),
-           s.body, CASE WHEN s.body IS NULL THEN 'row_missing' ELSE $9::text END, $10, $11, $12, $13, $14, $15, clock_timestamp(), clock_timestamp()
-      FROM outbox_lanes AS l JOIN endpoints AS e ON e.endpoint_id = l.endpoint_id
-     CROSS JOIN LATERAL (SELECT coalesce($8::bytea, ",
-    stored_body!(letter: "$1::uuid", event: "$2::uuid", created_at: "$15::timestamptz", format: "e.format", name: "$6::text"),
-    ") AS body OFFSET 0) AS s
-     WHERE l.lane_id = $13
-    ON CONFLICT (delivery_id) DO UPDATE
-       SET state = 'dead', reason = excluded.reason, body = coalesce(outbox_dlq.body, excluded.body), attempts = outbox_dlq.attempts + excluded.attempts, seq = excluded.seq,
-           lane_id = excluded.lane_id, last_status_code = excluded.last_status_code, last_error = excluded.last_error,
-           failed_at = excluded.failed_at, updated_at = excluded.updated_at"
-);
+pub const RECORD: &str = fragment!(RECORD_TEMPLATE, CAUSES = "NULL", HEADERS = "NULL", CODES = "NULL");
 
 /// Records a batch for `worker`. Safe to repeat after an error, because results that are already stored are skipped.
 pub async fn record(session: &mut Session, worker: Uuid, batch: &Batch) -> Result<Recorded, DatabaseError> {
@@ -302,21 +222,19 @@ pub(crate) async fn record_in(
     let delivered: Vec<Uuid> =
         batch.replays_delivered.iter().filter(|(lane, _)| previous_seq.contains_key(lane)).map(|(_, id)| *id).collect();
     if !delivered.is_empty() {
-        transaction
-            .execute(
-                "UPDATE outbox_dlq SET state = 'delivered', updated_at = clock_timestamp() WHERE delivery_id = ANY ($1)",
-                &[&delivered],
-            )
-            .await?;
+        statement!(
+            MARK_REPLAYS_DELIVERED = "
+            UPDATE outbox_dlq SET state = 'delivered', updated_at = clock_timestamp() WHERE delivery_id = ANY ($1)"
+        );
+        transaction.run(&MARK_REPLAYS_DELIVERED, &[&delivered]).await?;
     }
     for (_, endpoint_id, reason) in batch.pauses.iter().filter(|(lane, ..)| previous_seq.contains_key(lane)) {
-        transaction
-            .execute(
-                "UPDATE endpoints SET state = 'paused', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
-                  WHERE endpoint_id = $1 AND state = 'active'",
-                &[endpoint_id, reason],
-            )
-            .await?;
+        statement!(
+            PAUSE_GONE_ENDPOINT = "
+            UPDATE endpoints SET state = 'paused', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
+             WHERE endpoint_id = $1 AND state = 'active'"
+        );
+        transaction.run(&PAUSE_GONE_ENDPOINT, &[endpoint_id, reason]).await?;
     }
     point("record.written");
     transaction.commit().await?;
@@ -334,9 +252,10 @@ async fn write(
     let lanes = &batch.lanes;
     let attempts = &batch.attempts;
     let extra = |a: &Attempt| extras.get(&(a.lane_id, a.seq, a.attempt));
+    statement!(RECORD_WITH_EXTRAS = RECORD_TEMPLATE, CAUSES = "$25", HEADERS = "$26", CODES = "$27");
     let rows = sql
-        .query(
-            RECORD_WITH_EXTRAS,
+        .fetch_all(
+            &RECORD_WITH_EXTRAS,
             &[
                 &worker,
                 &column(lanes, |l| l.lane_id),
@@ -392,9 +311,18 @@ async fn write(
 
 async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<(), DatabaseError> {
     let delivery = &letter.delivery;
+    statement!(
+        INSERT_DEAD_LETTER = include_str!("sql/record_dead_letter.sql"),
+        STORED_BODY,
+        LETTER = "$1::uuid",
+        EVENT = "$2::uuid",
+        CREATED_AT = "$15::timestamptz",
+        FORMAT = "e.format",
+        NAME = "$6::text"
+    );
     transaction
-        .execute(
-            DEAD,
+        .run(
+            &INSERT_DEAD_LETTER,
             &[
                 &delivery.delivery_id,
                 &delivery.event_id,
@@ -419,21 +347,8 @@ async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) 
 
 /// Records a successful delivery for these endpoints, at most about once a second each. Skips locked rows.
 pub async fn note_success(session: &Session, endpoints: &[Uuid]) -> Result<(), DatabaseError> {
-    session
-        .execute(
-            "WITH moved AS (
-                 UPDATE endpoint_successes SET last_success_at = clock_timestamp()
-                  WHERE endpoint_id = ANY (ARRAY(SELECT endpoint_id FROM endpoint_successes
-                                                  WHERE endpoint_id = ANY ($1) AND last_success_at < clock_timestamp() - interval '1 second'
-                                                  ORDER BY endpoint_id FOR UPDATE SKIP LOCKED))
-             )
-             INSERT INTO endpoint_successes (endpoint_id, last_success_at)
-             SELECT e, clock_timestamp() FROM unnest($1::uuid[]) AS u (e)
-              WHERE NOT EXISTS (SELECT FROM endpoint_successes AS s WHERE s.endpoint_id = e) ORDER BY e
-             ON CONFLICT DO NOTHING",
-            &[&endpoints],
-        )
-        .await?;
+    statement!(NOTE_SUCCESS = include_str!("sql/record_success.sql"));
+    session.run(&NOTE_SUCCESS, &[&endpoints]).await?;
     Ok(())
 }
 

@@ -7,6 +7,7 @@ use surehook_webhook::Secret;
 use uuid::Uuid;
 
 use super::claim::{self, Quota, Reading};
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Transaction, claim_statements, endpoint_rows};
 use crate::model::delivery::Delivery;
 use crate::model::scope::Selector;
@@ -53,25 +54,30 @@ impl TemporaryEndpoint {
             ))
         })?;
         // A rollback does not return a number to its sequence, so the lane gets a negative id. A new lane reads the jobs.
-        let sql = "
+        statement!(
+            ADD_LANE = "
             WITH key AS (
                 INSERT INTO outbox_lane_keys (endpoint_id, ordering_key, lane_id)
                 SELECT $1::uuid, $2::text, -1 - (hashtextextended($2, 0) & 9223372036854775807)
-                 WHERE NOT EXISTS (SELECT FROM outbox_jobs WHERE endpoint_id = $1 AND kind = 'backfill' AND state = 'running')
+                 WHERE NOT EXISTS (SELECT FROM outbox_jobs
+                                    WHERE endpoint_id = $1 AND kind = 'backfill' AND state = 'running')
                 RETURNING lane_id, endpoint_id, ordering_key
             )
             INSERT INTO outbox_lanes (lane_id, endpoint_id, ordering_key) OVERRIDING SYSTEM VALUE
-            SELECT lane_id, endpoint_id, ordering_key FROM key";
-        transaction.execute(sql, &[&stored.endpoint_id, &aggregate_id.to_string()]).await?;
+            SELECT lane_id, endpoint_id, ordering_key FROM key"
+        );
+        transaction.run(&ADD_LANE, &[&stored.endpoint_id, &aggregate_id.to_string()]).await?;
         Ok(Self { endpoint_id: stored.endpoint_id, version: stored.updated_at })
     }
 
     /// Claims the endpoint's delivery with a worker's statement, decrypts its secret, and records an attempt.
     pub async fn claim(&self, transaction: &Transaction<'_>) -> Result<RehearsedDelivery, DatabaseError> {
-        // A worker's planner settings.
-        let prepare = "SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off;
-                       SET LOCAL enable_bitmapscan = off";
-        transaction.batch_execute(prepare).await?;
+        statement!(
+            PLAN_AS_WORKER = "
+            SET LOCAL plan_cache_mode = force_generic_plan; SET LOCAL enable_seqscan = off;
+            SET LOCAL enable_bitmapscan = off"
+        );
+        transaction.run_batch(&PLAN_AS_WORKER).await?;
         let Self { endpoint_id, version } = *self;
         let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
         let reading = Reading { deliveries_max: 1, not_before: version, only_native: false };
@@ -79,12 +85,15 @@ impl TemporaryEndpoint {
         let missing = || DatabaseError::Unsuitable("the event has no delivery that can be claimed".into());
         let lane = claimed.lanes.into_iter().next().ok_or_else(missing)?;
         let delivery = lane.deliveries.into_iter().next().ok_or_else(missing)?;
-        let row = transaction.query_one(claim_statements::TARGET, &[&endpoint_id]).await?;
+        let row = transaction.fetch_one(&claim_statements::READ_TARGET, &[&endpoint_id]).await?;
         let target = claim::target(transaction, &row)?;
-        let record = "
-            INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, started_at, duration_ms, created_at)
-            VALUES ($1, $2, 1, $3, 'success', 'published', now(), 0, now())";
-        transaction.execute(record, &[&lane.lane_id, &delivery.seq, &delivery.delivery_id]).await?;
+        statement!(
+            RECORD_ATTEMPT = "
+            INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, started_at, duration_ms,
+                                         created_at)
+            VALUES ($1, $2, 1, $3, 'success', 'published', now(), 0, now())"
+        );
+        transaction.run(&RECORD_ATTEMPT, &[&lane.lane_id, &delivery.seq, &delivery.delivery_id]).await?;
         Ok(RehearsedDelivery { target, delivery })
     }
 }

@@ -9,9 +9,11 @@ use super::batch::{RoutedBatch, audience};
 use super::encryption::Cipher;
 use super::encryption::template::{self, TemplateSecrets};
 use super::enqueue::{Enqueued, NewEvent, Rendering};
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql, Transaction, read_row};
 use crate::model::routing::{Decision, Event, Subscription};
 
+/// The columns of endpoint `e` that [`read_subscription`] reads.
 pub(super) const COLUMNS: &str =
     "e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe";
 
@@ -57,29 +59,36 @@ pub type Decisions<'a> = Pin<Box<dyn Future<Output = Result<Vec<Vec<Decision>>, 
 /// For the `template` format, a master key encrypts the member `template.path`, and the path of each webhook that has
 /// the [private name](Subscription::private_name). Use a transaction if such an endpoint can be changed concurrently.
 pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) -> Result<(), DatabaseError> {
-    let lock = format!("SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1 AND format = $2 FOR NO KEY UPDATE");
-    if let Some(row) = client.query_opt(&lock, &[&endpoint_id, &template::FORMAT]).await? {
+    statement!(
+        LOCK_TEMPLATE_ENDPOINT =
+            "SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1 AND format = $2 FOR NO KEY UPDATE",
+        COLUMNS
+    );
+    if let Some(row) = client.fetch_optional(&LOCK_TEMPLATE_ENDPOINT, &[&endpoint_id, &template::FORMAT]).await? {
         let cipher = Cipher::with_key(client, row.try_get("key_id")?)?;
         return TemplateSecrets::from_row(client, &row)?.write(client, &cipher, endpoint_id, routing).await;
     }
-    let sql = "UPDATE endpoints SET routing = $2::text::jsonb WHERE endpoint_id = $1";
-    client.execute(sql, &[&endpoint_id, &routing]).await?;
+    statement!(SET_ROUTING = "UPDATE endpoints SET routing = $2::text::jsonb WHERE endpoint_id = $1");
+    client.run(&SET_ROUTING, &[&endpoint_id, &routing]).await?;
     Ok(())
 }
 
 /// Reads the subscription of an endpoint. Fails if there is no such endpoint, or its template cannot be decrypted.
 pub async fn subscription(client: &impl Sql, endpoint_id: Uuid) -> Result<Subscription, DatabaseError> {
-    let sql = format!("SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1");
-    read_subscription(client, &client.query_one(&sql, &[&endpoint_id]).await?)
+    statement!(READ_SUBSCRIPTION = "SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1", COLUMNS);
+    read_subscription(client, &client.fetch_one(&READ_SUBSCRIPTION, &[&endpoint_id]).await?)
 }
 
 /// Reads the subscriptions of these endpoints, in the same order. Unknown ids are left out.
 pub async fn subscriptions(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Subscription>, DatabaseError> {
-    let sql = format!(
-        "SELECT {COLUMNS} FROM endpoints AS e
-           JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n"
+    statement!(
+        READ_SUBSCRIPTIONS = "
+        SELECT {COLUMNS} FROM endpoints AS e
+          JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n",
+        COLUMNS
     );
-    client.query(&sql, &[&endpoint_ids]).await?.iter().map(|row| read_subscription(client, row)).collect()
+    let rows = client.fetch_all(&READ_SUBSCRIPTIONS, &[&endpoint_ids]).await?;
+    rows.iter().map(|row| read_subscription(client, row)).collect()
 }
 
 /// Whether the endpoint's events must wait for a process that can decrypt its template.

@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use super::sql::{Statement, statement};
+
 /// PostgreSQL truncates longer names.
 const NAME_BYTES_MAX: usize = 63;
 
@@ -62,7 +64,18 @@ impl fmt::Display for Schema {
     }
 }
 
-/// The statement that selects the schema for a `SESSION` or a `LOCAL` transaction. Empty without a schema.
+statement! {
+    /// Selects the schema for the rest of a session.
+    pub(super) fn use_schema(schema: &Schema) = "SET SESSION search_path = {name};", name = schema.quoted();
+    shapes = [use_schema(&Schema("public".into()))];
+}
+
+/// The two shapes of a statement that depends on whether a schema was chosen.
+pub(super) fn with_and_without_schema(build: fn(Option<&Schema>) -> Statement) -> [Statement; 2] {
+    [build(Some(&Schema("public".into()))), build(None)]
+}
+
+/// The command that selects the schema for a `SESSION` or a `LOCAL` transaction. Empty without a schema.
 pub(super) fn set_search_path(scope: &str, schema: Option<&Schema>) -> String {
     schema.map(|schema| format!("SET {scope} search_path = {};", schema.quoted())).unwrap_or_default()
 }

@@ -5,6 +5,7 @@
 //!
 //! Every call into the driver is boxed. Its futures are large, and the compiler would otherwise check and generate them
 //! again as part of each future that runs a statement, in every crate.
+#![expect(clippy::disallowed_methods, reason = "all statements reach the driver here")]
 
 use std::future::Future;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use super::master_keys::MasterKeys;
 use super::metered::{self, MeteredQueries as _};
 use super::pool::{Checkout, Object};
 use super::pooler::ParameterTypes;
+use super::sql::statement;
 pub use crate::compat::in_session::*;
 use crate::model::admission::{self, MemoryRefusal};
 
@@ -232,6 +234,8 @@ impl sealed::Spoken for deadpool_postgres::Transaction<'_> {
     }
 }
 
+statement!(IDENTIFY_SERVER_PROCESS = "SELECT pg_backend_pid()::text || ' ' || pg_postmaster_start_time()::text");
+
 /// Provides the methods of [`Sql`] without importing the trait.
 macro_rules! statement_methods {
     ($executor:ty) => {
@@ -258,10 +262,9 @@ macro_rules! statement_methods {
 
             /// Identifies the server process by its pid and the server's start time, without a prepared statement.
             pub(super) async fn server_process(&self) -> Result<Option<String>, DatabaseError> {
-                let query = "SELECT pg_backend_pid()::text || ' ' || pg_postmaster_start_time()::text";
                 let executor = sealed::Spoken::executor(self);
                 let _call = executor.traffic.map(Traffic::call);
-                let response = executor.client.simple_query(query).await?;
+                let response = executor.client.simple_query(IDENTIFY_SERVER_PROCESS.text()).await?;
                 Ok(response.iter().find_map(|message| match message {
                     SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
                     _ => None,

@@ -1,5 +1,6 @@
 //! Finds the lanes that got the same id from a lagging sequence, before the database enforced its uniqueness.
 
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql};
 
 /// Deletes the lanes that share an id, with their deliveries, of which any can be meant for another endpoint.
@@ -12,10 +13,12 @@ pub const DELETE_SHARED_LANES: &str = "WITH shared AS (SELECT lane_id FROM outbo
 
 /// The names of their endpoints, in order.
 pub async fn endpoints_with_shared_lanes(client: &impl Sql) -> Result<Vec<String>, DatabaseError> {
-    let sql = "
+    statement!(
+        LIST_AFFECTED_ENDPOINTS = "
         SELECT ARRAY(SELECT DISTINCT (SELECT p.name FROM endpoints AS p WHERE p.endpoint_id = k.endpoint_id)
                        FROM outbox_lane_keys AS k
                       WHERE k.lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lane_keys WHERE duplicate_rank > 0))
-                      ORDER BY 1)";
-    Ok(client.query_one(sql, &[]).await?.try_get(0)?)
+                      ORDER BY 1)"
+    );
+    Ok(client.fetch_one(&LIST_AFFECTED_ENDPOINTS, &[]).await?.try_get(0)?)
 }

@@ -50,7 +50,7 @@ pub trait RunStatement: Sql {
 
     /// Runs commands without parameters, separated by semicolons, in one message.
     fn run_batch(&self, statement: &Statement) -> impl Future<Output = Result<(), DatabaseError>> + Send {
-        session::batch_execute(self, statement.text())
+        async move { session::batch_execute(self, statement.text()).await }
     }
 }
 

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql, read_row};
 use crate::model::routing::{Subscription, Webhook};
 
@@ -20,15 +21,18 @@ pub struct Undelivered {
 
 /// The dead letters and pending deliveries of an endpoint.
 pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<Undelivered>, DatabaseError> {
-    let sql = "SELECT delivery_id, event_id, event_created_at, bool_or(is_dead) AS is_dead FROM (
-                   SELECT delivery_id, event_id, event_created_at, true AS is_dead FROM outbox_dlq
-                    WHERE endpoint_id = $1 AND state IN ('dead', 'dismissed')
-                   UNION ALL
-                   SELECT d.delivery_id, d.event_id, d.event_created_at, false
-                     FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq > l.done_seq
-                    WHERE l.endpoint_id = $1 AND l.ready_at IS NOT NULL
-               ) AS u GROUP BY 1, 2, 3 ORDER BY 3";
-    let rows = client.query(sql, &[&endpoint_id]).await?;
+    statement!(
+        LIST_UNDELIVERED = "
+        SELECT delivery_id, event_id, event_created_at, bool_or(is_dead) AS is_dead FROM (
+            SELECT delivery_id, event_id, event_created_at, true AS is_dead FROM outbox_dlq
+             WHERE endpoint_id = $1 AND state IN ('dead', 'dismissed')
+            UNION ALL
+            SELECT d.delivery_id, d.event_id, d.event_created_at, false
+              FROM outbox_lanes AS l JOIN outbox_deliveries AS d ON d.lane_id = l.lane_id AND d.seq > l.done_seq
+             WHERE l.endpoint_id = $1 AND l.ready_at IS NOT NULL
+        ) AS u GROUP BY 1, 2, 3 ORDER BY 3"
+    );
+    let rows = client.fetch_all(&LIST_UNDELIVERED, &[&endpoint_id]).await?;
     rows.iter()
         .map(|row| Ok(read_row!(row => Undelivered { delivery_id, event_id, event_created_at, is_dead })))
         .collect()
@@ -42,18 +46,23 @@ pub async fn replace_rendering(
     delivery: &Undelivered,
     webhook: &Webhook,
 ) -> Result<(), DatabaseError> {
-    const SET: &str = "
+    /// For a table with the columns `body` and `headers`. `$1` is true for a dead letter.
+    const SET_RENDERING: &str = "
         SET body = CASE WHEN $1 OR headers ? ':error' THEN $2::bytea ELSE body END,
             headers = CASE WHEN $1 OR headers ? ':error' THEN $3::text::jsonb
                            ELSE jsonb_strip_nulls(headers || jsonb_build_object(':path', $3::text::jsonb -> ':path')) END";
-    let sql = format!(
-        "WITH letter AS (UPDATE outbox_dlq {SET} WHERE delivery_id = $4)
-         UPDATE outbox_bodies {SET} WHERE event_id = $5 AND created_at = $6 AND webhook_name = $7"
+    statement!(
+        REPLACE_RENDERING = "
+        WITH letter AS (UPDATE outbox_dlq {SET_RENDERING} WHERE delivery_id = $4)
+        UPDATE outbox_bodies {SET_RENDERING} WHERE event_id = $5 AND created_at = $6 AND webhook_name = $7",
+        SET_RENDERING
     );
     let Undelivered { delivery_id, event_id, event_created_at, is_dead } = delivery;
     let body = &webhook.body[..];
     let headers = subscription.stored_headers(webhook).map_err(DatabaseError::Unsuitable)?;
-    client.execute(&sql, &[is_dead, &body, &headers, delivery_id, event_id, event_created_at, &webhook.name]).await?;
+    client
+        .run(&REPLACE_RENDERING, &[is_dead, &body, &headers, delivery_id, event_id, event_created_at, &webhook.name])
+        .await?;
     Ok(())
 }
 
@@ -61,9 +70,12 @@ pub async fn replace_rendering(
 /// letter stay blocked. Idempotent.
 pub async fn retry_now(client: &impl Sql, endpoint_id: Uuid) -> Result<u64, DatabaseError> {
     // Waiting for one producer's lock would block the producers of every lane that is already locked here.
-    let sql = "UPDATE outbox_lanes SET ready_at = clock_timestamp() WHERE lane_id = ANY (ARRAY(
-                   SELECT lane_id FROM outbox_lanes
-                    WHERE endpoint_id = $1 AND ready_at > now() AND ready_at < 'infinity' AND owner IS NULL
-                    ORDER BY lane_id FOR UPDATE SKIP LOCKED))";
-    client.execute(sql, &[&endpoint_id]).await
+    statement!(
+        END_BACKOFF = "
+        UPDATE outbox_lanes SET ready_at = clock_timestamp() WHERE lane_id = ANY (ARRAY(
+            SELECT lane_id FROM outbox_lanes
+             WHERE endpoint_id = $1 AND ready_at > now() AND ready_at < 'infinity' AND owner IS NULL
+             ORDER BY lane_id FOR UPDATE SKIP LOCKED))"
+    );
+    client.run(&END_BACKOFF, &[&endpoint_id]).await
 }

@@ -3,21 +3,26 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, Session, column};
 pub use crate::compat::in_workers::*;
 
-/// Makes the leased lanes of worker `$1` due, except those that are locked.
-const EXPIRE_LEASES: &str = "
+// Makes the leased lanes of worker `$1` due, except those that are locked.
+statement!(
+    EXPIRE_LEASES = "
     UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp()
      WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes
                                  WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp()
-                                 ORDER BY lane_id FOR UPDATE SKIP LOCKED))";
+                                 ORDER BY lane_id FOR UPDATE SKIP LOCKED))"
+);
 
-/// Deletes the records of the lost workers that worker `$1` has replaced. They would count as lost again once it is gone.
-const FORGET_REPLACED: &str = "
+// Deletes the records of the lost workers that worker `$1` has replaced. They would count as lost again once it is gone.
+statement!(
+    FORGET_REPLACED = "
     DELETE FROM outbox_workers_lost AS l USING outbox_workers AS w
      WHERE w.worker_id = $1 AND w.started_at >= l.heartbeat_at
-       AND split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1)";
+       AND split_part(w.node, ' (process ', 1) = split_part(l.node, ' (process ', 1)"
+);
 
 /// Another worker's counter, as read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,27 +57,18 @@ pub(crate) async fn beat_with_start(
     node: &str,
     stalled: Option<&str>,
 ) -> Result<Beat, DatabaseError> {
-    let row = session
-        .query_one(
-            "INSERT INTO outbox_workers (worker_id, node, heartbeat, stalled, version) VALUES ($1, $2, 1, $3, $4)
-             ON CONFLICT (worker_id) DO UPDATE SET heartbeat = outbox_workers.heartbeat + 1, heartbeat_at = now(), stalled = excluded.stalled,
-                 started_at = CASE WHEN outbox_workers.heartbeat = 0 THEN now() ELSE outbox_workers.started_at END
-             RETURNING heartbeat, started_at,
-                 ARRAY(SELECT o.worker_id FROM outbox_workers AS o WHERE o.worker_id <> $1 ORDER BY o.worker_id),
-                 ARRAY(SELECT o.heartbeat FROM outbox_workers AS o WHERE o.worker_id <> $1 ORDER BY o.worker_id)",
-            &[&worker, &node, &stalled, &env!("CARGO_PKG_VERSION")],
-        )
-        .await?;
-    let ids: Vec<Uuid> = row.get(2);
-    let counts: Vec<i64> = row.get(3);
+    statement!(RECORD_HEARTBEAT = include_str!("sql/workers_heartbeat.sql"));
+    let row = session.fetch_one(&RECORD_HEARTBEAT, &[&worker, &node, &stalled, &env!("CARGO_PKG_VERSION")]).await?;
+    let ids: Vec<Uuid> = row.get("other_ids");
+    let counts: Vec<i64> = row.get("other_counts");
     let others = ids.into_iter().zip(counts).map(|(worker_id, count)| Heartbeat { worker_id, count }).collect();
-    Ok(Beat { count: row.get(0), started_at: row.get(1), others })
+    Ok(Beat { count: row.get("heartbeat"), started_at: row.get("started_at"), others })
 }
 
 /// The counters of all other workers.
 pub async fn others(session: &Session, worker: Uuid) -> Result<Vec<Heartbeat>, DatabaseError> {
-    let rows =
-        session.query("SELECT worker_id, heartbeat FROM outbox_workers WHERE worker_id <> $1", &[&worker]).await?;
+    statement!(LIST_OTHER_WORKERS = "SELECT worker_id, heartbeat FROM outbox_workers WHERE worker_id <> $1");
+    let rows = session.fetch_all(&LIST_OTHER_WORKERS, &[&worker]).await?;
     Ok(rows.iter().map(|row| Heartbeat { worker_id: row.get(0), count: row.get(1) }).collect())
 }
 
@@ -82,33 +78,28 @@ pub async fn others(session: &Session, worker: Uuid) -> Result<Vec<Heartbeat>, D
 /// Locked lanes are skipped. The worker's row then remains with a counter of 0, and a later call releases the rest.
 pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Option<u64>, DatabaseError> {
     let transaction = session.transaction().await?;
-    let found = transaction
-        .execute(
-            "UPDATE outbox_workers SET heartbeat = 0 WHERE worker_id = $1 AND heartbeat = $2",
-            &[&dead.worker_id, &dead.count],
-        )
-        .await?;
+    statement!(MARK_DEAD = "UPDATE outbox_workers SET heartbeat = 0 WHERE worker_id = $1 AND heartbeat = $2");
+    let found = transaction.run(&MARK_DEAD, &[&dead.worker_id, &dead.count]).await?;
     if found == 0 {
         return Ok(None);
     }
-    transaction.execute(FORGET_REPLACED, &[&dead.worker_id]).await?;
+    transaction.run(&FORGET_REPLACED, &[&dead.worker_id]).await?;
     // Keep a record for alerts, because the worker's row is about to be deleted.
-    transaction
-        .execute(
-            "INSERT INTO outbox_workers_lost (worker_id, node, heartbeat_at)
-             SELECT worker_id, node, heartbeat_at FROM outbox_workers WHERE worker_id = $1
-             ON CONFLICT (worker_id) DO UPDATE SET heartbeat_at = excluded.heartbeat_at, lost_at = excluded.lost_at",
-            &[&dead.worker_id],
-        )
-        .await?;
-    let freed = transaction.execute(EXPIRE_LEASES, &[&dead.worker_id]).await?;
-    transaction
-        .execute(
-            "DELETE FROM outbox_workers WHERE worker_id = $1
-                AND NOT EXISTS (SELECT FROM outbox_lanes WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp())",
-            &[&dead.worker_id],
-        )
-        .await?;
+    statement!(
+        RECORD_LOST_WORKER = "
+        INSERT INTO outbox_workers_lost (worker_id, node, heartbeat_at)
+        SELECT worker_id, node, heartbeat_at FROM outbox_workers WHERE worker_id = $1
+        ON CONFLICT (worker_id) DO UPDATE SET heartbeat_at = excluded.heartbeat_at, lost_at = excluded.lost_at"
+    );
+    transaction.run(&RECORD_LOST_WORKER, &[&dead.worker_id]).await?;
+    let freed = transaction.run(&EXPIRE_LEASES, &[&dead.worker_id]).await?;
+    statement!(
+        DELETE_IF_WITHOUT_LEASES = "
+        DELETE FROM outbox_workers WHERE worker_id = $1
+           AND NOT EXISTS (SELECT FROM outbox_lanes
+                            WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp())"
+    );
+    transaction.run(&DELETE_IF_WITHOUT_LEASES, &[&dead.worker_id]).await?;
     transaction.commit().await?;
     Ok(Some(freed))
 }
@@ -119,9 +110,10 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
 /// A locked lane is skipped, and becomes due when its lease expires.
 pub async fn free(session: &mut Session, worker: Uuid) -> Result<u64, DatabaseError> {
     let transaction = session.transaction().await?;
-    let freed = transaction.execute(EXPIRE_LEASES, &[&worker]).await?;
-    transaction.execute(FORGET_REPLACED, &[&worker]).await?;
-    transaction.execute("DELETE FROM outbox_workers WHERE worker_id = $1", &[&worker]).await?;
+    let freed = transaction.run(&EXPIRE_LEASES, &[&worker]).await?;
+    transaction.run(&FORGET_REPLACED, &[&worker]).await?;
+    statement!(DELETE_WORKER = "DELETE FROM outbox_workers WHERE worker_id = $1");
+    transaction.run(&DELETE_WORKER, &[&worker]).await?;
     transaction.commit().await?;
     Ok(freed)
 }
@@ -137,13 +129,18 @@ pub enum Freed {
 
 /// Releases one lane as [`free`] does. Advances the epoch, so that a late result cannot renew the lease.
 pub async fn free_lane(session: &Session, worker: Uuid, lane_id: i64, epoch: i64) -> Result<Freed, DatabaseError> {
-    let sql = "WITH free AS (
-                   UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp(), epoch = epoch + 1
-                    WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes WHERE lane_id = $2 AND owner = $1 AND epoch = $3 FOR UPDATE SKIP LOCKED))
-                   RETURNING 1
-               )
-               SELECT EXISTS (SELECT FROM outbox_lanes WHERE lane_id = $2 AND owner = $1 AND epoch = $3) AND NOT EXISTS (SELECT FROM free)";
-    let is_locked = session.query_one(sql, &[&worker, &lane_id, &epoch]).await?.get(0);
+    statement!(
+        FREE_LANE = "
+        WITH free AS (
+            UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = clock_timestamp(), epoch = epoch + 1
+             WHERE lane_id = ANY (ARRAY(SELECT lane_id FROM outbox_lanes
+                                         WHERE lane_id = $2 AND owner = $1 AND epoch = $3 FOR UPDATE SKIP LOCKED))
+            RETURNING 1
+        )
+        SELECT EXISTS (SELECT FROM outbox_lanes WHERE lane_id = $2 AND owner = $1 AND epoch = $3)
+               AND NOT EXISTS (SELECT FROM free)"
+    );
+    let is_locked = session.fetch_one(&FREE_LANE, &[&worker, &lane_id, &epoch]).await?.get(0);
     Ok(if is_locked { Freed::Locked } else { Freed::Yes })
 }
 
@@ -155,12 +152,16 @@ pub async fn owned_lanes(
 ) -> Result<Vec<(i64, i64)>, DatabaseError> {
     let rows = match among {
         Some(lanes) => {
-            let sql = "SELECT lane_id, epoch FROM outbox_lanes WHERE owner = $1 AND lane_id = ANY ($2)";
-            session.query(sql, &[&worker, &lanes]).await?
+            statement!(
+                LIST_OWNED_AMONG = "SELECT lane_id, epoch FROM outbox_lanes WHERE owner = $1 AND lane_id = ANY ($2)"
+            );
+            session.fetch_all(&LIST_OWNED_AMONG, &[&worker, &lanes]).await?
         }
         None => {
-            let sql = "SELECT lane_id, epoch FROM outbox_lanes WHERE owner = $1 AND ready_at IS NOT NULL";
-            session.query(sql, &[&worker]).await?
+            statement!(
+                LIST_OWNED_LANES = "SELECT lane_id, epoch FROM outbox_lanes WHERE owner = $1 AND ready_at IS NOT NULL"
+            );
+            session.fetch_all(&LIST_OWNED_LANES, &[&worker]).await?
         }
     };
     Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
@@ -169,34 +170,36 @@ pub async fn owned_lanes(
 /// Releases unused claims, given as lane id and epoch, without counting a crash. Returns how many were still valid. May
 /// be repeated.
 pub async fn give_back(session: &Session, worker: Uuid, lanes: &[(i64, i64)]) -> Result<u64, DatabaseError> {
+    statement!(
+        GIVE_BACK_LANES = "
+        UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = NULL, owner = NULL, epoch = epoch + 1
+         WHERE lane_id = ANY (ARRAY(SELECT l.lane_id FROM outbox_lanes AS l
+                                      JOIN unnest($2::bigint[], $3::bigint[]) AS g (lane_id, epoch)
+                                        ON g.lane_id = l.lane_id AND g.epoch = l.epoch
+                                     WHERE l.owner = $1 ORDER BY l.lane_id FOR UPDATE OF l SKIP LOCKED))"
+    );
     session
-        .execute(
-            "UPDATE outbox_lanes SET ready_at = clock_timestamp(), leased_until = NULL, owner = NULL, epoch = epoch + 1
-              WHERE lane_id = ANY (ARRAY(SELECT l.lane_id FROM outbox_lanes AS l
-                                           JOIN unnest($2::bigint[], $3::bigint[]) AS g (lane_id, epoch) ON g.lane_id = l.lane_id AND g.epoch = l.epoch
-                                          WHERE l.owner = $1 ORDER BY l.lane_id FOR UPDATE OF l SKIP LOCKED))",
-            &[&worker, &column(lanes, |(lane_id, _)| *lane_id), &column(lanes, |(_, epoch)| *epoch)],
-        )
+        .run(&GIVE_BACK_LANES, &[&worker, &column(lanes, |(lane_id, _)| *lane_id), &column(lanes, |(_, epoch)| *epoch)])
         .await
 }
 
 /// Counts the workers with a heartbeat in the last 10 s.
 pub async fn count_alive(database: &Database) -> Result<i64, DatabaseError> {
-    let sql = "SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds'";
-    Ok(database.session().await?.query_one(sql, &[]).await?.get(0))
+    statement!(COUNT_ALIVE = "SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '10 seconds'");
+    Ok(database.session().await?.fetch_one(&COUNT_ALIVE, &[]).await?.get(0))
 }
 
 /// Deregisters this worker after a clean shutdown. If it still holds lanes, its row remains, so that other workers
 /// notice the missing heartbeat and release them.
 pub async fn leave(session: &Session, worker: Uuid) -> Result<(), DatabaseError> {
-    session.execute(FORGET_REPLACED, &[&worker]).await?;
-    session.execute("DELETE FROM outbox_windows WHERE worker_id = $1", &[&worker]).await?;
-    session
-        .execute(
-            "DELETE FROM outbox_workers AS w WHERE worker_id = $1
-                AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.ready_at IS NOT NULL AND l.owner = w.worker_id)",
-            &[&worker],
-        )
-        .await?;
+    session.run(&FORGET_REPLACED, &[&worker]).await?;
+    statement!(DELETE_CONCURRENCY_STATES = "DELETE FROM outbox_windows WHERE worker_id = $1");
+    session.run(&DELETE_CONCURRENCY_STATES, &[&worker]).await?;
+    statement!(
+        DELETE_IF_WITHOUT_LANES = "
+        DELETE FROM outbox_workers AS w WHERE worker_id = $1
+           AND NOT EXISTS (SELECT FROM outbox_lanes AS l WHERE l.ready_at IS NOT NULL AND l.owner = w.worker_id)"
+    );
+    session.run(&DELETE_IF_WITHOUT_LANES, &[&worker]).await?;
     Ok(())
 }

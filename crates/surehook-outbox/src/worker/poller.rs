@@ -132,7 +132,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 async fn next_poll(shared: &Shared, has_succeeded: bool) {
     let is_idle = has_succeeded && shared.poller.workload.borrow().endpoints.is_empty();
     if is_idle {
-        conditions::wait_for_work(&shared.database, shared.settings.poll, || HAS_PENDING_LANES.to_owned()).await;
+        conditions::wait_for_work(&shared.database, shared.settings.poll, || HAS_PENDING_LANES.clone()).await;
     } else {
         tokio::time::sleep(shared.settings.poll).await;
     }
@@ -153,7 +153,7 @@ async fn poll(shared: &Shared, large_settings: &mut LargeSettings) -> Result<(),
     let session = shared.database.worker_session().await?;
     // An endpoint that cannot be decrypted is not claimed, so its deliveries wait without using up attempts.
     let Polled { due, decrypted, large_bytes } =
-        claim::poll_readable_endpoints(&session, claim::POLL_DUE_ENDPOINTS, &known).await?;
+        claim::poll_readable_endpoints(&session, &claim::POLL_DUE_ENDPOINTS, &known).await?;
     if let Some(now) = due.now {
         shared.clock.set(now);
     }

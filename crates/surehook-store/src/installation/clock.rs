@@ -1,10 +1,11 @@
 //! The stored times of the server's tables that are corrected after the database's clock was set back.
 
 use std::sync::LazyLock;
+use surehook_outbox::internal::sql::statement;
 
 use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::clock::TimeRule::{Due, Past, PastOr};
-use surehook_outbox::internal::clock::{TimeColumns, correct_times};
+use surehook_outbox::internal::clock::{CHECK_TIMES, TimeColumns, UPDATE_TIMES, correct_times};
 use surehook_outbox::store::{Database, DatabaseError};
 
 use crate::forges::schedule::longest_wait;
@@ -127,9 +128,20 @@ pub const SERVER_TIMES: &[TimeColumns] = &[
     TimeColumns { table: "surehook_installation", rows: "true", columns: &[("rewound_at", Past)] },
 ];
 
+statement! {
+    fn check_times(times: &TimeColumns) = CHECK_TIMES, broken_rows = times.broken_rows();
+    shapes = SCHEDULED_TIMES.iter().chain(SERVER_TIMES).map(check_times);
+}
+
+statement! {
+    fn update_times(times: &TimeColumns) = UPDATE_TIMES,
+        table = times.table, assignments = times.assignments(), broken_rows = times.broken_rows();
+    shapes = SCHEDULED_TIMES.iter().chain(SERVER_TIMES).map(update_times);
+}
+
 /// Applies [`SCHEDULED_TIMES`] and [`SERVER_TIMES`]. The outbox's sweep corrects its own tables.
 pub async fn correct(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
-    let scheduled = correct_times(&mut session, &*SCHEDULED_TIMES).await;
-    scheduled.and(correct_times(&mut session, SERVER_TIMES).await)
+    let scheduled = correct_times(&mut session, &*SCHEDULED_TIMES, check_times, update_times).await;
+    scheduled.and(correct_times(&mut session, SERVER_TIMES, check_times, update_times).await)
 }

@@ -30,7 +30,7 @@ impl DeadlineChecks {
         let retention_days = context.config.retention.published_days;
         Self {
             checker: Checker::new(context.database.clone(), context.storage.storage_id, retention_days),
-            has_deadlines: Condition::new(&context.database, HAS_BUILD_DEADLINES),
+            has_deadlines: Condition::new(&context.database, &HAS_BUILD_DEADLINES),
         }
     }
 }
@@ -76,6 +76,6 @@ impl PeriodicTask for ForgeStatusReads {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, HAS_BUILD_DEADLINES))
+        Some(Condition::new(&self.database, &HAS_BUILD_DEADLINES))
     }
 }

@@ -164,7 +164,7 @@ impl StorageContext {
 
     /// The precondition of the tasks that only serve forge connections.
     pub(super) fn has_forges(&self) -> Condition {
-        Condition::new(&self.database, HAS_FORGES)
+        Condition::new(&self.database, &HAS_FORGES)
     }
 
     fn maintenance(&self) -> MaintenanceService<Maintenance> {

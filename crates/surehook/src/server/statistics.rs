@@ -41,6 +41,6 @@ impl PeriodicTask for StatisticsRollup {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, NEEDS_STATISTICS))
+        Some(Condition::new(&self.database, &NEEDS_STATISTICS))
     }
 }

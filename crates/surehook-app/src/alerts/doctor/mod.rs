@@ -45,6 +45,7 @@ use surehook_core::config::timings::Timings;
 use surehook_git::command::{Git, GitSettings};
 use surehook_outbox::error_chain;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
+use surehook_outbox::internal::sql::Statement;
 use surehook_store::conditions::{
     HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_WATCHES,
 };
@@ -123,16 +124,16 @@ impl Check {
     }
 
     /// The SQL condition without which the check finds no problem.
-    fn precondition(self) -> Option<&'static str> {
+    fn precondition(self) -> Option<&'static Statement> {
         match self {
-            Self::WatchTests => Some(HAS_WATCHES),
-            Self::PublicUrls => Some(HAS_PUBLIC_URLS),
-            Self::Tokens => Some(HAS_EXPIRING_TOKENS),
-            Self::Builds => Some(HAS_BUILD_DEADLINES),
-            Self::MissingBuilds => Some(HAS_MISSING_BUILDS),
-            Self::Jobs => Some(HAS_JOBS),
-            Self::Forges | Self::Relay => Some(HAS_FORGES),
-            Self::Remotes => Some(HAS_REMOTES),
+            Self::WatchTests => Some(&HAS_WATCHES),
+            Self::PublicUrls => Some(&HAS_PUBLIC_URLS),
+            Self::Tokens => Some(&HAS_EXPIRING_TOKENS),
+            Self::Builds => Some(&HAS_BUILD_DEADLINES),
+            Self::MissingBuilds => Some(&HAS_MISSING_BUILDS),
+            Self::Jobs => Some(&HAS_JOBS),
+            Self::Forges | Self::Relay => Some(&HAS_FORGES),
+            Self::Remotes => Some(&HAS_REMOTES),
             Self::Disks
             | Self::Files
             | Self::Database

@@ -109,8 +109,8 @@ impl Round {
         let health = lookup::health(&app.database).await?;
         let mut session = app.database.session().await?;
         let open_sources = changes::open_sources(&session).await?;
-        let (optional, preconditions): (Vec<Check>, Vec<String>) =
-            Check::iter().filter_map(|check| Some((check, check.precondition()?.to_owned()))).unzip();
+        let (optional, preconditions): (Vec<Check>, Vec<_>) =
+            Check::iter().filter_map(|check| Some((check, check.precondition()?.clone()))).unzip();
         // After an error, every check runs.
         let are_met = conditions::evaluate(&mut session, &preconditions).await.unwrap_or_default();
         let unneeded =

@@ -7,7 +7,7 @@ use serde_json::json;
 use surehook_app::installation::migrations;
 use surehook_core::model::forges::remote::PollError;
 use surehook_core::model::forges::schedule::{Schedule, Work};
-use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_times};
+use surehook_outbox::internal::clock::{OUTBOX_TIMES, correct_outbox_times};
 use surehook_store::installation::clock::{self, SCHEDULED_TIMES, SERVER_TIMES};
 use surehook_store::postgres::Role;
 use surehook_test_app::{ForgeSite, TestApp};
@@ -76,7 +76,7 @@ async fn each_timestamp_column_has_a_rule_or_is_declared_harmless() {
 }
 
 async fn correct(test: &TestApp) {
-    correct_times(&mut test.database.session().await.unwrap(), OUTBOX_TIMES).await.unwrap();
+    correct_outbox_times(&mut test.database.session().await.unwrap()).await.unwrap();
     clock::correct(&test.database).await.unwrap();
 }
 

@@ -72,7 +72,7 @@ impl PeriodicTask for JobService<'_> {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        Some(Condition::new(&self.database, HAS_JOB_WORK))
+        Some(Condition::new(&self.database, &HAS_JOB_WORK))
     }
 }
 

@@ -17,6 +17,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use super::settings::{ConnectionSettings, Server, Target};
 use super::tls::{self, Handshake, TlsMode};
 use crate::error::{error_chain, sources, system_code, tls_code};
+use crate::store::sql::statement;
 
 /// After this long without a connection, all hosts are asked at once. It is shorter than every deadline of a caller.
 const ASK_ALL_AFTER: Duration = Duration::from_secs(1);
@@ -321,16 +322,19 @@ fn more_specific(first: ConnectError, second: ConnectError) -> ConnectError {
     if lacks_rule(&first) { second } else { first }
 }
 
+#[expect(clippy::disallowed_methods, reason = "it must not prepare a statement")]
 async fn check_target((client, mut messages): Opened, target: Target) -> Result<Opened, ConnectError> {
-    let (sql, wanted, otherwise) = match target {
+    statement!(IS_READ_ONLY = "SHOW transaction_read_only");
+    statement!(IS_STANDBY = "SELECT pg_catalog.pg_is_in_recovery()");
+    let (query, wanted, otherwise) = match target {
         Target::Any | Target::PreferStandby => return Ok((client, messages)),
-        Target::ReadWrite => ("SHOW transaction_read_only", "off", "is read-only"),
-        Target::ReadOnly => ("SHOW transaction_read_only", "on", "is not read-only"),
-        Target::Primary => ("SELECT pg_catalog.pg_is_in_recovery()", "f", "is a standby"),
-        Target::Standby => ("SELECT pg_catalog.pg_is_in_recovery()", "t", "is not a standby"),
+        Target::ReadWrite => (&IS_READ_ONLY, "off", "is read-only"),
+        Target::ReadOnly => (&IS_READ_ONLY, "on", "is not read-only"),
+        Target::Primary => (&IS_STANDBY, "f", "is a standby"),
+        Target::Standby => (&IS_STANDBY, "t", "is not a standby"),
     };
     let closed = async { while let Some(Ok(_)) = messages.next().await {} };
-    let rows = match futures_util::future::select(Box::pin(client.simple_query(sql)), Box::pin(closed)).await {
+    let rows = match futures_util::future::select(Box::pin(client.simple_query(query.text())), Box::pin(closed)).await {
         Either::Left((rows, _)) => rows.map_err(|error| ConnectError::Failed(error_chain(&error), None))?,
         Either::Right(_) => {
             return Err(ConnectError::Failed("the server closed the connection".into(), Some("connection_lost")));

@@ -106,6 +106,7 @@ impl ConnectionSettings {
 
     /// Reads a URL or keyword/value string, and completes it as psql does: from the service file, `PG*` variables,
     /// `~/.pgpass` and `~/.postgresql`.
+    #[expect(clippy::disallowed_methods, reason = "the caller asks for the variables of libpq")]
     pub fn with_environment(text: &str) -> Result<Self, SettingsError> {
         Self::combine(text, &|name| std::env::var_os(name), std::env::home_dir())
     }

@@ -4,12 +4,8 @@ use std::collections::BTreeMap;
 
 use super::statements::{PARTITION_IS_MISSING, has_outbox};
 use super::{Component, Migration, is_built_in, secures_functions};
+use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
-
-/// False after a restore without privileges, which gives EXECUTE back to PUBLIC, and after a schema rename.
-const FUNCTIONS_ARE_SECURED: &str = "EXISTS (
-    SELECT FROM pg_proc WHERE oid = to_regprocedure('outbox_publish(text, text, jsonb, uuid, text, text, text)') AND proacl IS NOT NULL
-       AND format('search_path=%s, pg_temp', pronamespace::regnamespace) = ANY (proconfig))";
 
 #[derive(Debug, Default)]
 pub(super) struct Plan<'a> {
@@ -22,11 +18,8 @@ pub(super) struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// Fails if this version cannot use the database.
     pub(super) async fn read(sql: &impl Sql, components: &[Component<'a>]) -> Result<Self, DatabaseError> {
-        let state = format!(
-            "SELECT current_setting('server_encoding') AS encoding, to_regclass('surehook_migrations') IS NOT NULL AS has_history,
-                    {PARTITION_IS_MISSING} AS lacks_partition, NOT {FUNCTIONS_ARE_SECURED} AS is_unsecured"
-        );
-        let state = sql.query_one(&state, &[]).await?;
+        statement!(READ_STATE = include_str!("sql/plan_state.sql"), PARTITION_IS_MISSING);
+        let state = sql.fetch_one(&READ_STATE, &[]).await?;
         let encoding: &str = state.try_get("encoding")?;
         if encoding != "UTF8" {
             return Err(DatabaseError::Unsuitable(format!(
@@ -62,7 +55,8 @@ impl<'a> Plan<'a> {
 
 /// The hashes of a component's applied migrations, by name.
 pub(super) async fn hashes(sql: &impl Sql, component: &str) -> Result<BTreeMap<String, String>, DatabaseError> {
-    let rows = sql.query("SELECT name, text_hash FROM surehook_migrations WHERE component = $1", &[&component]).await?;
+    statement!(LIST_HASHES = "SELECT name, text_hash FROM surehook_migrations WHERE component = $1");
+    let rows = sql.fetch_all(&LIST_HASHES, &[&component]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 

@@ -7,36 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
-use tokio_postgres::{AsyncMessage, Client, Row, Statement};
+use tokio_postgres::{AsyncMessage, Client, Row, Statement as Prepared};
 use tokio_util::sync::CancellationToken;
 
 use super::{FAN_OUT, FAN_OUT_SINGLE};
 use crate::crash::{self, point};
 use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, Statement, statement};
 use crate::store::{Database, DatabaseError, guarantees, plans};
-
-const TRY_LEAD: &str = "SELECT pg_try_advisory_lock(1936223002, 'outbox_staged_events'::regclass::integer)";
-/// A transaction that has notified cannot be prepared, so producers are never asked to where two-phase commit is enabled.
-const TRY_LOCK: &str = "SELECT CASE WHEN current_setting('max_prepared_transactions') <> '0' THEN false
-                                    ELSE pg_try_advisory_lock(1936223001, 'outbox_staged_events'::regclass::integer) END";
-const UNLOCK: &str = "SELECT pg_advisory_unlock(1936223001, 'outbox_staged_events'::regclass::integer)";
-
-/// Runs the steps of a batch and rolls them back, so that PostgreSQL plans them and opens the current partitions
-/// before the first event.
-const WARM_UP: &str = "
-    BEGIN;
-    SET LOCAL lock_timeout = '100ms';
-    SELECT outbox_move_staged('{}');
-    SELECT outbox_match_events('{}', '{}', '{}', '{}', '{}', NULL, NULL, NULL, NULL);
-    SELECT outbox_make_lanes('{}', '{}', '{}');
-    SELECT outbox_extend_lanes('{}', '{}', '{}', '{}', NULL, NULL, NULL);
-    SELECT outbox_limit_batch(1), outbox_fit_staged('{}');
-    SELECT outbox_insert_events(ARRAY[gen_random_uuid()], '{warm-up}', '{warm-up}', '{}', '{}', '{0}', NULL, NULL, now());
-    SELECT outbox_insert_deliveries(ARRAY[gen_random_uuid()], '{warm-up}', '{}', '{1}', '{warm-up}', ARRAY[gen_random_uuid()],
-                                    '{1}', '{1}', '{0}', '{0}', now());
-    INSERT INTO outbox_staged_events (staged_id, event_id, event_type, aggregate_id, aggregate_name, ordering_key, payload)
-    OVERRIDING SYSTEM VALUE VALUES (-pg_backend_pid(), gen_random_uuid(), 'warm-up', 'warm-up', '', '', '');
-    SELECT outbox_fan_out_single(-pg_backend_pid(), NULL, '{}', '{}', '{}')";
 
 /// A connection's part in the wake-up protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +30,9 @@ pub(crate) enum Role {
 /// Dropping it closes the connection, which releases its locks.
 pub(crate) struct Connection {
     client: Client,
-    fan_out: Statement,
-    fan_out_single: Statement,
-    try_lock: Statement,
+    fan_out: Prepared,
+    fan_out_single: Prepared,
+    try_lock: Prepared,
     role: Role,
     notified: Arc<Notify>,
     ended: CancellationToken,
@@ -66,6 +44,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
+    #[expect(clippy::disallowed_methods, reason = "this connection prepares its own statements")]
     pub(crate) async fn open(database: &Database) -> Result<Self, DatabaseError> {
         let notified = Arc::new(Notify::new());
         let ended = CancellationToken::new();
@@ -78,16 +57,25 @@ impl Connection {
             }
         };
         let client = database.connect_dedicated("fan-out", on_message).await?;
-        client.batch_execute(guarantees::FOR_SESSION).await?;
-        client.batch_execute(plans::SETTINGS).await?;
-        if let Err(error) = client.batch_execute(WARM_UP).await {
+        client.run_batch(&guarantees::configure_session(None)).await?;
+        client.run_batch(&plans::CONFIGURE_WORKER).await?;
+        statement!(WARM_UP = include_str!("sql/connection_warm_up.sql"));
+        if let Err(error) = client.run_batch(&WARM_UP).await {
             tracing::debug!(%error, "cannot plan the fan-out in advance");
         }
-        client.batch_execute("ROLLBACK").await?;
+        statement!(ROLLBACK = "ROLLBACK");
+        client.run_batch(&ROLLBACK).await?;
+        // A transaction that has notified cannot be prepared, so producers are never asked to where two-phase
+        // commit is enabled.
+        statement!(
+            TRY_LOCK = "
+            SELECT CASE WHEN current_setting('max_prepared_transactions') <> '0' THEN false
+                        ELSE pg_try_advisory_lock(1936223001, 'outbox_staged_events'::regclass::integer) END"
+        );
         Ok(Self {
-            fan_out: client.prepare(FAN_OUT).await?,
-            fan_out_single: client.prepare(FAN_OUT_SINGLE).await?,
-            try_lock: client.prepare(TRY_LOCK).await?,
+            fan_out: client.prepare(FAN_OUT.text()).await?,
+            fan_out_single: client.prepare(FAN_OUT_SINGLE.text()).await?,
+            try_lock: client.prepare(TRY_LOCK.text()).await?,
             client,
             role: Role::Standby,
             notified,
@@ -103,9 +91,12 @@ impl Connection {
     }
 
     /// Asks producers to notify. If the role becomes [`Role::Listening`], scan once more before waiting.
+    #[expect(clippy::disallowed_methods, reason = "this connection prepares its own statements")]
     pub(crate) async fn try_listen(&mut self) -> Result<(), DatabaseError> {
-        if self.role == Role::Standby && self.client.query_typed_one(TRY_LEAD, &[]).await?.get(0) {
-            self.client.batch_execute("LISTEN surehook_publish").await?;
+        statement!(TRY_LEAD = "SELECT pg_try_advisory_lock(1936223002, 'outbox_staged_events'::regclass::integer)");
+        if self.role == Role::Standby && self.client.query_typed_one(TRY_LEAD.text(), &[]).await?.get(0) {
+            statement!(LISTEN = "LISTEN surehook_publish");
+            self.client.run_batch(&LISTEN).await?;
             self.role = Role::Polling;
         }
         if self.role == Role::Polling && self.client.query_one(&self.try_lock, &[]).await?.get(0) {
@@ -117,7 +108,8 @@ impl Connection {
     /// Lets producers commit without notifying.
     pub(crate) async fn stop_listening(&mut self) -> Result<(), DatabaseError> {
         if self.role == Role::Listening {
-            self.client.batch_execute(UNLOCK).await?;
+            statement!(UNLOCK = "SELECT pg_advisory_unlock(1936223001, 'outbox_staged_events'::regclass::integer)");
+            self.client.run_batch(&UNLOCK).await?;
             self.role = Role::Polling;
         }
         Ok(())
@@ -137,38 +129,42 @@ impl Connection {
         let before = std::mem::replace(&mut self.age, self.opened_at.elapsed());
         if plans::are_stale(before, self.age) {
             plans::discard_outgrown(&self.client).await?;
-            self.client.batch_execute(guarantees::FOR_SESSION).await?;
+            self.client.run_batch(&guarantees::configure_session(None)).await?;
         }
         Ok(())
     }
 
-    pub(super) async fn query_one(&self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
+    #[expect(clippy::disallowed_methods, reason = "this connection prepares its own statements")]
+    pub(super) async fn fetch_one(&self, statement: &Statement, params: Params<'_>) -> Result<Row, DatabaseError> {
         if params.is_empty() {
             // Saves the round trip that prepares it.
-            return Ok(self.client.query_typed_one(sql, &[]).await?);
+            return Ok(self.client.query_typed_one(statement.text(), &[]).await?);
         }
-        Ok(self.client.query_one(sql, params).await?)
+        Ok(self.client.query_one(statement.text(), params).await?)
     }
 
     pub(super) async fn fan_out(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        self.run_batch(&self.fan_out, params).await
+        self.run_prepared(&self.fan_out, params).await
     }
 
     pub(super) async fn fan_out_single(&self, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
-        self.run_batch(&self.fan_out_single, params).await
+        self.run_prepared(&self.fan_out_single, params).await
     }
 
-    async fn run_batch(&self, statement: &Statement, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
+    #[expect(clippy::disallowed_methods, reason = "this connection prepares its own statements")]
+    async fn run_prepared(&self, statement: &Prepared, params: Params<'_>) -> Result<Vec<Row>, DatabaseError> {
         if !crash::is_watched() {
             return Ok(self.client.query(statement, params).await?);
         }
         // Tests stop the process between the statement and its commit. After an error, COMMIT rolls back.
-        self.client.batch_execute("BEGIN").await?;
+        statement!(BEGIN = "BEGIN");
+        self.client.run_batch(&BEGIN).await?;
         let rows = self.client.query(statement, params).await;
         if rows.iter().flatten().any(|row| row.get::<_, i32>("events") > 0) {
             point("fan_out.written");
         }
-        self.client.batch_execute("COMMIT").await?;
+        statement!(COMMIT = "COMMIT");
+        self.client.run_batch(&COMMIT).await?;
         Ok(rows?)
     }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 
 use super::{Batch, Via};
+use crate::store::sql::{RunStatement as _, Statement, statement};
 use crate::store::{DatabaseError, Session};
 
 /// The floor moves only in steps of at least this many ids.
@@ -18,20 +19,6 @@ const STEP_MIN: i64 = 500;
 const ADVANCE_EVERY: Duration = Duration::from_secs(1);
 /// How often the table is searched below the floor, for rows that were loaded manually.
 const VERIFY_EVERY: Duration = Duration::from_secs(60);
-
-const LAST_ID: &str = "SELECT coalesce(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), 0)";
-/// From then on, `outbox_check_staged_id` gives new events a higher id, even if the sequence is reset.
-const RESERVE: &str = "
-    WITH raised AS (UPDATE outbox_identity SET staged_floor = $1 WHERE staged_floor < $1) SELECT true";
-/// An INSERT takes this lock before it draws an id. A prepared transaction has no pid, and yields NULL.
-const WRITERS: &str = "
-    SELECT ARRAY(SELECT pid || ' ' || virtualtransaction FROM pg_locks
-                  WHERE relation = 'outbox_staged_events'::regclass AND mode = 'RowExclusiveLock'
-                    AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))";
-const LOWEST_ID: &str = "
-    SELECT least($2::bigint, (SELECT staged_id FROM outbox_staged_events
-                               WHERE staged_id >= $1::bigint AND staged_id < $2::bigint
-                                 AND ordering_key NOT IN (SELECT unnest($3::text[])) ORDER BY staged_id LIMIT 1))";
 
 /// Replace it when the dedicated connection that advanced it ends.
 pub(crate) struct Floor {
@@ -76,7 +63,8 @@ impl Floor {
     /// have ended. `skipped` is sorted.
     pub(crate) async fn advance(&mut self, via: Via<'_>, skipped: Vec<String>) -> Result<(), DatabaseError> {
         self.advanced_at = Instant::now();
-        let last_id: i64 = via.query_one(LAST_ID, &[]).await?.get(0);
+        statement!(READ_LAST_ID = "SELECT coalesce(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), 0)");
+        let last_id: i64 = via.fetch_one(&READ_LAST_ID, &[]).await?.get(0);
         if last_id < self.candidate.as_ref().map_or(self.id, |candidate| candidate.id).max(self.durable_id) {
             // The sequence was restarted.
             *self = Self::new();
@@ -92,8 +80,20 @@ impl Floor {
         if next_id - self.id < STEP_MIN {
             return Ok(());
         }
-        via.query_one(RESERVE, &[&next_id]).await?;
-        let writers: Vec<Option<String>> = via.query_one(WRITERS, &[]).await?.get(0);
+        // From then on, `outbox_check_staged_id` gives new events a higher id, even if the sequence is reset.
+        statement!(
+            RESERVE_IDS =
+                "WITH raised AS (UPDATE outbox_identity SET staged_floor = $1 WHERE staged_floor < $1) SELECT true"
+        );
+        via.fetch_one(&RESERVE_IDS, &[&next_id]).await?;
+        // An INSERT takes this lock before it draws an id. A prepared transaction has no pid, and yields NULL.
+        statement!(
+            LIST_WRITERS = "
+            SELECT ARRAY(SELECT pid || ' ' || virtualtransaction FROM pg_locks
+                          WHERE relation = 'outbox_staged_events'::regclass AND mode = 'RowExclusiveLock'
+                            AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))"
+        );
+        let writers: Vec<Option<String>> = via.fetch_one(&LIST_WRITERS, &[]).await?.get(0);
         if let Some(candidate) = &self.candidate {
             if writers.iter().any(|writer| writer.is_none() || candidate.writers.contains(writer)) {
                 return Ok(());
@@ -117,17 +117,25 @@ impl Floor {
         }
     }
 
-    /// An SQL condition that is true while an event is staged.
-    pub(crate) fn has_events_sql(&self) -> String {
-        format!("EXISTS (SELECT FROM outbox_staged_events WHERE staged_id >= {})", self.id)
+    /// A condition that is true while an event is staged.
+    pub(crate) fn has_events_condition(&self) -> Statement {
+        statement! {
+            fn has_events_from(id: i64)
+                = "SELECT EXISTS (SELECT FROM outbox_staged_events WHERE staged_id >= {id})", id;
+            shapes = [has_events_from(0)];
+        }
+        has_events_from(self.id)
     }
 
     /// Whether an event is staged. The result has no columns, whose description a pooler would relay for every call.
     pub(crate) async fn has_events(&self, session: &Session) -> Result<bool, DatabaseError> {
-        let sql = "SELECT FROM outbox_staged_events
-                    WHERE staged_id >= CASE WHEN pg_postmaster_start_time() = $2 THEN $1::bigint ELSE 0 END
-                    ORDER BY staged_id LIMIT 1";
-        Ok(session.query_opt(sql, &[&self.id, &self.server]).await?.is_some())
+        statement!(
+            FIND_STAGED_EVENT = "
+            SELECT FROM outbox_staged_events
+             WHERE staged_id >= CASE WHEN pg_postmaster_start_time() = $2 THEN $1::bigint ELSE 0 END
+             ORDER BY staged_id LIMIT 1"
+        );
+        Ok(session.fetch_optional(&FIND_STAGED_EVENT, &[&self.id, &self.server]).await?.is_some())
     }
 
     pub(super) fn server(&self) -> Option<Timestamp> {
@@ -137,7 +145,13 @@ impl Floor {
 
 /// The lowest id in this range that a key other than `skipped` has, or else `until_id`.
 async fn lowest_id(via: Via<'_>, from_id: i64, until_id: i64, skipped: &[String]) -> Result<i64, DatabaseError> {
-    Ok(via.query_one(LOWEST_ID, &[&from_id, &until_id, &skipped]).await?.get(0))
+    statement!(
+        FIND_LOWEST_ID = "
+        SELECT least($2::bigint, (SELECT staged_id FROM outbox_staged_events
+                                   WHERE staged_id >= $1::bigint AND staged_id < $2::bigint
+                                     AND ordering_key NOT IN (SELECT unnest($3::text[])) ORDER BY staged_id LIMIT 1))"
+    );
+    Ok(via.fetch_one(&FIND_LOWEST_ID, &[&from_id, &until_id, &skipped]).await?.get(0))
 }
 
 #[cfg(test)]

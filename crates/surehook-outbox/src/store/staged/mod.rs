@@ -15,29 +15,35 @@ pub(crate) use self::connection::{Connection, Role};
 pub(crate) use self::floor::Floor;
 use super::claim::{ClaimedLane, lease};
 use super::session::Params;
+use super::sql::{RunStatement as _, Statement, statement};
 use super::{DatabaseError, Session, column};
 use crate::model::clock::milliseconds;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::model::target::Target;
 
-const FAN_OUT: &str = "
+// `$1` is the floor, which applies only on the server that started at `$12`.
+statement!(
+    FAN_OUT = "
     SELECT outcome, events, last_id, has_unclaimed, needs_router,
            lane_id, endpoint_id, epoch, done_seq, last_seq, others,
            delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
            pg_postmaster_start_time() AS server
       FROM outbox_fan_out_staged(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
-                                 $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)";
+                                 $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+);
 
-/// Returns the same columns, or no row if the staged events need [`FAN_OUT`].
-const FAN_OUT_SINGLE: &str = "
+// Returns the same columns, or no row if the staged events need `FAN_OUT`.
+statement!(
+    FAN_OUT_SINGLE = "
     SELECT 'done' AS outcome, 1 AS events, last_id, false AS has_unclaimed, false AS needs_router,
            lane_id, endpoint_id, epoch, last_seq - 1 AS done_seq, last_seq, others,
            delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
            pg_postmaster_start_time() AS server
       FROM outbox_fan_out_single(CASE WHEN pg_postmaster_start_time() = $6::timestamptz THEN $1::bigint ELSE 0 END,
                                  $2, $3, $4, $5)
-     WHERE last_id IS NOT NULL";
+     WHERE last_id IS NOT NULL"
+);
 
 /// Events per batch. The SQL function also limits bytes and deliveries.
 pub(crate) const BATCH_EVENTS_MAX: i32 = 2_000;
@@ -52,10 +58,10 @@ pub(crate) enum Via<'a> {
 }
 
 impl Via<'_> {
-    async fn query_one(self, sql: &str, params: Params<'_>) -> Result<Row, DatabaseError> {
+    async fn fetch_one(self, statement: &Statement, params: Params<'_>) -> Result<Row, DatabaseError> {
         match self {
-            Self::Dedicated(connection) => connection.query_one(sql, params).await,
-            Self::Pool(session) => session.query_one(sql, params).await,
+            Self::Dedicated(connection) => connection.fetch_one(statement, params).await,
+            Self::Pool(session) => session.fetch_one(statement, params).await,
         }
     }
 }
@@ -163,7 +169,7 @@ pub(crate) async fn fan_out(
     ];
     let rows = match via {
         Via::Dedicated(connection) => connection.fan_out(params).await?,
-        Via::Pool(session) => session.query(FAN_OUT, params).await?,
+        Via::Pool(session) => session.fetch_all(&FAN_OUT, params).await?,
     };
     read_batch(&rows, offer)
 }
@@ -189,10 +195,13 @@ fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
 
 /// The ordering keys of the next batch, and its highest `staged_id`. In a backlog, this uses up their turn.
 pub(crate) async fn next_keys(session: &Session, skipped: &[String]) -> Result<(Vec<String>, i64), DatabaseError> {
-    let sql = "SELECT coalesce(array_agg(DISTINCT ordering_key), '{}'), coalesce(max(staged_id), 0)
-                 FROM outbox_staged_events
-                WHERE staged_id = ANY (ARRAY(SELECT unnest(chosen) FROM outbox_choose_staged(0, $1, NULL, $2, $3)))";
-    let row = session.query_one(sql, &[&i64::MAX, &skipped, &BATCH_EVENTS_MAX]).await?;
+    statement!(
+        CHOOSE_NEXT_KEYS = "
+        SELECT coalesce(array_agg(DISTINCT ordering_key), '{}'), coalesce(max(staged_id), 0)
+          FROM outbox_staged_events
+         WHERE staged_id = ANY (ARRAY(SELECT unnest(chosen) FROM outbox_choose_staged(0, $1, NULL, $2, $3)))"
+    );
+    let row = session.fetch_one(&CHOOSE_NEXT_KEYS, &[&i64::MAX, &skipped, &BATCH_EVENTS_MAX]).await?;
     Ok((row.get(0), row.get(1)))
 }
 

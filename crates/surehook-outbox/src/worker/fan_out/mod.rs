@@ -133,7 +133,7 @@ impl FanOut<'_> {
         let Some(connection) = &self.connection else { return tokio::time::sleep(pause).await };
         let due = async {
             if connection.role() == Role::Listening {
-                conditions::wait_for_work(&self.shared.database, pause, || self.floor.has_events_sql()).await;
+                conditions::wait_for_work(&self.shared.database, pause, || self.floor.has_events_condition()).await;
             } else {
                 tokio::time::sleep(pause).await;
             }

@@ -110,7 +110,7 @@ impl PeriodicTask for Discoverer {
 
     fn precondition(&self) -> Option<Condition> {
         let is_idle = self.last.watches.is_empty() && self.found.borrow().is_empty() && !self.has_link_alerts;
-        is_idle.then(|| Condition::new(&self.database, HAS_IMPORTS))
+        is_idle.then(|| Condition::new(&self.database, &HAS_IMPORTS))
     }
 }
 

@@ -89,7 +89,7 @@ impl PeriodicTask for WatchTests {
     }
 
     fn precondition(&self) -> Option<Condition> {
-        self.running.is_empty().then(|| Condition::new(&self.database, has_untested_watch(self.storage_id)))
+        self.running.is_empty().then(|| Condition::new(&self.database, &has_untested_watch(self.storage_id)))
     }
 }
 

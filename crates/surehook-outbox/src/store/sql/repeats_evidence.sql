@@ -1,0 +1,33 @@
+-- Reads the signs that a delivery has arrived before, without this database recording it.
+--
+-- $1, $2  The lane, and the delivery's position in it.
+--
+-- Returns one row, or none if the delivery is gone. `i.since` is when this copy of the database was first seen.
+--
+-- A replay repeats an id, unless it is the first of a dead letter that has replaced another under a new id.
+SELECT d.replay AND NOT EXISTS (
+           SELECT FROM outbox_dlq AS letter
+             JOIN outbox_dlq AS original
+               ON original.endpoint_id = letter.endpoint_id AND original.replaced_by = letter.delivery_id
+            WHERE letter.delivery_id = d.delivery_id AND letter.state = 'replaying' AND letter.replays = 1
+       ) AS same_id_replay,
+       -- It was pending when a claim was lost, or is older than this copy of the database.
+       coalesce(d.seq <= l.uncertain_seq OR d.created_at <= i.since, false) AS unrecorded,
+       -- The receiver has accepted the lane's previous delivery as new, from this copy.
+       EXISTS (SELECT FROM outbox_attempts AS a
+                WHERE a.lane_id = $1 AND a.seq = $2::bigint - 1 AND a.outcome = 'success'
+                  AND a.created_at > i.since) AS previous_was_new,
+       -- It is among the events that its producer enqueued again after a restore had lost them.
+       coalesce(r.events > (SELECT count(*) FROM (SELECT FROM outbox_events AS e
+                                                   WHERE e.aggregate_id = r.aggregate_id
+                                                     AND e.created_at >= r.detected_at
+                                                     AND e.created_at < d.created_at LIMIT r.events) AS earlier),
+                false) AS enqueued_again,
+       -- It was enqueued no later than a day after a restore.
+       coalesce(d.created_at < greatest(r.detected_at, CASE WHEN i.restored THEN i.since END) + interval '1 day',
+                false) AS recent_restore
+  FROM outbox_deliveries AS d
+  JOIN outbox_lanes AS l ON l.lane_id = d.lane_id
+  LEFT JOIN outbox_identity AS i ON true
+  LEFT JOIN outbox_restored_aggregates AS r ON r.aggregate_id = d.aggregate_id
+ WHERE d.lane_id = $1 AND d.seq = $2 LIMIT 1
