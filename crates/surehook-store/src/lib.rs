@@ -4,7 +4,6 @@
 //! This crate is internal to surehook. The compatibility promise does not cover it, and any release can change it.
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 #![expect(missing_docs, reason = "an item here is public for the crates above, not for users")]
-#![expect(clippy::disallowed_methods, reason = "SQL is confined to store modules")]
 
 pub mod access;
 pub mod alerts;

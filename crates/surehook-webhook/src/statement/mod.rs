@@ -76,13 +76,13 @@ macro_rules! __statement {
         $visibility fn $name($($argument: $type),*) -> $crate::statement::Statement {
             $crate::statement::Statement::__with_arguments($template, &[$($crate::__placeholder!($key $(= $value)?)),*])
         }
-        $crate::__register!($name, $template, Many(|| Vec::from_iter($shapes)));
+        $crate::__register!($name, Many(|| Vec::from_iter($shapes)));
     };
     ($(#[$attribute:meta])* $visibility:vis $name:ident = $template:expr $(, $key:ident $(= $value:expr)?)* $(,)?) => {
         $(#[$attribute])*
         $visibility static $name: $crate::statement::Statement =
             $crate::statement::Statement::__with_constants($template, &[$($crate::__placeholder!($key $(= $value)?)),*]);
-        $crate::__register!($name, $template, One(&$name));
+        $crate::__register!($name, One(&$name));
     };
 }
 
@@ -121,8 +121,6 @@ pub struct Declaration {
     pub module: &'static str,
     /// The name of the static or the function.
     pub name: &'static str,
-    /// The text as written, with comments and placeholders.
-    pub template: &'static str,
     /// The statements that it can produce.
     pub shapes: Shapes,
 }
@@ -142,11 +140,10 @@ inventory::collect!(Declaration);
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __register {
-    ($name:ident, $template:expr, $kind:ident($shapes:expr)) => {
+    ($name:ident, $kind:ident($shapes:expr)) => {
         $crate::statement::inventory::submit!($crate::statement::Declaration {
             module: module_path!(),
             name: stringify!($name),
-            template: $template,
             shapes: $crate::statement::Shapes::$kind($shapes),
         });
     };
@@ -157,8 +154,8 @@ macro_rules! __register {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __register {
-    ($name:ident, $template:expr, One($statement:expr)) => {};
-    ($name:ident, $template:expr, Many($shapes:expr)) => {
+    ($name:ident, One($statement:expr)) => {};
+    ($name:ident, Many($shapes:expr)) => {
         const _: $crate::statement::Shapes = $crate::statement::Shapes::Many($shapes);
     };
 }

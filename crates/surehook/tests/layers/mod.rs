@@ -3,13 +3,15 @@
 
 mod forge_kinds;
 mod manual_pages;
-mod result_columns;
 mod source;
 mod stars;
+mod statements;
 
 use std::collections::BTreeSet;
 
 use source::{Reference, Source, crate_directory, files, is_word};
+use surehook_outbox::internal::LONG_LOCKED_LANES;
+use surehook_outbox::internal::failures::REF_CLASS;
 
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
@@ -96,10 +98,12 @@ fn the_product_queries_no_outbox_table() {
         words.windows(2).filter(|pair| pair[0] == "TABLE").map(|pair| pair[1]).filter(is_name).collect();
     assert!(tables.contains("endpoints") && tables.contains("outbox_events"), "{tables:?}");
     let mut found = BTreeSet::new();
-    for (module, text) in PRODUCT.iter().flat_map(|(name, _)| Source::read(name).strings) {
-        let words: BTreeSet<&str> = text.split(|character| !is_word(character)).collect();
-        if ["FROM", "JOIN", "INTO", "UPDATE", "TABLE", "TRUNCATE"].iter().any(|keyword| words.contains(keyword)) {
-            found.extend(words.intersection(&tables).map(|table| format!("{module} queries {table}")));
+    for (path, sql) in statements::declared_statements() {
+        if !is_within(&path, "surehook_outbox") {
+            // The outbox provides these two fragments.
+            let sql = sql.replace(LONG_LOCKED_LANES, "").replace(REF_CLASS, "");
+            let words: BTreeSet<&str> = sql.split(|character| !is_word(character)).collect();
+            found.extend(words.intersection(&tables).map(|table| format!("{path} queries {table}")));
         }
     }
     assert_none(found);

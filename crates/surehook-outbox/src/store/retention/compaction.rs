@@ -200,7 +200,7 @@ statement! {
         copy,
         starts_at = partition.week.starts_at,
         ends_at = partition.week.ends_at;
-    shapes = example_partitions().map(|partition| create_copy(&partition, &partition.name));
+    shapes = example_partitions().map(|partition| create_copy(&partition, "partition_copy"));
 }
 
 statement! {
