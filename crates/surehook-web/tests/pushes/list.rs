@@ -154,3 +154,14 @@ async fn only_the_first_hundred_changes_of_a_page_have_an_outcome() {
         assert_eq!(page["items"].as_array().unwrap().iter().filter(|item| item["outcome"].is_object()).count(), 100);
     }
 }
+
+#[tokio::test]
+async fn a_push_without_a_number_is_not_repeated_on_the_next_page() {
+    use surehook_store::pushes::list::keys;
+
+    let test = test_app().await;
+    test.execute("SELECT outbox_enqueue('RepositoryPushed', 'of-an-application', '{}'::bytea)").await;
+    let first = keys(&test.database, None, None, 1).await.unwrap();
+    assert_eq!(first.len(), 1);
+    assert_eq!(keys(&test.database, None, first.last(), 1).await.unwrap(), []);
+}

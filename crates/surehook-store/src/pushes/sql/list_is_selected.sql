@@ -9,5 +9,5 @@
 -- partitions of the events' table.
 created_at <= coalesce($2::timestamptz, 'infinity')
 -- The list descends, so the next page has smaller keys. For the first page the comparison is NULL, which passes.
-AND ((created_at, padded_sequence, event_id) < ($2, $3::text, $4::uuid)) IS NOT FALSE
+AND ((created_at, coalesce(padded_sequence, ''), event_id) < ($2, $3::text, $4::uuid)) IS NOT FALSE
 AND ($5::text[] IS NULL OR aggregate_id = ANY ($5))
