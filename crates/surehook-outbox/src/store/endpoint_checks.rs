@@ -52,6 +52,7 @@ pub async fn has_alert_endpoint(client: &impl Sql) -> Result<bool, DatabaseError
 
 /// The aggregate id of a recent delivery, for each of these endpoints that has had one.
 pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<(Uuid, String)>, DatabaseError> {
+    // The order by `turn` finds the live version of the lane first.
     statement!(
         FIND_RECENT_AGGREGATES = "
         SELECT e.id,
@@ -60,7 +61,6 @@ pub async fn recent_aggregates(client: &impl Sql, endpoint_ids: &[Uuid]) -> Resu
           FROM unnest($1::uuid[]) AS e (id) CROSS JOIN LATERAL (
                    SELECT x.lane_id, x.last_seq, x.ordering_key
                      FROM (SELECT lane_id FROM outbox_lane_keys WHERE endpoint_id = e.id LIMIT 100) AS k
-                    -- The order by `turn` finds the live version of the row first.
                     CROSS JOIN LATERAL (SELECT lane_id, last_seq, ordering_key, updated_at FROM outbox_lanes
                                          WHERE lane_id = k.lane_id ORDER BY turn DESC LIMIT 1) AS x
                     WHERE x.last_seq > 0 ORDER BY x.updated_at DESC LIMIT 1) AS l"

@@ -9,7 +9,8 @@
 -- $2   The endpoints. The next three arrays have one element for each.
 -- $3   The maximum number of lanes to claim.
 -- $4   Only lanes that became due after this time are claimed. The worker has already claimed the earlier range of the
---      index, where dead entries accumulate while an old snapshot is open.
+--      index, where dead entries accumulate while an old snapshot is open. It lowers the time if claim_poll.sql
+--      finds an earlier due lane, such as one that was skipped. It also uses it to choose the probe of an open circuit.
 -- $5   The version of the endpoint's settings that the worker has, which is their `updated_at`.
 -- $6   The maximum number of deliveries to read from each lane.
 -- $7   The milliseconds that a lease allows for recording the results.
@@ -21,6 +22,7 @@
 -- claim_statements.rs defines the placeholders:
 -- {TIMEOUT_MS}  The request timeout in force at endpoint `e`.
 -- {DELIVERIES}  claim_deliveries.sql, for the first $6 pending deliveries of lane `c`, or only its head after a crash.
+--               It uses the fast search, from the time $8.
 --
 -- Returns one row for each delivery, with the columns of its lane, in no order. A claimed lane of which no delivery was
 -- read has one row with a NULL `seq`. If no lane was claimed, there is one row in which only `chosen` is set.
@@ -59,6 +61,7 @@ WITH quota AS MATERIALIZED (
                       ELSE statement_timestamp() - CASE WHEN q.last_success_at > l.updated_at THEN l.ready_at
                                                         ELSE l.updated_at END END,
            -- A lost owner may have sent the head, and any other pending delivery, without recording that.
+           -- repeats_evidence.sql uses `uncertain_seq` as a sign that a delivery has arrived before.
            may_have_arrived = l.may_have_arrived OR l.owner IS NOT NULL,
            uncertain_seq = CASE WHEN l.owner IS NOT NULL THEN l.last_seq ELSE l.uncertain_seq END,
            -- The lease allows one timeout for each pending delivery, up to $6 of them.

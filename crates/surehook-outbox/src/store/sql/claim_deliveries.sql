@@ -22,6 +22,7 @@
 SELECT t.seq, t.delivery_id, t.event_id, t.event_type, t.aggregate_id, t.aggregate_name, t.webhook_name, t.replay,
        t.event_created_at, t.headers,
        -- A body that alone exceeds the limit is NULL. The worker loads it once it has reserved the memory.
+       -- An erased or missing body is NULL too, and that load then finds nothing.
        CASE WHEN octet_length(t.body) <= {BYTES_MAX}::bigint THEN t.body END AS body,
        t.before
   FROM (

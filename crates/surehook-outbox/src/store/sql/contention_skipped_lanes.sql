@@ -1,6 +1,6 @@
 -- Returns the ids of the lanes that SKIP LOCKED has probably skipped, so that a worker can wait for their locks.
 --
--- $1  The endpoints.
+-- $1  The endpoints. The lanes of dead workers are returned whatever their endpoint.
 -- $2  For each, the number of due lanes to examine.
 -- $3  True examines only suspect lanes, and false only the others, as in claim.sql.
 --

@@ -8,7 +8,7 @@
 UPDATE outbox_lanes
    -- The worker keeps the counts of the former head, and records them with its attempt.
    SET attempts = 0, strikes = 0, unanswered = 0,
-       -- A mark on a pending delivery moves back by one for each delivery that passes it.
+       -- A mark on a pending delivery grows by one for each delivery that passes it.
        overtaken_seq = greatest(
            $6::bigint, overtaken_seq + (SELECT count(*) FROM unnest($5::bigint[]) AS moved
                                          WHERE overtaken_seq > done_seq AND overtaken_seq < moved)),

@@ -9,5 +9,5 @@
         LATERAL (SELECT max(started_at) - greatest(min(started_at), head.created_at) AS waited FROM outbox_attempts
                   WHERE lane_id = l.lane_id AND seq BETWEEN l.done_seq - 99 AND l.done_seq
                   GROUP BY seq HAVING max(started_at) > head.created_at) AS earlier
-  -- A longer failure has had its own page.
+  -- A longer failure has had its own alert.
   WHERE earlier.waited < interval '65 seconds')

@@ -2,7 +2,7 @@
 --
 -- $1  The endpoints.
 --
--- Returns one `Backlog` for each, in the same order.
+-- Returns one `Backlog` for each, in the same order. `oldest_pending_at` considers only the 10,000 lanes due first.
 WITH staged AS MATERIALIZED (
     -- The events that await fan-out. Each type and aggregate is matched once, for all endpoints. `staged_id > 0` only
     -- allows a scan of the primary key, because the caller may have disabled sequential scans.

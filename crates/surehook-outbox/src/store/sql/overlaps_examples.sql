@@ -1,5 +1,5 @@
 -- A fragment that makes up one aggregate name for each scope of the owned endpoints, and for each owner's own prefix.
--- It needs no alias or parameter. A user can append `AND` and a condition on the endpoint `p`.
+-- It needs no alias or parameter. A caller can append `AND` and a condition on the endpoint `p`.
 --
 -- Returns the `owner`, the `scope` and the example `name`.
 SELECT p.owner, s.scope, s.name FROM endpoints AS p

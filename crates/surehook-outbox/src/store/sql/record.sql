@@ -23,8 +23,9 @@
 --
 -- Arrays with one element for each attempt:
 -- $13 to $23                    The columns of outbox_attempts from `lane_id` to `duration_ms`, as step 4 lists them.
+--                               `ends` says how the delivery ended, and is NULL unless this attempt ended it.
 -- {CAUSES}, {HEADERS}, {CODES}  Its `cause`, `response_headers` and `cause_code`. These are $25 to $27, except in the
---                               released constant RECORD, which has 24 parameters and passes NULL.
+--                               public constant RECORD, which has 24 parameters and passes NULL.
 --
 -- Returns at most one row for each lane:
 --   `mine` is true   The lane was recorded. `done_seq` is its value from before, `last_seq` includes new deliveries,
@@ -32,7 +33,7 @@
 --                    a release.
 --   `ended` is true  The lane was already released under this claim, as by a call whose response was lost.
 --   Both are false   The worker has lost the lane, and its results are discarded.
---   No row           The lane was locked or changed concurrently. The caller must record it again.
+--   No row           The lane was locked, changed concurrently or deleted. The caller must record it again.
 WITH said AS (
     -- 1. Turn the worker's report into one row for each lane.
     SELECT lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
@@ -42,9 +43,10 @@ WITH said AS (
         AS s (lane_id, epoch, done_seq, attempts, strikes, unanswered, may_have_arrived, first_tried_at, last_error,
               release, delay_ms, lease_ms)
 ), held AS MATERIALIZED (
-    -- 2. Lock the lanes in the order of their ids, and check that each claim is still valid. Any later claim or
-    -- operator action would have raised the epoch. Locked lanes are skipped, so that one producer's open transaction
-    -- does not delay the others. The result is materialized, and keeps the values from before step 3.
+    -- 2. Lock the lanes in the order of their ids, and check that each claim is still valid. A later claim raises the
+    -- epoch, and so does an operator who takes the lane away, as by skipping its head. An append or the mere end of the
+    -- lease does not. Locked lanes are skipped, so that one producer's open transaction does not delay the others. The
+    -- result is materialized, and keeps the values from before step 3.
     SELECT l.lane_id,
            l.epoch = s.epoch AND l.owner IS NOT DISTINCT FROM $1 AS mine,
            l.epoch = s.epoch AND l.owner IS NULL AS ended,
@@ -53,7 +55,8 @@ WITH said AS (
      CROSS JOIN LATERAL (SELECT x.lane_id, x.epoch, x.owner, x.done_seq, x.attempts, x.leased_until, x.ctid AS place
                            FROM outbox_lanes AS x
                           -- A lane has one row, whose `turn` grows as it advances. Reading the index outbox_lanes_turn
-                          -- backwards finds the live version without visiting all the dead ones.
+                          -- backwards finds the live version without visiting all the dead ones. The trigger
+                          -- outbox_lanes_set_turn sets that column.
                           WHERE x.lane_id = s.lane_id ORDER BY x.turn DESC LIMIT 1 FOR UPDATE SKIP LOCKED) AS l
 ), moved AS (
     -- 3. Update the lanes that the worker still holds. `l` is the stored lane, and `s` is the report.

@@ -1,5 +1,5 @@
--- Returns a row for each connection with builds whose deciding read is overdue: their number, their repositories, and
--- the latest error.
+-- Returns a row for each connection with builds whose deciding read is overdue: their number, the first of their
+-- repositories by name, the latest error, and the repositories whose reads were rejected.
 --
 -- $1        The seconds after which a read is overdue.
 -- $2 to $5  The endpoints and their limits, for {ON_FORGES}.

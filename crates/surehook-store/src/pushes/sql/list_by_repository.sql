@@ -6,7 +6,7 @@
 --
 -- $1          The size of the page.
 -- $2, $3, $4  The key of the previous page's last entry. NULL for the first page.
--- $5          The ids of the repositories, as text. Never NULL.
+-- $5          The ids of the repositories, as text. Never NULL, and at most REPOSITORIES_PROBED_MAX (search.rs).
 --
 -- {IS_SELECTED}  The entry follows that key, and belongs to one of those repositories. See list_is_selected.sql.
 -- {EVENT_TYPE}   The event type of a push.

@@ -5,7 +5,8 @@
 -- deliveries to it. An event is missing if the endpoint wants it, and one of its webhooks has no delivery there.
 --
 -- The caller has locked the lanes, so nobody else appends to them. This statement only inserts deliveries. In the same
--- transaction, held_lanes::move_ends then advances each lane's `last_seq` and releases the complete lanes.
+-- transaction, held_lanes::move_ends then advances each lane's `last_seq` and releases the complete lanes. A producer
+-- that found a lane held has taken and released the same lock, so its event is visible here and cannot be missed.
 --
 -- $1  The endpoint.
 -- $2  Its format.
@@ -14,7 +15,8 @@
 -- $5  The position of the lane's last delivery, including those that this transaction has appended.
 -- $6  The time at which the search starts. It is inclusive, because the last call can have stopped among events with
 --     the same time. Those that it has enqueued are no longer missing, so none is enqueued twice.
--- $7  The exclusive end of the search, or NULL for no end.
+-- $7  The exclusive end of the search, or NULL for no end. A step first passes the time at which the job was created,
+--     and then NULL for the live events that have waited since.
 -- $8  The most events for all lanes together. One event can become several deliveries.
 --
 -- {IS_WANTED}       Whether the endpoint subscribes to event `e`, and `e` is neither erased nor skipped as outdated by

@@ -2,7 +2,7 @@
 --
 -- $1  The ids of the deliveries.
 --
--- Returns one row for each delivery that has failed.
+-- Returns one row for each delivery that has had a failure, even if it has succeeded since.
 SELECT id, latest.cause, latest.cause_code, latest.status_code, latest.error, latest.response_headers
   FROM unnest($1::uuid[]) AS id, LATERAL (
        -- The latest attempt with an error, unless it ended the delivery in another way, as a skip does.
