@@ -30,9 +30,14 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// The bounds of the polling interval, which grows with the time since the last event.
 const POLL_MIN: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// The longest pause after a batch that took every staged event. Each pause makes the next batch larger and slower, so
-/// without this limit the delay grows steeply once batches take half of the time.
+/// The longest pause after a batch that took every staged event, unless the load is heavy.
 const CAUGHT_UP_PAUSE_MAX: Duration = Duration::from_millis(8);
+/// Under a heavy load, a pause is this many times as long as its batch. Starting the statements of a batch, its claim
+/// and its record costs as much as about 20 events, so fewer batches leave more of a saturated database to producers.
+const HEAVY_PAUSE_FACTOR: u32 = 3;
+/// Such a pause ends at most this long after the start of its batch. Each pause makes the next batch larger and slower,
+/// so without this limit the delay would grow steeply.
+const HEAVY_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// The longest pause of a standby, after a failure, and between attempts to connect.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// After this long without an event, a loop that cannot listen runs an empty batch only once in the same time.
@@ -43,6 +48,8 @@ const NO_WAIT: Duration = Duration::from_micros(50);
 const BUSY_BATCHES: u32 = 4;
 /// A batch of up to this many events shows a light load.
 const LIGHT_EVENTS_MAX: i32 = 3;
+/// A batch of this many events shows a heavy load. Its duration alone does not, because a commit can be slow.
+const HEAVY_EVENTS_MIN: i32 = 16;
 
 pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
     let deferred = Deferred::default();
@@ -282,7 +289,11 @@ fn pause_after(batch: &Batch, took: Duration) -> Duration {
         BatchOutcome::More => took / 4,
         // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
         _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
-        _ => took.min(CAUGHT_UP_PAUSE_MAX),
+        _ if batch.events < HEAVY_EVENTS_MIN => took.min(CAUGHT_UP_PAUSE_MAX),
+        _ => {
+            let pause_max = HEAVY_INTERVAL_MAX.saturating_sub(took).max(CAUGHT_UP_PAUSE_MAX);
+            (took * HEAVY_PAUSE_FACTOR).min(pause_max)
+        }
     };
     pause.clamp(POLL_MIN, POLL_MAX)
 }
@@ -319,9 +330,11 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_batch_that_caught_up_has_a_short_pause() {
-        let mut batch = Batch::empty(BatchOutcome::Done);
-        batch.events = 500;
-        assert_eq!(pause_after(&batch, Duration::from_millis(90)).as_millis(), 8);
+    fn only_a_heavy_load_has_long_pauses_and_they_shrink_when_batches_get_slow() {
+        for (events, took_ms, pause_ms) in [(8, 20, 8), (20, 2, 6), (50, 20, 60), (200, 60, 40), (500, 150, 8)] {
+            let mut batch = Batch::empty(BatchOutcome::Done);
+            batch.events = events;
+            assert_eq!(pause_after(&batch, Duration::from_millis(took_ms)).as_millis(), pause_ms, "{events} events");
+        }
     }
 }
