@@ -2,6 +2,7 @@
 
 mod backlog;
 mod cost;
+mod direct_inserts;
 mod dropped;
 mod fan_out;
 mod producers;
