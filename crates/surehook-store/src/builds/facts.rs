@@ -105,11 +105,7 @@ async fn with_statuses(
         let earlier = reports.demands.values().filter_map(Demand::earlier_commit);
         let heads = BTreeSet::from_iter(all.iter().map(|update| update.target.commit_sha.as_str()).chain(earlier));
         reports.sightings = sightings(database, first.repository_id, &Vec::from_iter(heads)).await?;
-        for update in all.iter().filter(|update| own_ids.contains(&update.target.event_id)) {
-            let push = &update.target;
-            let sightings = reports.sightings.get(&push.commit_sha).map_or(&[][..], Vec::as_slice);
-            reports.shared.insert(push.event_id, shared_pushes::read(database, update, sightings).await?);
-        }
+        shared_pushes::add(database, &mut all, &own_ids, &mut reports).await?;
     }
     for update in all {
         if later_ids.contains(&update.target.event_id) {

@@ -64,6 +64,7 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) has_own_webhook: bool,
     /// See [`super::Reports::shares_builds`].
     pub(super) shares_builds: bool,
+    pub(super) expects_only_usual: bool,
     /// The repository's precedents, if the endpoint expects only usual builds and the update has one.
     pub(super) precedents: Option<&'a Precedents>,
 }
@@ -148,7 +149,12 @@ impl<'a> Attribution<'_, 'a> {
             Some(Trigger::PullRequest) if accepts_pull_request => false,
             _ => !dated.report.fits(&update.class),
         };
-        if self.precedents.is_some() && own.iter().all(is_for_other_kind) {
+        // Nor is any update if that build starts much later, as when a person rolls a branch back to a tagged commit.
+        let is_late =
+            |dated: &Dated<'_>| dated.started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN;
+        let needs_own_kind =
+            self.precedents.is_some() || (self.expects_only_usual && !self.shares_builds && own.iter().all(is_late));
+        if needs_own_kind && own.iter().all(is_for_other_kind) {
             own.clear();
         }
         (own, division.taken_by)

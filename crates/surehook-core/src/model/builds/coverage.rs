@@ -24,7 +24,7 @@ pub struct Reports {
     pub statuses: HashMap<String, Vec<Report>>,
     /// By commit.
     pub sightings: HashMap<String, Vec<Sighting>>,
-    /// By the event of an update in question: it, and the pushes of its commit to other refs at about the same time.
+    /// By the event of an update in `own` or `later`: it, and the pushes of its commit to other refs at about the same time.
     pub shared: HashMap<Uuid, Vec<SharedPush>>,
     /// The events that ended the ref or pull request. An update after one of them is a new subject.
     pub endings: BTreeMap<PushOrder, Ending>,
@@ -70,6 +70,8 @@ pub struct Coverage<'a> {
     pub is_optional: bool,
     /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub assumed_for: Option<&'a str>,
+    /// The update has no status, and another ref has got the build of its commit or of a later update's.
+    pub has_only_foreign_builds: bool,
     /// The forge has skipped the update's pipeline.
     pub is_skipped: bool,
     /// The build, or a later one that can have canceled it, waits for a person.
@@ -101,7 +103,9 @@ impl Reports {
             !reports.is_empty()
         });
         for push in self.shared.values_mut().flatten() {
-            push.constant_contexts.retain(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
+            for contexts in [&mut push.constant_contexts, &mut push.precedent_contexts] {
+                contexts.retain(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
+            }
         }
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
         Self { endpoint_id, ..self }
@@ -172,6 +176,7 @@ impl Reports {
         let after = Bound::Excluded(push.order());
         let end = self.endings.range((after, Bound::Unbounded)).next();
         let later = self.later.range((after, end.map_or(Bound::Unbounded, |(order, _)| Bound::Excluded(*order))));
+        let mut later_builds = later.clone().map(|(_, update)| self.builds(update));
         let mut later = later.filter_map(|(_, update)| self.progress_of_later(update));
         // A build that still reports after that result was neither combined nor canceled.
         let is_outlasted = |later: &Progress<'_>| {
@@ -196,6 +201,8 @@ impl Reports {
             ending: excluded.or(end.map(|(_, ending)| *ending)),
             is_optional: builds.own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
+            has_only_foreign_builds: deciding.is_none()
+                && (builds.taken_by.is_some() || later_builds.any(|later| later.taken_by.is_some())),
             is_skipped: self
                 .skipped_pipelines
                 .iter()
@@ -219,6 +226,7 @@ impl Reports {
             endpoint_id: self.endpoint_id,
             has_own_webhook: self.has_own_webhook,
             shares_builds: self.shares_builds,
+            expects_only_usual: self.precedents.is_some(),
             precedents: self.precedents.as_ref().filter(|precedents| precedents.has(&update.class)),
         };
         let (own, taken_by) = attribution.own(&all);

@@ -72,6 +72,9 @@ fn lacks_constant_context(own: &SharedPush, statuses: &[Dated<'_>]) -> bool {
         Some(trigger) => matches!(trigger, Trigger::Push | Trigger::Branch),
         None => !has_tag_word(context) && !is_auxiliary(context),
     };
-    let mut constant = own.constant_contexts.iter().filter(is_for_branch);
-    constant.any(|context| statuses.iter().all(|dated| dated.report.status.context != *context))
+    // Without recent builds, and after a head that the CI server has skipped, only the precedents show the contexts.
+    let has_constant = own.constant_contexts.iter().any(|context| is_for_branch(&context));
+    let expected = if has_constant { &own.constant_contexts } else { &own.precedent_contexts };
+    let reported = Vec::from_iter(statuses.iter().map(|dated| dated.report.status.context.to_lowercase()));
+    expected.iter().filter(is_for_branch).any(|context| !reported.contains(&context.to_lowercase()))
 }

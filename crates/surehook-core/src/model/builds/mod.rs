@@ -228,7 +228,7 @@ impl Expectation {
     /// Applies the deadlines. A dismissed build changes only when it reports.
     pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
         // A later poll or result has shown that its statuses belong to another ref.
-        if coverage.assumed_for.is_some() && self.started_at.is_some() && !self.is_past_deadline() {
+        if coverage.has_only_foreign_builds && self.started_at.is_some() && !self.is_past_deadline() {
             return Self {
                 state: ExpectationState::Expected,
                 started_at: None,

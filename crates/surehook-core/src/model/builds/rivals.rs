@@ -29,6 +29,8 @@ pub struct SharedPush {
     pub usual_contexts: Vec<String>,
     /// The contexts that each of the ref's recent builds had, unless it failed.
     pub constant_contexts: Vec<String>,
+    /// The contexts of the ref's precedents, in lowercase. Empty if one of its recent pushes has passed.
+    pub precedent_contexts: Vec<String>,
     /// The endpoints that have recently built the ref at a commit which no other ref had.
     pub built_alone_by: Vec<Uuid>,
 }

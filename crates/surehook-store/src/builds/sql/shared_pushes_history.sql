@@ -3,6 +3,7 @@
 -- $1, $2, $3  The repository, time and ref of the push.
 -- $4          Its event.
 -- $5          The previous head of the ref, or NULL.
+-- $6, $7      The kind and family of the ref, as in `build_precedents`.
 --
 -- {HISTORY_MAX}     The most earlier builds to consider.
 -- {IS_PUSH_TO_REF}  The event is a push to that ref, from that time on. See ../facts.rs.
@@ -34,6 +35,10 @@ SELECT ARRAY(SELECT endpoint_id FROM expected_builds
        -- The contexts that every commit in `passed` has.
        ARRAY(SELECT context FROM passed, unnest(passed.contexts) AS context
               GROUP BY context HAVING count(*) = (SELECT count(*) FROM passed)) AS constant_contexts,
+       -- The contexts of the ref's precedents, unless a build in its history has passed.
+       ARRAY(SELECT context FROM build_precedents
+              WHERE repository_id = $1 AND kind = $6 AND family = $7
+                AND NOT (EXISTS (SELECT FROM history) AND EXISTS (SELECT FROM passed))) AS precedent_contexts,
        -- The endpoints that have built the ref at a commit for which no push to another ref has a finished build. Pull
        -- requests have the sequence 0, and do not count.
        ARRAY(SELECT DISTINCT h.endpoint_id FROM history AS h

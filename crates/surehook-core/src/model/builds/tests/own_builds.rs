@@ -91,3 +91,34 @@ fn the_build_of_a_branch_that_starts_at_the_commit_does_not_hide_a_lost_push() {
         single("another CI server can have a queue", 60, "ci").expect(300, Finished),
     ]);
 }
+
+#[test]
+fn a_later_push_covers_an_earlier_one_only_with_its_own_build() {
+    let tested = |name| {
+        let branched = row(name).rival(60, "refs/heads/topic", NoCommits).usually("main", &["test", "deploy"]);
+        branched
+            .for_earlier_push()
+            .status(70, "a", "test", Pending)
+            .expect(70, Running)
+            .status(80, "a", "test", Success)
+    };
+    check([
+        tested("the build of another branch").expect(80, Expected).expect(380, Missing),
+        tested("its own").status(80, "a", "deploy", Success).expect(80, Finished),
+    ]);
+}
+
+#[test]
+fn the_precedents_show_the_contexts_of_a_branch_without_recent_builds() {
+    let tested = |name| {
+        let branched = row(name).rival(60, "refs/heads/topic", NoCommits).formerly("main", &["test", "deploy"]);
+        branched.status(70, "a", "Test", Success)
+    };
+    check([
+        tested("it does not deploy").expect(300, Missing),
+        tested("it deploys").status(80, "a", "Deploy", Success).expect(300, Finished),
+        tested("the glob omits the deployment").glob("test").expect(300, Finished),
+        tested("the previous head did not deploy either").usually("main", &["Test"]).expect(300, Finished),
+        tested("only its tag was built").usually("main", &["ci/tag/publish"]).expect(300, Missing),
+    ]);
+}

@@ -102,6 +102,18 @@ fn a_shared_build_belongs_to_the_ref_with_a_precedent() {
 }
 
 #[test]
+fn a_much_later_build_of_another_kind_does_not_count_for_an_update_without_a_precedent() {
+    let tag = |name, seconds, context| row(name).tag().status(seconds, "a", context, Success);
+    let usual = |name, seconds, context| tag(name, seconds, context).with_precedents(&[class(MAIN)]);
+    check([
+        usual("a rollback to the tagged commit", 601, "ci/push/all").expect(700, Missing),
+        usual("a CI server that calls a tag a push", 600, "ci/push/all").expect(700, Finished),
+        usual("a late build of the tag", 601, "ci/tag/all").expect(700, Finished),
+        tag("all builds are expected", 601, "ci/push/all").expect(700, Finished),
+    ]);
+}
+
+#[test]
 fn only_a_build_of_documentation_is_a_precedent_for_documentation() {
     let cause = |name: &str, is_documentation| BuildCause {
         class: class(name),

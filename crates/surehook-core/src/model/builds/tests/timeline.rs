@@ -298,6 +298,19 @@ impl Timeline {
         self
     }
 
+    /// The precedents of this branch have these contexts.
+    pub(super) fn formerly(mut self, branch: &str, contexts: &[&str]) -> Self {
+        self.shared_push(branch).precedent_contexts = contexts.iter().map(ToString::to_string).collect();
+        self
+    }
+
+    /// From here on, the row is about an earlier push of the commit `z`, which the update can cover.
+    pub(super) fn for_earlier_push(mut self) -> Self {
+        let later = std::mem::replace(&mut self.update, update(-10, -1, "z", UpdateKind::Advance));
+        self.facts.later.insert(later.target.order(), later);
+        self
+    }
+
     /// This rival's branch moves again.
     pub(super) fn replaced(mut self, seconds: i64, branch: &str) -> Self {
         self.shared_push(branch).replaced_at = Some(at(seconds));
@@ -435,6 +448,7 @@ fn shared_push(update: Update) -> SharedPush {
         replaced_at: None,
         usual_contexts: Vec::new(),
         constant_contexts: Vec::new(),
+        precedent_contexts: Vec::new(),
         built_alone_by: Vec::new(),
     }
 }
