@@ -25,6 +25,8 @@ const WRONG_NOTICE: &str = "property 6 (the notice about the glob)";
 const SENT_DESPITE_NEVER: &str = "--send never (started a pipeline)";
 /// By this time after its start, a pipeline has long ended.
 const IDLE_AFTER_S: u64 = 1_200;
+/// Enough for a poll and a delivery, but not for a retry.
+const PROMPT_START_S: u64 = 20;
 
 pub(super) struct Judgement {
     /// Each property that is violated, with the subject.
@@ -203,7 +205,12 @@ impl Record {
                     && merge.at.poll_period == lost.at.poll_period
                     && merge.change.commits.contains(&lost.change.after)
             });
-        if is_built || is_replaced || is_merged {
+        // The rescue arrived, but the CI server has meanwhile switched from the branch to its pull request.
+        let is_left_to_pull_request = self.declined.contains(&(lost.change.ref_name.clone(), lost.change.after))
+            && self.scene_of(lost).any(|other| {
+                other.change.after == lost.change.after && other.change.pull.is_some_and(|pull| pull.action == "opened")
+            });
+        if is_built || is_replaced || is_merged || is_left_to_pull_request {
             None
         } else if !self.paged.iter().any(|build| build.at.scene == lost.at.scene) {
             Some(SILENT)
@@ -221,7 +228,21 @@ impl Record {
         let is_shared = pipeline.origin == Origin::Person
             || (kinds.contains(&RefKind::PullRequest) && kinds.contains(&RefKind::Ordinary));
         let has_workflows = lost.contexts.iter().all(|context| pipeline.contexts.contains(context));
-        pipeline.commit == lost.change.after && (has_workflows || (is_shared && !self.setup.has_narrow_globs))
+        pipeline.commit == lost.change.after
+            && (has_workflows
+                || (is_shared && !self.setup.has_narrow_globs)
+                || self.is_ambiguous_tag_build(pipeline, lost))
+    }
+
+    /// A limit that the manual states: under the branch's context, a tag's build looks like the branch's own with a
+    /// workflow skipped, unless it starts at once and long after the push.
+    fn is_ambiguous_tag_build(&self, pipeline: &Pipeline, push: &Update) -> bool {
+        let tag = self.update_behind(pipeline);
+        let starts_at_once = pipeline.approved_at.is_none() && pipeline.at.time_s <= tag.at.time_s + PROMPT_START_S;
+        tag.kind() == RefKind::Tag
+            && tag.at.step > push.at.step
+            && pipeline.contexts[0] == push.contexts[0]
+            && !(starts_at_once && tag.at.scene > push.at.scene)
     }
 
     /// Whether nobody has touched the update, and nothing else has built its commit.
