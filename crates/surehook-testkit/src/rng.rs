@@ -55,3 +55,14 @@ pub fn fresh_seed() -> u64 {
     let random = uuid::Uuid::new_v4().as_u128() % 1_000_000;
     u64::try_from(random).expect("it is below a million")
 }
+
+/// Returns the seeds in `SUREHOOK_SEEDS`, such as `0..300`, `17` or `3,17`, or else `default`.
+pub fn selected_seeds(default: &[u64]) -> Vec<u64> {
+    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return default.to_vec() };
+    let number =
+        |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a list such as 3,17, or a range such as 0..300");
+    match text.split_once("..") {
+        Some((start, end)) => (number(start)..number(end)).collect(),
+        None => text.split(',').map(number).collect(),
+    }
+}

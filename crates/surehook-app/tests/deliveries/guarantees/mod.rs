@@ -10,21 +10,14 @@ mod story;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use surehook_testkit::rng::{fresh_seed, selected_seeds};
+
 /// Simulated time. A point in time counts from the start of its story.
 type Seconds = u64;
 
 /// Chosen so that each rule has a story that puts it at risk. Choose again after changing what is drawn.
 const DEFAULT_SEEDS: &[u64] = &[0, 7, 9, 21, 24];
 const NEW_SEEDS: u64 = 40;
-
-fn selected_seeds() -> Vec<u64> {
-    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return DEFAULT_SEEDS.to_vec() };
-    let number = |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a number, or a range such as 0..300");
-    match text.split_once("..") {
-        Some((start, end)) => (number(start)..number(end)).collect(),
-        None => vec![number(&text)],
-    }
-}
 
 async fn check(seeds: &[u64]) {
     assert!(!seeds.is_empty(), "SUREHOOK_SEEDS selects no seed");
@@ -42,12 +35,12 @@ async fn check(seeds: &[u64]) {
 
 #[tokio::test]
 async fn deliveries_keep_their_order_and_schedule() {
-    check(&selected_seeds()).await;
+    check(&selected_seeds(DEFAULT_SEEDS)).await;
 }
 
 #[tokio::test]
 #[ignore = "takes minutes"]
 async fn the_guarantees_hold_for_new_seeds() {
-    let first = surehook_testkit::rng::fresh_seed();
+    let first = fresh_seed();
     check(&Vec::from_iter(first..first + NEW_SEEDS)).await;
 }

@@ -13,12 +13,12 @@ mod record;
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use surehook_testkit::rng::fresh_seed;
+use surehook_testkit::rng::{fresh_seed, selected_seeds};
 
 use self::record::Record;
 
 /// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
-const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 39, 40, 755, 867, 1031, 4363, 5185];
+const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 39, 40, 227, 755, 867, 1031, 4363, 5185];
 /// A run of this many seeds must have a case of everything that the oracle counts, and so must the default seeds.
 const REPRESENTATIVE_SEEDS_MIN: usize = 300;
 const NEW_SEEDS: u64 = 50;
@@ -57,15 +57,6 @@ impl Summary {
     }
 }
 
-fn selected_seeds() -> Vec<u64> {
-    let Ok(text) = std::env::var("SUREHOOK_SEEDS") else { return DEFAULT_SEEDS.to_vec() };
-    let number = |text: &str| text.parse::<u64>().expect("SUREHOOK_SEEDS is a number, or a range such as 0..500");
-    match text.split_once("..") {
-        Some((start, end)) => (number(start)..number(end)).collect(),
-        None => text.split(',').map(number).collect(),
-    }
-}
-
 fn play(seed: u64) -> Record {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(Box::pin(driver::play(seed)))
@@ -94,7 +85,7 @@ fn play_all(seeds: &[u64]) -> Summary {
 
 #[test]
 fn a_rescue_needs_proof_and_a_page_needs_a_precedent() {
-    check(&selected_seeds());
+    check(&selected_seeds(DEFAULT_SEEDS));
 }
 
 #[test]
