@@ -83,6 +83,8 @@
 --  66. crates/surehook-outbox/migrations/m0136_missed_events.sql
 --  67. crates/surehook-outbox/migrations/m0141_oldest_head.sql
 --  68. crates/surehook-outbox/migrations/m0154_proxy_failures.sql
+--  69. crates/surehook-outbox/migrations/m0155_staged_indexes.sql
+--  70. crates/surehook-outbox/migrations/m0157_one_staging_trigger.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -992,14 +994,12 @@ CREATE TABLE outbox_staged_events (
     CONSTRAINT outbox_staged_events_pkey PRIMARY KEY (staged_id)
 ) WITH (vacuum_truncate=false, vacuum_index_cleanup=on, autovacuum_vacuum_scale_factor=0,
     autovacuum_vacuum_threshold=5000, autovacuum_vacuum_cost_delay=0, toast.vacuum_truncate=false);
-CREATE INDEX outbox_staged_events_by_key ON outbox_staged_events (ordering_key COLLATE "C", staged_id);
-CREATE INDEX outbox_staged_events_by_name ON outbox_staged_events (aggregate_name COLLATE "C", staged_id);
+CREATE INDEX outbox_staged_events_by_key ON outbox_staged_events (ordering_key COLLATE "C", staged_id)
+    WHERE ordering_key IS NOT NULL;
+CREATE INDEX outbox_staged_events_by_name ON outbox_staged_events (aggregate_name COLLATE "C", staged_id)
+    WHERE aggregate_name IS NOT NULL;
 CREATE TRIGGER check_sequence BEFORE INSERT ON outbox_staged_events FOR EACH ROW
     EXECUTE FUNCTION outbox_check_staged_id('outbox_staged_events_staged_id_seq', 'staged_id');
-CREATE TRIGGER outbox_staged_events_reserved AFTER INSERT ON outbox_staged_events FOR EACH ROW
-    WHEN ((new.event_type = ANY (ARRAY['RepositoryPushed'::text, 'push'::text])) OR starts_with(new.event_type,
-    'surehook.'::text) OR starts_with(new.aggregate_id, 'surehook.alerts/'::text) OR starts_with(new.ordering_key,
-    'surehook.alerts/'::text)) EXECUTE FUNCTION surehook_check_producer();
 
 -- Attempts and backlog per time bucket, rolled up in the background.
 CREATE TABLE outbox_statistics (
@@ -1307,8 +1307,8 @@ BEGIN
     RETURN NULL;
 END $function$;
 
--- Internal. Draws a staged_id again if it is not above those of earlier events. It has the arguments of
--- outbox_check_sequence.
+-- Internal. Rejects a forged event, and draws a staged_id again if it is not above those of earlier events. It has the
+-- arguments of outbox_check_sequence.
 CREATE OR REPLACE FUNCTION outbox_check_staged_id()
  RETURNS trigger
  LANGUAGE plpgsql
@@ -1318,6 +1318,12 @@ AS $function$
 DECLARE
     drawn_id bigint := NEW.staged_id;
 BEGIN
+    -- The same condition as that of the trigger outbox_events_reserved.
+    IF NEW.event_type IN ('RepositoryPushed', 'push') OR starts_with(NEW.event_type, 'surehook.')
+       OR starts_with(NEW.aggregate_id, 'surehook.alerts/') OR starts_with(NEW.ordering_key, 'surehook.alerts/') THEN
+        PERFORM surehook_reject_forged_event(NEW.event_type, NEW.aggregate_id, NEW.aggregate_name, NEW.ordering_key, NEW.payload);
+    END IF;
+
     -- As in outbox_check_sequence.
     IF current_setting('transaction_isolation') = 'serializable' AND drawn_id > 1 THEN
         RETURN NEW;
@@ -3036,6 +3042,17 @@ CREATE OR REPLACE FUNCTION surehook_check_producer()
  RETURNS trigger
  LANGUAGE plpgsql
 AS $function$
+BEGIN
+    PERFORM surehook_reject_forged_event(NEW.event_type, NEW.aggregate_id, NEW.aggregate_name, NEW.ordering_key, NEW.payload);
+    RETURN NULL;
+END $function$;
+
+-- Internal. Rejects an alert, or a push to one of surehook's repositories, from a role that may only publish.
+CREATE OR REPLACE FUNCTION surehook_reject_forged_event(event_type text, aggregate_id text, aggregate_name text,
+    ordering_key text, payload bytea)
+ RETURNS void
+ LANGUAGE plpgsql
+AS $function$
 DECLARE
     -- In the producer functions, current_user is their owner.
     caller text := coalesce(nullif(current_setting('role'), 'none'), session_user);
@@ -3044,10 +3061,10 @@ DECLARE
 BEGIN
     -- Such a role can already redirect or silence any webhook.
     IF has_table_privilege(caller, 'endpoints', 'UPDATE') THEN
-        RETURN NULL;
+        RETURN;
     END IF;
-    IF starts_with(NEW.event_type, 'surehook.') OR starts_with(NEW.aggregate_id, 'surehook.alerts/')
-       OR starts_with(NEW.ordering_key, 'surehook.alerts/') THEN
+    IF starts_with(event_type, 'surehook.') OR starts_with(aggregate_id, 'surehook.alerts/')
+       OR starts_with(ordering_key, 'surehook.alerts/') THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('role %I cannot publish this event: types that begin with "surehook." and keys that begin with "surehook.alerts/" are reserved', caller),
             HINT = 'Use a type and keys of your own, such as order.paid.';
@@ -3055,32 +3072,31 @@ BEGIN
 
     -- Only a role that writes the outbox's tables directly can lack this privilege, and it can create any delivery.
     IF NOT has_table_privilege('surehook_migrations', 'SELECT') THEN
-        RETURN NULL;
+        RETURN;
     END IF;
     -- An application can record pushes to repositories of its own, and can have its own table of that name.
     IF NOT EXISTS (SELECT FROM surehook_migrations WHERE component = 'repositories') THEN
-        RETURN NULL;
+        RETURN;
     END IF;
     IF has_table_privilege(caller, 'repository_refs', 'INSERT') OR NOT has_table_privilege('repositories', 'SELECT') THEN
-        RETURN NULL;
+        RETURN;
     END IF;
     -- Receivers may accept JSON that PostgreSQL rejects, and other spellings of an id.
     BEGIN
-        body := convert_from(NEW.payload, 'UTF8')::jsonb;
+        body := convert_from(payload, 'UTF8')::jsonb;
     EXCEPTION WHEN data_exception OR program_limit_exceeded THEN
         body := NULL;
     END;
     mentioned := ARRAY(SELECT id[1]::uuid FROM regexp_matches(
-        replace(lower(concat_ws(' ', NEW.aggregate_id, NEW.ordering_key, coalesce(body::text, encode(NEW.payload, 'escape')))), '-', ''),
+        replace(lower(concat_ws(' ', aggregate_id, ordering_key, coalesce(body::text, encode(payload, 'escape')))), '-', ''),
         '\m[0-9a-f]{32}\M', 'g') AS id);
     IF EXISTS (SELECT FROM repositories AS r
-                WHERE r.repository_id = ANY (mentioned) OR r.name IN (NEW.aggregate_name, body #>> '{repository,name}')
-                   OR body IS NULL AND position('\x5c75'::bytea IN NEW.payload) > 0) THEN
+                WHERE r.repository_id = ANY (mentioned) OR r.name IN (aggregate_name, body #>> '{repository,name}')
+                   OR body IS NULL AND position('\x5c75'::bytea IN payload) > 0) THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('role %I cannot publish this event: only surehook records pushes to its repositories', caller),
             HINT = 'Push with git, or use an event type of your own.';
     END IF;
-    RETURN NULL;
 END $function$;
 
 -- =====================================================================================================================
@@ -3153,6 +3169,7 @@ END $function$;
 --  64. crates/surehook-store/migrations/m0149_result_filters.sql
 --  65. crates/surehook-store/migrations/m0151_build_rules.sql
 --  66. crates/surehook-store/migrations/m0153_pause_ids.sql
+--  67. crates/surehook-store/migrations/m0156_queue_pages.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3587,7 +3604,7 @@ CREATE TABLE forge_awaited_refs (
     CONSTRAINT forge_awaited_refs_repository_id_fkey FOREIGN KEY (repository_id)
         REFERENCES repositories(repository_id) ON DELETE CASCADE,
     CONSTRAINT forge_awaited_refs_value_check CHECK (octet_length(value) = ANY (ARRAY[0, 20, 32]))
-);
+) WITH (vacuum_truncate=false);
 
 -- The request budget of each forge connection, which all servers share. Every request updates its row.
 CREATE TABLE forge_budgets (
@@ -3643,7 +3660,7 @@ CREATE TABLE forge_captured_updates (
         REFERENCES repositories(repository_id) ON DELETE CASCADE,
     CONSTRAINT forge_captured_updates_new_value_check CHECK (octet_length(new_value) = ANY (ARRAY[0, 20, 32])),
     CONSTRAINT forge_captured_updates_old_value_check CHECK (octet_length(old_value) = ANY (ARRAY[0, 20, 32]))
-);
+) WITH (vacuum_truncate=false);
 CREATE INDEX forge_captured_updates_by_age ON forge_captured_updates (captured_at);
 
 -- The schedule and position of the comparison of each connection's pull requests.
@@ -4040,7 +4057,7 @@ CREATE TABLE forge_waiting_events (
     CONSTRAINT forge_waiting_events_pkey PRIMARY KEY (waiting_id),
     CONSTRAINT forge_waiting_events_connection_id_fkey FOREIGN KEY (connection_id)
         REFERENCES forges(connection_id) ON DELETE CASCADE
-);
+) WITH (vacuum_truncate=false);
 CREATE INDEX forge_waiting_events_in_order ON forge_waiting_events (connection_id, upstream_id, waiting_id);
 CREATE TRIGGER check_sequence BEFORE INSERT ON forge_waiting_events FOR EACH STATEMENT
     EXECUTE FUNCTION outbox_check_sequence('forge_waiting_events_waiting_id_seq', 'waiting_id');

@@ -92,6 +92,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0149_result_filters",
     "m0151_build_rules",
     "m0153_pause_ids",
+    "m0156_queue_pages",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -92,6 +92,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0136_missed_events",
     "m0141_oldest_head",
     "m0154_proxy_failures",
+    "m0155_staged_indexes",
+    "m0157_one_staging_trigger",
 ];
 
 /// From this migration on, `functions.sql` applies.
