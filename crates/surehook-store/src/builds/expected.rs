@@ -108,11 +108,12 @@ pub async fn expect(database: &Database, new: &Delivered<'_>) -> Result<(), Data
 
 /// Dismisses a build that has not started, because the CI server has answered that it will not build. Idempotent.
 pub async fn decline(database: &Database, endpoint_id: Uuid, event_id: Uuid) -> Result<(), DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         DECLINE_BUILD = "
         WITH declined AS (
             UPDATE expected_builds AS b SET state = 'dismissed'
-             WHERE event_id = $1 AND endpoint_id = $2 AND {IS_OPEN} AND started_at IS NULL
+             WHERE event_id = $1 AND endpoint_id = $2 AND ({IS_OPEN}) IS TRUE AND started_at IS NULL
             RETURNING event_id, endpoint_id
         )
         INSERT INTO build_endings (event_id, endpoint_id, reason) SELECT event_id, endpoint_id, 'declined' FROM declined
@@ -175,11 +176,12 @@ pub async fn save(
 
 /// Why surehook dismissed the builds of these events, by event and endpoint.
 pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         LIST_ENDINGS = "
         SELECT event_id, endpoint_id, e.reason
           FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
-         WHERE event_id = ANY ($1) AND b.state = 'dismissed'"
+         WHERE event_id = ANY ($1) AND (b.state = 'dismissed') IS TRUE"
     );
     let mut endings = HashMap::new();
     for row in database.session().await?.fetch_all(&LIST_ENDINGS, &[&event_ids]).await? {
@@ -249,10 +251,11 @@ pub async fn dismiss(
 
 /// The number of endpoints at which the build of each event is missing. Events without any are left out.
 pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<Uuid, i64>, DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         COUNT_MISSING = "
         SELECT event_id, count(*) FROM expected_builds
-         WHERE event_id = ANY($1) AND state = 'missing' GROUP BY event_id"
+         WHERE event_id = ANY($1) AND (state = 'missing') IS TRUE GROUP BY event_id"
     );
     let rows = database.session().await?.fetch_all(&COUNT_MISSING, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()

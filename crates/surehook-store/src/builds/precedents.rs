@@ -83,10 +83,11 @@ pub async fn due(
 
 /// Ends a survey, or repeats it after a minute. A build that has reported meanwhile stays due.
 pub async fn finish(database: &Database, survey: &DueSurvey, is_complete: bool) -> Result<(), DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         FINISH_SURVEY = "
         UPDATE expected_builds SET survey_due_at = CASE WHEN NOT $4::boolean THEN now() + interval '1 minute' END
-         WHERE event_id = ANY ($1) AND endpoint_id = $2 AND survey_due_at <= $3"
+         WHERE event_id = ANY ($1) AND endpoint_id = $2 AND (survey_due_at <= $3) IS TRUE"
     );
     let DueSurvey { event_ids, endpoint_id, as_of, .. } = survey;
     database.session().await?.run(&FINISH_SURVEY, &[event_ids, endpoint_id, as_of, &is_complete]).await.map(drop)

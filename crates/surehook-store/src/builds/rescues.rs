@@ -203,10 +203,12 @@ pub async fn record_evidence(database: &Database, build: &ExpectedBuild) -> Resu
 /// Records a rescue and restarts the deadlines, in the transaction that queues the webhooks. Returns false if the build
 /// has changed since it was read.
 pub async fn start(transaction: &impl Sql, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         START_RESCUE = "
         UPDATE expected_builds SET rescued_at = clock_timestamp(), counted_from = clock_timestamp()
-         WHERE event_id = $1 AND endpoint_id = $2 AND state = 'expected' AND NOT is_sent AND rescued_at IS NULL"
+         WHERE event_id = $1 AND endpoint_id = $2
+           AND (state = 'expected') IS TRUE AND NOT is_sent AND rescued_at IS NULL"
     );
     Ok(transaction.run(&START_RESCUE, &[&build.push.event_id, &build.endpoint_id]).await? == 1)
 }

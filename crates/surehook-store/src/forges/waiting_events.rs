@@ -10,8 +10,19 @@ use uuid::Uuid;
 use super::reports::UpstreamKey;
 
 /// The reports of the repository `$1`, `$2` that delay its relayed events. A fetch that keeps failing must not.
-const DELAYING: &str = "forge_reports AS p
-    WHERE p.connection_id = $1 AND p.upstream_id = $2 AND p.is_pending AND p.received_at > now() - interval '1 minute'";
+///
+/// `OFFSET 0` selects `forge_reports_pending`, and rules out a scan of all reports by id or by age.
+const DELAYING: &str = "
+    (SELECT report_id, received_at FROM forge_reports
+      WHERE connection_id = $1 AND upstream_id = $2 AND is_pending OFFSET 0) AS p
+    WHERE p.received_at > now() - interval '1 minute'";
+
+/// The oldest waiting event `w` of the repository `$1`, `$2`.
+///
+/// With `BETWEEN`, only `forge_waiting_events_in_order` has this order. With `=`, the primary key would have it too.
+const OLDEST: &str = "
+    (SELECT waiting_id, after_report_id FROM forge_waiting_events
+      WHERE connection_id = $1 AND upstream_id BETWEEN $2 AND $2 ORDER BY upstream_id, waiting_id LIMIT 1) AS w";
 
 /// Stores an event if a report or another event of its repository is waiting. Returns whether it did.
 ///
@@ -23,9 +34,8 @@ pub async fn insert_if_behind(
 ) -> Result<bool, DatabaseError> {
     let UpstreamKey { connection_id, upstream_id } = key;
     statement!(
-        FIND_PREDECESSORS = "
-        SELECT (SELECT max(p.report_id) FROM {DELAYING}),
-               EXISTS (SELECT FROM forge_waiting_events WHERE connection_id = $1 AND upstream_id = $2)",
+        FIND_PREDECESSORS = "SELECT (SELECT max(p.report_id) FROM {DELAYING}), EXISTS (SELECT FROM {OLDEST})",
+        OLDEST,
         DELAYING
     );
     let row = client.fetch_one(&FIND_PREDECESSORS, &[&connection_id, &upstream_id]).await?;
@@ -52,13 +62,12 @@ pub async fn insert_if_behind(
 
 /// Moves the events of a repository whose wait has ended to the outbox. Returns whether there were any.
 pub async fn release_ready(database: &Database, router: &dyn Router, key: UpstreamKey) -> Result<bool, DatabaseError> {
-    // `LIMIT 1` comes before the test, so that no event overtakes the oldest.
+    // Only the oldest event is tested, so that no other overtakes it.
     statement!(
         FIND_READY_EVENT = "
-        SELECT w.waiting_id
-          FROM (SELECT waiting_id, after_report_id FROM forge_waiting_events
-                 WHERE connection_id = $1 AND upstream_id = $2 ORDER BY waiting_id LIMIT 1) AS w
+        SELECT w.waiting_id FROM {OLDEST}
          WHERE NOT EXISTS (SELECT FROM {DELAYING} AND p.report_id <= w.after_report_id)",
+        OLDEST,
         DELAYING
     );
     let mut session = database.session().await?;

@@ -19,7 +19,8 @@ WITH previous AS (
            counted_from = CASE WHEN b.interruptions < {RESTARTS_MAX} THEN now()
                                ELSE least(now(), b.counted_from + (now() - c.alive_at)) END
       FROM previous AS c, repositories AS r
-     WHERE {IS_CHECKED_HERE} AND ($2 OR c.alive_at < now() - interval '{GAP_MAX_S} seconds')
+     -- The subquery is evaluated first, so a heartbeat without an interruption reads no builds.
+     WHERE (SELECT $2 OR alive_at < now() - interval '{GAP_MAX_S} seconds' FROM previous) AND {IS_CHECKED_HERE}
        AND b.repository_id = r.repository_id AND b.state IN ('expected', 'running')
 )
 INSERT INTO build_checks (storage_id, feed_cursor, endpoint_ids, alive_at, checked_at)

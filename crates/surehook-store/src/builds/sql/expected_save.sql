@@ -15,7 +15,8 @@ WITH saved AS (
            was_missed = was_missed OR 'missing' IN (state, $4::text), rescue_obstacle = $9,
            -- A build that has reported may set a precedent.
            survey_due_at = CASE WHEN $4::text IN ('running', 'finished') THEN now() ELSE survey_due_at END
-     WHERE event_id = $1 AND endpoint_id = $2 AND state = $3 RETURNING event_id, endpoint_id
+     -- `IS TRUE` rules out a scan of a whole partial index, such as `expected_builds_open`.
+     WHERE event_id = $1 AND endpoint_id = $2 AND (state = $3) IS TRUE RETURNING event_id, endpoint_id
 ), reopened AS (
     DELETE FROM build_endings
      WHERE $8::text IS NULL AND (event_id, endpoint_id) IN (SELECT event_id, endpoint_id FROM saved)

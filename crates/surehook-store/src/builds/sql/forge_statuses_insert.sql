@@ -17,6 +17,8 @@ SELECT $1::uuid, sha, state, context, description, target_url, creator, forge_ke
                       AND (s.forge_key = n.forge_key
                            -- A pending run is not new if a concurrent read has already stored its result.
                            OR n.state = 'pending' AND s.state <> 'pending' AND s.created_at >= n.created_at
-                              AND split_part(s.forge_key, ' ', 1) = split_part(n.forge_key, ' ', 1)))
+                              AND split_part(s.forge_key, ' ', 1) = split_part(n.forge_key, ' ', 1))
+                   -- OFFSET 0 looks up each commit. A join could read all statuses of the repository.
+                   OFFSET 0)
  -- The statuses get their ids in the order of the arrays.
  ORDER BY rank

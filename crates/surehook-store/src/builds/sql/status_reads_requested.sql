@@ -17,10 +17,10 @@ SELECT q.repository_id, q.sha FROM status_reads AS q JOIN repositories AS r USIN
    AND (NOT coalesce(q.started_at >= q.requested_at, false)
         OR q.started_at < now() - interval '{RETRY_AFTER_S} seconds')
    -- Each alternative has a partial index: `expected_builds_open`, `expected_builds_finished_by_commit` and
-   -- `expected_builds_dismissed_by_commit`.
+   -- `expected_builds_dismissed_by_commit`. OFFSET 0 keeps the planner from hashing a whole index instead.
    AND (EXISTS (SELECT FROM expected_builds AS b
-                 WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha)
-        OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha)
-        OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha))
+                 WHERE {IS_OPEN} AND b.repository_id = q.repository_id AND b.commit_sha = q.sha OFFSET 0)
+        OR EXISTS (SELECT FROM expected_builds AS b WHERE b.state = 'finished' AND b.commit_sha = q.sha OFFSET 0)
+        OR EXISTS (SELECT FROM expected_builds AS b WHERE {IS_UNCONFIRMED} AND b.commit_sha = q.sha OFFSET 0))
  -- New requests come before repeated ones, so that a failing forge delays no other.
  ORDER BY coalesce(q.started_at >= q.requested_at, false), greatest(q.requested_at, q.started_at) LIMIT {REQUESTED_MAX}

@@ -20,8 +20,13 @@ use crate::forges::silence::UNREPORTED_MIN;
 use crate::repositories::Repository;
 
 /// The pending reports `p` of the mirror `$1`.
-const PENDING: &str = "remotes AS m JOIN forge_reports AS p
-    ON p.connection_id = m.connection_id AND p.upstream_id = m.upstream_id AND p.is_pending AND m.repository_id = $1";
+///
+/// A join with `remotes` could scan all of `forge_reports_pending`, which is usually empty when it is analyzed.
+/// `OFFSET 0` keeps the caller's conditions and order from selecting another index.
+const PENDING: &str = "
+    (SELECT report_id, ref, kind, old_value, new_value, received_at, claims, is_identified, event_id FROM forge_reports
+      WHERE connection_id = (SELECT connection_id FROM remotes WHERE repository_id = $1)
+        AND upstream_id = (SELECT upstream_id FROM remotes WHERE repository_id = $1) AND is_pending OFFSET 0) AS p";
 /// The latest events of a ref with which its reports are compared.
 const CAPTURED_PER_REF_MAX: usize = 100;
 
@@ -201,18 +206,20 @@ pub async fn forget_held_refs(
 
 /// Gives the reports of a step the id that its event will have. The capture finds them by it, also after a crash.
 pub async fn assign(client: &impl Sql, step: &ReplayStep, event_id: Uuid) -> Result<(), DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         ASSIGN_EVENT = "
-        UPDATE forge_reports SET event_id = $2, is_verified = $3 WHERE report_id = ANY ($1) AND is_pending"
+        UPDATE forge_reports SET event_id = $2, is_verified = $3 WHERE report_id = ANY ($1) AND is_pending IS TRUE"
     );
     client.run(&ASSIGN_EVENT, &[&step.report_ids, &event_id, &step.is_verified]).await.map(drop)
 }
 
 /// Deletes the reports that send nothing, and records the arrival of the late ones.
 pub async fn remove_unused(client: &impl Sql, repository_id: Uuid, plan: &ReplayPlan) -> Result<(), DatabaseError> {
+    // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         RECORD_LATE_REPORT = "
-        WITH late AS (DELETE FROM forge_reports WHERE report_id = $2 AND is_pending RETURNING ref, kind)
+        WITH late AS (DELETE FROM forge_reports WHERE report_id = $2 AND is_pending IS TRUE RETURNING ref, kind)
         UPDATE forge_captured_updates AS c SET kinds = c.kinds || late.kind FROM late
          WHERE c.repository_id = $1 AND c.ref = late.ref AND c.event_id = $3"
     );
@@ -226,7 +233,8 @@ pub async fn discard(client: &impl Sql, report_ids: &[i64]) -> Result<(), Databa
     if report_ids.is_empty() {
         return Ok(());
     }
-    statement!(DISCARD_REPORTS = "DELETE FROM forge_reports WHERE report_id = ANY ($1) AND is_pending");
+    // `IS TRUE` rules out a scan of a whole partial index.
+    statement!(DISCARD_REPORTS = "DELETE FROM forge_reports WHERE report_id = ANY ($1) AND is_pending IS TRUE");
     client.run(&DISCARD_REPORTS, &[&report_ids]).await.map(drop)
 }
 

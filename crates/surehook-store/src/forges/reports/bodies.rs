@@ -79,13 +79,12 @@ pub async fn of_event(
     repository: &RepositoryIdentity,
     source: &BodySource,
 ) -> Result<EventReports, DatabaseError> {
-    // The subquery picks the first report of each kind, preferably a verified one, without sorting the bodies.
+    // The subquery picks the first report of each kind, preferably a verified one. It sorts large bodies as pointers.
     statement!(
         LIST_EVENT_REPORTS = "
-        SELECT report_id, kind, is_verified, body, claims::text AS claims FROM forge_reports
-         WHERE report_id = ANY (ARRAY(
-               SELECT DISTINCT ON (kind) report_id FROM forge_reports WHERE event_id = $1
-                ORDER BY kind, is_verified DESC, report_id))
+        SELECT report_id, kind, is_verified, body, claims::text AS claims
+          FROM (SELECT DISTINCT ON (kind) report_id, kind, is_verified, body, claims FROM forge_reports
+                 WHERE event_id = $1 ORDER BY kind, is_verified DESC, report_id) AS chosen
          ORDER BY report_id"
     );
     let addresses = repository.addresses(source.fetch_url.as_deref());

@@ -120,18 +120,7 @@ async fn renew_waits(
     name: &[u8],
     value: Option<&[u8]>,
 ) -> Result<(), DatabaseError> {
-    statement!(
-        RENEW_WAITS = "
-        UPDATE forge_awaited_refs SET awaited_since = now() WHERE ctid = ANY (ARRAY(
-            SELECT other.ctid
-              FROM remotes AS m
-              JOIN forge_awaited_refs AS reported USING (repository_id)
-              JOIN forge_awaited_refs AS other USING (repository_id)
-             WHERE m.connection_id = $1 AND m.upstream_id = $2 AND reported.ref = $3 AND reported.value = $4
-               AND other.ref <> $3 AND other.found_at >= reported.found_at
-               AND other.awaited_since < now() - interval '1 second'
-               FOR NO KEY UPDATE OF other SKIP LOCKED))"
-    );
+    statement!(RENEW_WAITS = include_str!("sql/renew_waits.sql"));
     client.run(&RENEW_WAITS, &[&key.connection_id, &key.upstream_id, &name, &value]).await.map(drop)
 }
 

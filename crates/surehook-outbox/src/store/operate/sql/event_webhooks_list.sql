@@ -7,9 +7,10 @@
 SELECT s.delivery_id, s.status, a.created_at AS ended_at, coalesce(a.response_headers, '') AS response_headers,
        outbox_is_withheld(a.ends, a.cause_code, a.worker) AS is_withheld
   FROM (SELECT DISTINCT ON (webhook_name) delivery_id, status, lane_id, seq
-          -- OFFSET 0 reads the view by event, and keeps the planner from starting at the endpoint's lanes.
-          FROM (SELECT delivery_id, status, lane_id, seq, webhook_name, endpoint_id
-                  FROM outbox_status WHERE event_id = $2 OFFSET 0) AS of_event
+          FROM (SELECT lane_id, seq FROM outbox_deliveries WHERE event_id = $2) AS d,
+               -- OFFSET 0 reads the view for one known lane at a time. The planner could otherwise read all lanes.
+               LATERAL (SELECT delivery_id, status, webhook_name, endpoint_id FROM outbox_status AS v
+                         WHERE v.event_id = $2 AND v.lane_id = d.lane_id AND v.seq = d.seq OFFSET 0) AS of_event
          WHERE endpoint_id = $1
          ORDER BY webhook_name, lane_id DESC, seq DESC) AS s
   -- The attempt that ended the delivery, if there is one.

@@ -13,6 +13,7 @@ SELECT connection_id, own.upstream_id, f.kind, f.push_body_from = 'forge' AS pas
                -- The webhook of a change in the last minute may still be in flight.
                AND u.found_at BETWEEN f.last_hook_at AND now() - interval '1 minute') AS is_working,
        EXISTS (SELECT FROM {PENDING})
-       OR EXISTS (SELECT FROM forge_awaited_refs WHERE repository_id = $1) AS has_evidence
+       -- The order selects the primary key. EXISTS could scan the table, in the hope of an early match.
+       OR (SELECT ref FROM forge_awaited_refs WHERE repository_id = $1 ORDER BY ref LIMIT 1) IS NOT NULL AS has_evidence
   FROM remotes AS own JOIN forges AS f USING (connection_id)
  WHERE own.repository_id = $1

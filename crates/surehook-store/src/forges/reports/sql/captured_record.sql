@@ -9,7 +9,8 @@
 WITH captured AS (
     SELECT n.event_id, n.ref, n.seq, n.old_value, n.new_value,
            -- An update without a verified report is a gap: it can stand for several pushes.
-           NOT EXISTS (SELECT FROM forge_reports WHERE event_id = n.event_id AND is_verified) AS is_gap,
+           -- OFFSET 0 looks up each event, where the planner could hash all reports.
+           NOT EXISTS (SELECT FROM forge_reports WHERE event_id = n.event_id AND is_verified OFFSET 0) AS is_gap,
            ARRAY(SELECT kind FROM forge_reports WHERE event_id = n.event_id) AS kinds
       FROM unnest($2::uuid[], $3::bytea[], $4::bigint[], $5::bytea[], $6::bytea[])
            AS n (event_id, ref, seq, old_value, new_value)
