@@ -35,8 +35,10 @@ pub use self::forge_site::ForgeSite;
 pub use self::http::TestResponse;
 pub use self::listener::TestListener;
 
+/// The size of the pool of [`TestApp::database`].
+///
 /// Connections are opened on demand, and each one costs PostgreSQL more than most tests' queries.
-const CONNECTIONS_MAX: usize = 8;
+pub const CONNECTIONS_MAX: usize = 8;
 
 /// One installation, with its own database and data directory.
 pub struct TestApp {
@@ -59,8 +61,16 @@ pub struct TestApp {
 impl TestApp {
     /// Creates an empty installation.
     pub async fn new() -> Self {
+        Self::with_database(migrated_database().await).await
+    }
+
+    /// Creates an empty installation in a cluster of its own, without autovacuum or the transactions of other tests.
+    pub async fn isolated() -> Self {
+        Self::with_database(postgres::isolated_database(migrate).await).await
+    }
+
+    async fn with_database(test_database: TestDatabase) -> Self {
         Timings::parse(surehook_testkit::TIMINGS).expect("valid timings").install();
-        let test_database = migrated_database().await;
         let database = Database::connect(test_database.url(), "test", CONNECTIONS_MAX).expect("a valid URL");
         let data = surehook_testkit::memory_directory();
         let storage = Storage::open(data.path(), &database).await.expect("the storage opens");
@@ -112,13 +122,14 @@ impl TestApp {
 
 /// A new database with the current schema.
 pub async fn migrated_database() -> TestDatabase {
-    postgres::database("surehook", async |url| {
-        let database = Database::connect(url, "test", 2).expect("a valid URL");
-        surehook_store::prepare(&database).await.expect("the migrations apply");
-        database.close().await;
-        postgres::shorten_partitions(url).await;
-    })
-    .await
+    postgres::database("surehook", migrate).await
+}
+
+async fn migrate(url: &str) {
+    let database = Database::connect(url, "test", 2).expect("a valid URL");
+    surehook_store::prepare(&database).await.expect("the migrations apply");
+    database.close().await;
+    postgres::shorten_partitions(url).await;
 }
 
 /// Builds a use case's request from the JSON that the API accepts for it.

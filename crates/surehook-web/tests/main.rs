@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests run programs and SQL, and fail by panicking")]
 
 mod access;
+mod backlogs;
 mod browser;
 mod builds;
 mod deliveries;

@@ -1,0 +1,142 @@
+//! The path of an application's events: publish, fan-out, claim and record.
+//!
+//! It calls the worker's functions one by one, because the batches of a running worker depend on timing.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use serde_json::json;
+use surehook_outbox::model::retry::AttemptOutcome;
+use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};
+use surehook_outbox::store::record::{self, Attempt, Batch, Ends, LaneState, Release};
+use surehook_outbox::store::{Database, SETTINGS};
+use surehook_test_app::TestApp;
+use uuid::Uuid;
+
+use super::reads::{FLUSH, Meter, Step};
+
+const WORKER: Uuid = Uuid::from_u128(1);
+const LANES_PER_CLAIM: usize = 8;
+
+/// The calls suffice for PostgreSQL to consider generic plans. Each ordering key is new.
+const PUBLISH: &str = "
+    SELECT count(outbox_publish('order.paid', key, '{}', idempotency_key => key))
+      FROM (SELECT 'shop/' || md5('new ' || nextval('order_numbers')) AS key FROM generate_series(1, 24)) AS orders";
+const ENQUEUE: &str = "
+    SELECT count(outbox_enqueue('order.paid', key, '{}', idempotency_key => key))
+      FROM (SELECT 'shop/' || md5('new ' || nextval('order_numbers')) AS key FROM generate_series(1, 6)) AS orders";
+
+/// Takes the newest event, as if the worker's floor had reached it.
+const FAN_OUT_SINGLE: &str = "
+    SELECT f.last_id IS NOT NULL
+      FROM endpoints AS e,
+           outbox_fan_out_single(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), $1,
+                                 ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{3600000}') AS f
+     WHERE e.name = 'orders'";
+/// Takes `$2` events, and claims their lanes if they are at most five.
+const FAN_OUT: &str = "
+    SELECT max(f.events)
+      FROM endpoints AS e,
+           outbox_fan_out_staged(0, 1000000000, NULL, NULL, $2, 1000, $1, 5,
+                                 ARRAY[e.endpoint_id], ARRAY[e.updated_at], '{3600000}') AS f
+     WHERE e.name = 'orders'";
+
+/// One connection of a producer, and one with the planner settings of a worker.
+pub(super) struct EventPath {
+    producer: Database,
+    worker: Database,
+}
+
+impl EventPath {
+    pub(super) async fn new(test: &TestApp) -> Self {
+        test.add_endpoint("orders", "http://127.0.0.1:9/orders", json!({ "repository": "shop/*" })).await;
+        test.execute("CREATE SEQUENCE order_numbers").await;
+        let connect = || Database::connect(test.database_url(), "test", 1).unwrap();
+        let path = Self { producer: connect(), worker: connect() };
+        execute(&path.worker, SETTINGS).await;
+        path
+    }
+
+    /// The producer keeps its plans, because surehook does not control an application's connections.
+    pub(super) async fn discard_plans(&self) {
+        execute(&self.worker, "DISCARD PLANS").await;
+    }
+
+    pub(super) async fn run(&self, test: &TestApp) -> Vec<Step> {
+        let mut producer = Meter::start(test, &self.producer, 1).await;
+        execute(&self.producer, PUBLISH).await;
+        producer.end_step("publish").await;
+        execute(&self.producer, ENQUEUE).await;
+        producer.end_step("enqueue").await;
+
+        let mut worker = Meter::start(test, &self.worker, 1).await;
+        let single = self.worker.session().await.unwrap().query_one(FAN_OUT_SINGLE, &[&WORKER]).await.unwrap();
+        assert!(single.get::<_, bool>(0));
+        worker.end_step("fan-out of the only event").await;
+        for (name, events) in [("fan-out of one event", 1), ("fan-out with claims", 5), ("fan-out of a batch", 16)] {
+            let batch = self.worker.session().await.unwrap().query_one(FAN_OUT, &[&WORKER, &events]).await.unwrap();
+            assert_eq!(batch.get::<_, i32>(0), events, "{name}");
+            worker.end_step(name).await;
+        }
+        let mut lanes = self.claim("orders", true).await;
+        lanes.extend(self.claim("orders", false).await);
+        assert_eq!(lanes.len(), 2 * LANES_PER_CLAIM);
+        worker.end_step("claim").await;
+        self.record(&lanes).await;
+        worker.end_step("record").await;
+        producer.steps.into_iter().chain(worker.steps).collect()
+    }
+
+    /// Records a success for the pending deliveries of an endpoint, and returns their number.
+    pub(super) async fn deliver(&self, endpoint: &str) -> usize {
+        let lanes = self.claim(endpoint, false).await;
+        self.record(&lanes).await;
+        execute(&self.worker, FLUSH).await;
+        lanes.iter().map(|lane| lane.deliveries.len()).sum()
+    }
+
+    async fn claim(&self, endpoint: &str, only_native: bool) -> Vec<ClaimedLane> {
+        let session = self.worker.session().await.unwrap();
+        let polled = claim::poll_endpoints(&session, &[]).await.unwrap().endpoints;
+        let due = polled.iter().find(|due| due.target.name == endpoint).unwrap();
+        let after = Timestamp::UNIX_EPOCH;
+        let quota = Quota { endpoint_id: due.target.endpoint_id, version: due.version, lanes: LANES_PER_CLAIM, after };
+        let reading = Reading { deliveries_max: 20, not_before: after, only_native };
+        claim::claim(&session, WORKER, &[quota], reading).await.unwrap().lanes
+    }
+
+    async fn record(&self, lanes: &[ClaimedLane]) {
+        let mut batch = Batch::default();
+        for lane in lanes {
+            batch.lanes.push(LaneState {
+                lane_id: lane.lane_id,
+                epoch: lane.epoch,
+                done_seq: lane.deliveries.last().unwrap().seq,
+                head: lane.head,
+                first_tried_at: None,
+                last_error: None,
+                release: Some(Release::Now),
+                lease: Duration::ZERO,
+            });
+            batch.attempts.extend(lane.deliveries.iter().map(|delivery| Attempt {
+                lane_id: lane.lane_id,
+                seq: delivery.seq,
+                attempt: 1,
+                delivery_id: delivery.delivery_id,
+                outcome: AttemptOutcome::Success,
+                ends: Some(Ends::Published),
+                status_code: Some(200),
+                error: None,
+                response_body: None,
+                started_at: Timestamp::now(),
+                duration: Duration::ZERO,
+            }));
+        }
+        let mut session = self.worker.session().await.unwrap();
+        assert_eq!(record::record(&mut session, WORKER, &batch).await.unwrap().done.len(), lanes.len());
+    }
+}
+
+async fn execute(database: &Database, sql: &str) {
+    database.session().await.unwrap().batch_execute(sql).await.unwrap();
+}
