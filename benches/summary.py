@@ -15,7 +15,9 @@ from pathlib import Path
 
 SMOKE = ["--rounds", "1", "--seconds", "1", "--deliveries", "200", "--endpoints", "10"]
 COLUMNS = ["Measurement", "surehook", "Compared with", "Ratio"]
-PEER_NAMES = {"river": "River", "river-batched": "River", "graphile-256": "graphile_worker"}
+# The contenders that are tuned for each load, and their products.
+SUSTAINED_PEERS = {"river-poll-100": "River", "graphile-poll-100": "graphile_worker"}
+BACKLOG_PEERS = {"river": "River", "river-batched": "River", "graphile-256": "graphile_worker"}
 
 # The median of each metric, by contender.
 Medians = dict[str, dict[str, float]]
@@ -79,14 +81,30 @@ def pushes(programs: Programs) -> list[str]:
     return programs.script("git_servers.py", *programs.options("baseline", "rounds"), *gitea)
 
 
+def sustained(programs: Programs) -> list[str]:
+    others = SUSTAINED_PEERS | ({"surehook-baseline": "baseline"} if programs.baseline else {})
+    medians = programs.scenario("sustained", "--only", ",".join(["surehook", *others]))
+    rows = []
+    for title, metric, unit, best_of in [
+        ("8 producers with one event per transaction, until the last arrival", "deliveries_per_s", "/s", max),
+        ("From `COMMIT` to arrival under that load, p50", "p50_ms", " ms", min),
+        ("Peak memory of that worker", "worker_peak_mb", " MB", min),
+    ]:
+        values = {name: round(figures[metric]) for name, figures in medians.items()}
+        compared = "; ".join(f"{product} {values[name]:,}" for name, product in others.items())
+        ratio = values["surehook"] / best_of(values[name] for name in SUSTAINED_PEERS)
+        rows.append(row(title, f"{values['surehook']:,}{unit}", compared, f"{ratio:.2f}"))
+    return rows
+
+
 def backlogs(programs: Programs) -> list[str]:
     names = ["surehook", "surehook-enqueue"]
     if programs.baseline:
         names += [f"{name}-baseline" for name in names]
-    medians = programs.scenario("drain", "--only", ",".join([*names, *PEER_NAMES]))
+    medians = programs.scenario("drain", "--only", ",".join([*names, *BACKLOG_PEERS]))
     rates = {name: figures["deliveries_per_s"] for name, figures in medians.items()}
     # Each peer counts with its best configuration.
-    peers = {PEER_NAMES[name]: rates[name] for name in sorted(PEER_NAMES, key=rates.__getitem__)}
+    peers = {BACKLOG_PEERS[name]: rates[name] for name in sorted(BACKLOG_PEERS, key=rates.__getitem__)}
     compared = "; ".join(f"{name} {rate:,.0f}" for name, rate in sorted(peers.items(), key=lambda peer: -peer[1]))
     rows = []
     for title, name in [
@@ -141,6 +159,7 @@ def waiting(programs: Programs) -> list[str]:
 PARTS: dict[str, Callable[[Programs], list[str]]] = {
     "forge": lambda programs: programs.script("forge_hook.py", *programs.options("baseline")),
     "pushes": pushes,
+    "sustained": sustained,
     "latency": latency,
     "backlogs": backlogs,
     "catch-up": lambda programs: programs.script("catch_up.py", *programs.options("baseline")),
@@ -156,7 +175,7 @@ def main() -> int:
     parser.add_argument("binary", help="surehook")
     parser.add_argument("peers", help="a build of benches/peers")
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="default: all")
-    parser.add_argument("--baseline", help="another surehook binary, for forge, pushes, backlogs and catch-up")
+    parser.add_argument("--baseline", help="another surehook binary, for forge, pushes, sustained, backlogs, catch-up")
     parser.add_argument("--rounds", type=int, help="default: 5 for pushes, and 3 for queues")
     parser.add_argument("--no-gitea", action="store_true", help="leave Gitea out of the pushes")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmarks")

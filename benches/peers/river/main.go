@@ -28,6 +28,7 @@ import (
 const (
 	workersMax          = 1000
 	producerConnections = 16
+	producers           = 8
 	workerConnections   = 10
 	secret              = "0123456789abcdef0123456789abcdef"
 )
@@ -36,6 +37,7 @@ type setup struct {
 	socket, database  string
 	port, endpoints   int
 	timeout, cooldown time.Duration
+	poll              time.Duration
 	inserters         int
 }
 
@@ -69,11 +71,15 @@ func main() {
 	flag.IntVar(&given.endpoints, "endpoints", 0, "the number of endpoints")
 	flag.IntVar(&timeoutMs, "timeout-ms", 0, "the request timeout")
 	batched := flag.Bool("batched", false, "trade latency for throughput")
+	flag.DurationVar(&given.poll, "poll", 0, "fetch at this interval, without notifications")
 	flag.Parse()
 	// A client notifies at most once per cooldown. Rotating through many clients makes every insert notify.
 	given.cooldown, given.inserters = river.FetchCooldownMin, 256
 	if *batched {
 		given.cooldown, given.inserters = 20*time.Millisecond, 1
+	}
+	if given.poll > 0 {
+		given.cooldown, given.inserters = time.Hour, 1
 	}
 	given.timeout = time.Duration(timeoutMs) * time.Millisecond
 	if err := run(context.Background(), given); err != nil {
@@ -89,7 +95,9 @@ func run(ctx context.Context, given setup) error {
 	}
 	system := &contender{setup: given, producer: producer}
 	for range given.inserters {
-		inserter, err := river.NewClient(riverpgxv5.New(producer), &river.Config{FetchCooldown: given.cooldown})
+		// These clients fetch nothing, but River rejects an interval below the cooldown.
+		config := &river.Config{FetchCooldown: given.cooldown, FetchPollInterval: given.cooldown}
+		inserter, err := river.NewClient(riverpgxv5.New(producer), config)
 		if err != nil {
 			return err
 		}
@@ -170,7 +178,7 @@ func (c *contender) start(ctx context.Context) error {
 	}
 	workers := river.NewWorkers()
 	river.AddWorker(workers, newPoster(c.setup))
-	c.client, err = river.NewClient(riverpgxv5.New(pool), &river.Config{
+	config := &river.Config{
 		FetchCooldown:     c.setup.cooldown,
 		FetchPollInterval: 100 * time.Millisecond,
 		// River requires the rescue time to exceed the job timeout.
@@ -178,7 +186,11 @@ func (c *contender) start(ctx context.Context) error {
 		RescueStuckJobsAfter: c.setup.timeout + 2*time.Second,
 		Queues:               map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: workersMax}},
 		Workers:              workers,
-	})
+	}
+	if c.setup.poll > 0 {
+		config.PollOnly, config.FetchCooldown, config.FetchPollInterval = true, c.setup.poll, c.setup.poll
+	}
+	c.client, err = river.NewClient(riverpgxv5.New(pool), config)
 	if err != nil {
 		return err
 	}

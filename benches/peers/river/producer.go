@@ -25,14 +25,14 @@ func (c *contender) produce(ctx context.Context, all load, perSecond int) ([]sta
 	return starts, errors.Join(failures...)
 }
 
-// saturate runs a closed loop on every connection.
+// saturate runs a closed loop for every producer.
 func (c *contender) saturate(ctx context.Context, all load, seconds int) ([]start, error) {
-	starts, failures := make([][]start, producerConnections), make([]error, producerConnections)
+	starts, failures := make([][]start, producers), make([]error, producers)
 	var clients sync.WaitGroup
 	end := time.Now().Add(time.Duration(seconds) * time.Second)
-	for client := range producerConnections {
+	for client := range producers {
 		clients.Go(func() {
-			for n := client; failures[client] == nil && time.Now().Before(end); n += producerConnections {
+			for n := client; failures[client] == nil && time.Now().Before(end); n += producers {
 				committed, err := c.commitOne(ctx, all, n)
 				starts[client], failures[client] = append(starts[client], committed), err
 			}

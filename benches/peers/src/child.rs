@@ -144,6 +144,9 @@ impl Contender {
         if name.starts_with("river") {
             command = Command::new(std::env::current_exe()?.with_file_name("peers-river"));
             command.args((name == "river-batched").then_some("--batched"));
+            if let Some(every_ms) = name.strip_prefix("river-poll-") {
+                command.arg(format!("--poll={every_ms}ms"));
+            }
         } else {
             command = Command::new(std::env::current_exe()?);
             command.args(["contender", name]);

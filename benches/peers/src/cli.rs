@@ -72,7 +72,7 @@ pub(crate) struct Options {
     pub(crate) statements: bool,
     /// Override a PostgreSQL setting (repeatable).
     #[arg(long = "set", value_name = "NAME=VALUE")]
-    pub(crate) settings: Vec<String>,
+    settings: Vec<String>,
     /// Print the figures of every round as JSON.
     #[arg(long)]
     pub(crate) json: bool,
@@ -80,10 +80,12 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// Commits per second of 16 producers, without a worker
+    /// Commits per second of 8 producers, without a worker
     Produce,
-    /// End-to-end throughput of 16 producers and a worker
+    /// End-to-end throughput of 8 producers and a worker
     Sustained,
+    /// The same for ten minutes, with frequent autovacuum; fails unless every 10 s deliver 0.8 of what they publish
+    Endurance,
     /// Time to fan one event out to --endpoints endpoints, and to ten times as many
     FanOut,
     /// PostgreSQL's CPU time for 2,000 events that each match one of --endpoints endpoints, and of ten times as many
@@ -113,17 +115,28 @@ pub(crate) enum Scenario {
 }
 
 impl Options {
+    /// The scenario's PostgreSQL settings, followed by those of `--set`, which override them.
+    pub(crate) fn server_settings(&self) -> Vec<String> {
+        let mut settings = self.settings.clone();
+        if self.scenario == Scenario::Endurance {
+            settings.insert(0, "autovacuum_naptime=10s".into());
+        }
+        settings
+    }
+
     /// The contenders named by `--only`, or the scenario's defaults.
     pub(crate) fn contenders(&self) -> Vec<String> {
         let defaults: &[&str] = match self.scenario {
             _ if !self.only.is_empty() => return self.only.clone(),
             Scenario::Produce => &["surehook", "insert", "surehook-enqueue", "river-batched", "graphile-256"],
-            Scenario::Sustained => &["surehook", "river", "river-batched", "graphile-batched"],
+            Scenario::Sustained => {
+                &["surehook", "river-poll-20", "river-poll-100", "graphile-poll-20", "graphile-poll-100"]
+            }
             Scenario::Drain | Scenario::Many => {
                 &["surehook", "surehook-enqueue", "river", "river-batched", "graphile-256"]
             }
             Scenario::Slow => &["surehook", "river", "graphile-1000"],
-            Scenario::FanOut | Scenario::Scoped | Scenario::Waiting => &["surehook"],
+            Scenario::Endurance | Scenario::FanOut | Scenario::Scoped | Scenario::Waiting => &["surehook"],
             Scenario::Memory => &["surehook-enqueue"],
             _ => &["surehook", "river", "graphile-256"],
         };

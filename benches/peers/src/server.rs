@@ -87,6 +87,12 @@ impl Server {
         Ok(())
     }
 
+    /// How often autovacuum has vacuumed a table of this database.
+    pub(crate) async fn autovacuums(&self, database: &str) -> Result<f64> {
+        let sql = "SELECT sum(autovacuum_count)::float8 FROM pg_stat_user_tables";
+        Ok(self.connect(database).await.query_one(sql, &[]).await?.get(0))
+    }
+
     pub(crate) async fn drop_databases(&mut self) -> Result<()> {
         for database in std::mem::take(&mut self.databases) {
             if self.shows_statements {

@@ -19,13 +19,13 @@ use crate::post::Poster;
 
 const SCHEMA: &str = "graphile_worker";
 
-/// How the worker finds jobs, with its concurrency.
+/// How the worker finds jobs.
 #[derive(Clone, Copy)]
 pub(crate) enum Mode {
-    /// For latency: every notification wakes the worker.
+    /// For latency: every notification wakes the worker, which has this concurrency.
     Listen(usize),
     /// For throughput: the worker ignores notifications, each of which would wake all of its tasks.
-    Poll(usize),
+    Poll { every_ms: u64 },
 }
 
 pub(crate) struct Graphile {
@@ -122,15 +122,18 @@ impl Contender for Graphile {
 }
 
 fn worker_options(mode: Mode) -> WorkerOptions {
-    let (Mode::Listen(concurrency) | Mode::Poll(concurrency)) = mode;
+    let concurrency = match mode {
+        Mode::Listen(concurrency) => concurrency,
+        Mode::Poll { .. } => 256,
+    };
     let options = WorkerOptions::default().concurrency(concurrency);
     let queue = LocalQueueConfig::default().with_size(concurrency);
     match mode {
         Mode::Listen(_) => options.poll_interval(Duration::from_millis(500)).local_queue(queue),
         // A local queue that is emptied just as it is filled stops fetching until its TTL, five minutes by default.
-        Mode::Poll(_) => options
+        Mode::Poll { every_ms } => options
             .use_notification_delivery(false)
-            .poll_interval(Duration::from_millis(20))
+            .poll_interval(Duration::from_millis(every_ms))
             .local_queue(queue.with_ttl(Duration::from_millis(100))),
     }
 }

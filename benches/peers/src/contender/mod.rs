@@ -29,8 +29,11 @@ pub(crate) const ALL: &[(&str, &str)] = &[
     ("surehook-enqueue-baseline", "surehook-enqueue with that binary"),
     ("river", "River: 1,000 workers, 1 ms fetch cooldown, a notification per insert"),
     ("river-batched", "River with a 20 ms cooldown for fetches and notifications"),
+    ("river-poll-20", "River without notifications, fetching every 20 ms"),
+    ("river-poll-100", "the same, every 100 ms"),
     ("graphile-256", "graphile_worker: concurrency and local queue of 256, completions batched for 5 ms"),
-    ("graphile-batched", "graphile-256, polling every 20 ms instead of listening"),
+    ("graphile-poll-20", "graphile-256, polling every 20 ms instead of listening"),
+    ("graphile-poll-100", "the same, every 100 ms"),
     ("graphile-1000", "graphile_worker with a concurrency and local queue of 1,000"),
     ("insert", "a plain INSERT without a worker; the baseline of `produce`"),
 ];
@@ -103,6 +106,8 @@ const SETTLE_POLL: Duration = Duration::from_millis(5);
 /// The `application_name` of connections that do not belong to a worker.
 pub(crate) const PRODUCER: &str = "producer";
 pub(crate) const PRODUCER_CONNECTIONS: u32 = 16;
+/// The concurrent transactions of [`Command::Saturate`].
+pub(crate) const PRODUCERS: u32 = 8;
 
 /// The implementation of the [`Command`]s for one system.
 trait Contender: Sized + Send + Sync + 'static {
@@ -129,7 +134,8 @@ pub(crate) fn main(name: &str, setup: Setup) -> Result<()> {
             "surehook-enqueue" | "surehook-enqueue-baseline" => run::<Surehook>(setup, Api::Enqueue).await,
             "insert" => run::<insert::Insert>(setup, ()).await,
             "graphile-256" => run::<graphile::Graphile>(setup, graphile::Mode::Listen(256)).await,
-            "graphile-batched" => run::<graphile::Graphile>(setup, graphile::Mode::Poll(256)).await,
+            "graphile-poll-20" => run::<graphile::Graphile>(setup, graphile::Mode::Poll { every_ms: 20 }).await,
+            "graphile-poll-100" => run::<graphile::Graphile>(setup, graphile::Mode::Poll { every_ms: 100 }).await,
             "graphile-1000" => run::<graphile::Graphile>(setup, graphile::Mode::Listen(1000)).await,
             _ => anyhow::bail!("there is no contender named {name}"),
         }

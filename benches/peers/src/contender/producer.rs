@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tokio::task::JoinSet;
 
-use super::{Contender, PRODUCER_CONNECTIONS};
+use super::{Contender, PRODUCERS};
 use crate::clock::now_ns;
 use crate::load::Load;
 
@@ -24,18 +24,18 @@ pub(super) async fn at_rate<C: Contender>(contender: &Arc<C>, load: Load, per_se
     transactions.join_all().await.into_iter().collect()
 }
 
-/// A closed loop on every connection. If the lanes are a multiple of the connections, each lane has a single producer and
+/// A closed loop for every producer. If the lanes are a multiple of the producers, each lane has a single producer and
 /// therefore a defined order.
 pub(super) async fn saturate<C: Contender>(contender: &Arc<C>, load: Load, seconds: u32) -> Result<Starts> {
     let end = Instant::now() + Duration::from_secs(seconds.into());
     let mut clients = JoinSet::new();
-    for mut n in 0..PRODUCER_CONNECTIONS {
+    for mut n in 0..PRODUCERS {
         let contender = Arc::clone(contender);
         clients.spawn(async move {
             let mut starts = Starts::new();
             while Instant::now() < end {
                 starts.push(commit_one(Arc::clone(&contender), load, n).await?);
-                n += PRODUCER_CONNECTIONS;
+                n += PRODUCERS;
             }
             anyhow::Ok(starts)
         });

@@ -7,6 +7,7 @@ mod held;
 mod memory;
 mod neighbour;
 mod outage;
+mod pace;
 mod pipeline;
 mod scoped;
 mod steady;
@@ -163,7 +164,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
     let names = options.contenders();
     let has_peers = !matches!(options.scenario, Scenario::FanOut | Scenario::Scoped | Scenario::Waiting);
     ensure!(has_peers || names.iter().all(|name| child::is_surehook(name)), "only surehook runs this scenario");
-    let server = Server::start(&options.settings, options.statements).await?;
+    let server = Server::start(&options.server_settings(), options.statements).await?;
     let mut bench = Bench {
         server,
         sink: Sink::start(ENDPOINTS).await?,
@@ -195,7 +196,7 @@ pub(crate) async fn run(options: &Options) -> Result<()> {
 async fn once(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcome> {
     match options.scenario {
         Scenario::Produce => throughput::produce(bench, options, name).await,
-        Scenario::Sustained => throughput::sustained(bench, options, name).await,
+        Scenario::Sustained | Scenario::Endurance => throughput::sustained(bench, options, name).await,
         Scenario::Drain | Scenario::Slow | Scenario::Many => drain::run(bench, options, name).await,
         Scenario::Steady => steady::run(bench, options, name).await,
         Scenario::FanOut => fan_out::run(bench, options, name).await,
@@ -212,7 +213,7 @@ async fn once(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcom
 fn metrics(scenario: Scenario) -> &'static [Metric] {
     match scenario {
         Scenario::Produce => throughput::PRODUCE_METRICS,
-        Scenario::Sustained => throughput::SUSTAINED_METRICS,
+        Scenario::Sustained | Scenario::Endurance => throughput::SUSTAINED_METRICS,
         Scenario::Drain | Scenario::Slow | Scenario::Many => drain::METRICS,
         Scenario::Steady => steady::METRICS,
         Scenario::FanOut => fan_out::METRICS,

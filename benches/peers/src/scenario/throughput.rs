@@ -5,11 +5,12 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::pipeline::{Latencies, Pipeline};
-use super::{Bench, ENDPOINTS, Outcome, TIMEOUT_MS, WARM_UP_S};
+use super::{Bench, ENDPOINTS, Outcome, TIMEOUT_MS, WARM_UP_S, pace};
 use crate::child::Contender;
-use crate::cli::Options;
+use crate::cli::{Options, Scenario};
 use crate::clock::now_ns;
-use crate::contender::{Command, PRODUCER_CONNECTIONS, Starts};
+use crate::contender::{Command, PRODUCERS, Response};
+use crate::cpu;
 use crate::load::Load;
 use crate::report::{Metric, info, more};
 
@@ -17,9 +18,13 @@ pub(crate) const PRODUCE_METRICS: &[Metric] = &[more("commits_per_s")];
 pub(crate) const SUSTAINED_METRICS: &[Metric] = &[
     more("deliveries_per_s"),
     info("commits_per_s"),
+    info("lowest_delivered_share"),
+    info("p50_ms"),
     info("p99_ms"),
     info("worker_cpu_us"),
     info("postgresql_cpu_us"),
+    info("worker_peak_mb"),
+    info("autovacuums"),
     info("duplicates"),
     info("out_of_order"),
 ];
@@ -27,52 +32,61 @@ pub(crate) const SUSTAINED_METRICS: &[Metric] = &[
 pub(crate) async fn produce(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcome> {
     let database = bench.empty(name).await?;
     let mut producer = bench.contender(name, &database, TIMEOUT_MS)?;
-    let produced = Produced::by(&mut producer, options).await?;
+    saturate(&mut producer, options, WARM_UP_S).await?;
+    let produced = saturate(&mut producer, options, options.seconds.unwrap_or(20)).await?;
     producer.kill().await?;
-    Ok(Outcome { figures: [("commits_per_s", produced.rate_until(produced.done_ns))].into(), problem: None })
+    Ok(Outcome::of(PRODUCE_METRICS, [rate_until(&produced, produced.done_ns)]))
 }
 
-/// The clock runs until the last arrival, so a worker that falls behind lowers the result.
+/// The clock runs from the first publish to the last arrival, so a worker that falls behind lowers the result. In the
+/// scenario `endurance`, it also fails the run.
 pub(crate) async fn sustained(bench: &mut Bench, options: &Options, name: &str) -> Result<Outcome> {
+    let is_endurance = options.scenario == Scenario::Endurance;
+    let seconds = options.seconds.unwrap_or(if is_endurance { 600 } else { 10 });
     let database = bench.empty(name).await?;
     let mut pipeline = Pipeline::start(bench, name, &database, TIMEOUT_MS).await?;
     let before = bench.cpu_time(&pipeline.worker);
-    let produced = Produced::by(&mut pipeline.producer, options).await?;
-    bench.sink.wait(produced.total, Duration::from_secs(options.timeout_s)).await?;
+    let produced = saturate(&mut pipeline.producer, options, seconds).await?;
+    let events = u32::try_from(produced.starts.len())?;
+    bench.sink.wait(events, Duration::from_secs(options.timeout_s)).await?;
     let after = bench.cpu_time(&pipeline.worker);
+    pipeline.worker.check()?;
+    let peak_mb = cpu::peak_resident_mb(pipeline.worker.id())?;
     pipeline.kill().await?;
 
     let summary = bench.summary().await?;
-    let mut outcome = Outcome::of_deliveries(&summary, produced.total, before, after);
+    let mut latencies = Latencies::of(&produced.starts, &summary, now_ns(), |_| true);
+    let mut outcome = Outcome::of_deliveries(&summary, events, before, after);
     outcome.figures.extend([
-        ("deliveries_per_s", produced.rate_until(summary.last_ns)),
-        ("commits_per_s", produced.rate_until(produced.done_ns)),
-        ("p99_ms", Latencies::of(&produced.measured, &summary, now_ns(), |_| true).percentile(0.99)),
+        ("deliveries_per_s", rate_until(&produced, summary.last_ns)),
+        ("commits_per_s", rate_until(&produced, produced.done_ns)),
+        ("p50_ms", latencies.percentile(0.5)),
+        ("p99_ms", latencies.percentile(0.99)),
+        ("worker_peak_mb", peak_mb),
+        ("autovacuums", bench.server.autovacuums(&database).await?),
     ]);
+
+    let published_ns = produced.starts.iter().map(|(_, commit_ns)| *commit_ns);
+    let intervals = pace::intervals(produced.begun_ns, seconds, published_ns, summary.first_ns.values().copied());
+    if let Some(share) = intervals.iter().map(pace::Interval::delivered_share).min_by(f64::total_cmp) {
+        outcome.figures.insert("lowest_delivered_share", share);
+    }
+    if is_endurance {
+        for interval in &intervals {
+            eprintln!("{interval}");
+        }
+        outcome.problem = outcome.problem.or_else(|| pace::problem(&intervals));
+    }
     Ok(outcome)
 }
 
-struct Produced {
-    total: u32,
-    /// The events that began after the warm-up.
-    measured: Starts,
-    warm_ns: u64,
-    done_ns: u64,
+async fn saturate(producer: &mut Contender, options: &Options, seconds: u32) -> Result<Response> {
+    let load = Load::new(0, options.lanes.unwrap_or(128 * PRODUCERS), ENDPOINTS, options.payload_bytes);
+    let produced = producer.send(&Command::Saturate { load, seconds }).await?;
+    ensure!(!produced.starts.is_empty(), "no transaction was committed; increase --seconds");
+    Ok(produced)
 }
 
-impl Produced {
-    async fn by(producer: &mut Contender, options: &Options) -> Result<Self> {
-        let load = Load::new(0, options.lanes.unwrap_or(64 * PRODUCER_CONNECTIONS), ENDPOINTS, options.payload_bytes);
-        let seconds = WARM_UP_S + options.seconds.unwrap_or(20);
-        let response = producer.send(&Command::Saturate { load, seconds }).await?;
-        let warm_ns = response.begun_ns + u64::from(WARM_UP_S) * 1_000_000_000;
-        let total = u32::try_from(response.starts.len())?;
-        let measured: Starts = response.starts.into_iter().filter(|(_, start_ns)| *start_ns >= warm_ns).collect();
-        ensure!(!measured.is_empty(), "no transaction began after the warm-up; increase --seconds");
-        Ok(Self { total, measured, warm_ns, done_ns: response.done_ns })
-    }
-
-    fn rate_until(&self, end_ns: u64) -> f64 {
-        self.measured.len() as f64 * 1e9 / end_ns.saturating_sub(self.warm_ns) as f64
-    }
+fn rate_until(produced: &Response, end_ns: u64) -> f64 {
+    produced.starts.len() as f64 * 1e9 / end_ns.saturating_sub(produced.begun_ns) as f64
 }
