@@ -176,12 +176,13 @@ pub async fn save(
 
 /// Why surehook dismissed the builds of these events, by event and endpoint.
 pub async fn endings(database: &Database, event_ids: &[Uuid]) -> Result<HashMap<(Uuid, Uuid), Ending>, DatabaseError> {
-    // `IS TRUE` rules out a scan of a whole partial index.
+    // The subquery looks up each build by its key. A join could start with all dismissed builds.
     statement!(
         LIST_ENDINGS = "
-        SELECT event_id, endpoint_id, e.reason
-          FROM build_endings AS e JOIN expected_builds AS b USING (event_id, endpoint_id)
-         WHERE event_id = ANY ($1) AND (b.state = 'dismissed') IS TRUE"
+        SELECT event_id, endpoint_id, reason FROM build_endings AS e
+         WHERE event_id = ANY ($1)
+           AND (SELECT b.state = 'dismissed' FROM expected_builds AS b
+                 WHERE b.event_id = e.event_id AND b.endpoint_id = e.endpoint_id)"
     );
     let mut endings = HashMap::new();
     for row in database.session().await?.fetch_all(&LIST_ENDINGS, &[&event_ids]).await? {
@@ -257,7 +258,7 @@ pub async fn count_missing(database: &Database, event_ids: &[Uuid]) -> Result<Ha
         SELECT event_id, count(*) FROM expected_builds
          WHERE event_id = ANY($1) AND (state = 'missing') IS TRUE GROUP BY event_id"
     );
-    let rows = database.session().await?.fetch_all(&COUNT_MISSING, &[&event_ids]).await?;
+    let rows = fetch_planned(Plan::Indexed, database, &COUNT_MISSING, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 

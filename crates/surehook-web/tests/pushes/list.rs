@@ -95,8 +95,11 @@ async fn read_each_page(mut test: TestApp) -> (TestApp, Vec<i64>) {
 
 #[tokio::test]
 async fn no_page_reads_more_rows_at_ten_times_the_history() {
-    let (test, small) = read_each_page(seeded().await).await;
-    add_history(&test, 101, 1_000).await;
+    let test = seeded().await;
+    // The overview samples an endpoint's newest 300 builds, so its cost grows up to that size.
+    add_history(&test, 101, 300).await;
+    let (test, small) = read_each_page(test).await;
+    add_history(&test, 301, 3_000).await;
     let (_test, large) = read_each_page(test).await;
     println!("rows read: {small:?}, then {large:?}");
     for (index, (path, shown)) in PAGES.iter().enumerate() {
