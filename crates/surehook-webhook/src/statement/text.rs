@@ -114,7 +114,8 @@ const fn starts_with(mut text: &[u8], mut prefix: &[u8]) -> bool {
     while let ([left, text_rest @ ..], [right, prefix_rest @ ..]) = (text, prefix)
         && *left == *right
     {
-        (text, prefix) = (text_rest, prefix_rest);
+        text = text_rest;
+        prefix = prefix_rest;
     }
     prefix.is_empty()
 }

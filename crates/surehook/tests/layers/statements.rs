@@ -111,7 +111,9 @@ fn declarations() -> impl Iterator<Item = &'static Declaration> {
 
 /// Splits a batch at the semicolons that are outside strings and `$$` blocks.
 fn commands(sql: &str) -> Vec<&str> {
-    let (mut in_string, mut in_block, mut previous) = (false, false, ' ');
+    let mut in_string = false;
+    let mut in_block = false;
+    let mut previous = ' ';
     let is_separator = |character| {
         in_string ^= character == '\'';
         in_block ^= !in_string && (previous, character) == ('$', '$');
