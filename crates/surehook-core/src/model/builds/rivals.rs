@@ -70,8 +70,8 @@ impl<'u, 'a> Rivals<'u, 'a> {
         };
         let needs_own_build = |update: &Update| match update.kind {
             UpdateKind::Advance | UpdateKind::Tag => true,
-            UpdateKind::Reset => sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
-            UpdateKind::NoCommits => false,
+            UpdateKind::Reset => update.is_forced || sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
+            UpdateKind::NoCommits => update.is_forced,
         };
         let is_rival = |other: &&SharedPush| {
             other.update.target.ref_name != update.target.ref_name

@@ -179,6 +179,12 @@ impl Timeline {
         self
     }
 
+    /// The rival on this branch was a force push.
+    pub(super) fn forced_rival(mut self, branch: &str) -> Self {
+        self.shared_push(branch).update.is_forced = true;
+        self
+    }
+
     /// The update's event may include a push of this commit.
     pub(super) fn combining(mut self, commit: &str) -> Self {
         self.update.inner_heads.push(commit.into());

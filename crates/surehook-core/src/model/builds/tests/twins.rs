@@ -121,6 +121,23 @@ fn a_second_build_counts_for_the_tag() {
 }
 
 #[test]
+fn a_force_push_and_its_tag_each_need_a_build() {
+    for kind in [NoCommits, Reset] {
+        let of_old_commit = |name| row(name).also_pushed(-3600, "topic").status(-3590, "a", "ci", Success);
+        let tag = |name| of_old_commit(name).tag().rival(-2, MAIN, kind).forced_rival("main");
+        let branch = |name| of_old_commit(name).kind(kind).forced().rival(2, "refs/tags/v1", Tag);
+        check([
+            reported(tag("one build"), &[(Success, "1")]).expect(300, Missing).expect_assumed("main"),
+            reported(tag("two builds"), &[(Success, "1"), (Success, "2")]).expect(300, Finished),
+            reported(tag("one build per commit").per_commit(), &[(Success, "1")]).expect(300, Finished),
+            tag("a context for tags").status(10, "a", "ci/tag/x", Success).expect(300, Finished),
+            reported(branch("the branch keeps the first build"), &[(Success, "1")]).expect(300, Finished),
+            branch("unless it is the tag's").status(10, "a", "release", Success).expect(300, Missing),
+        ]);
+    }
+}
+
+#[test]
 fn a_ref_that_needs_no_build_takes_none() {
     let built = |timeline: Timeline| timeline.status(10, "a", "ci", Success).expect(300, Finished);
     let second_branch = |name| row(name).rival(0, "refs/heads/develop", Advance);
