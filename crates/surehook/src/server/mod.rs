@@ -28,6 +28,7 @@ mod clock;
 mod comparisons;
 mod disks;
 mod drift;
+mod engine;
 mod follow;
 mod forges;
 mod health;
@@ -47,45 +48,31 @@ mod web;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::Router;
-use surehook_alerting::loops::LoopHealth;
-use surehook_alerting::watchdog::{Role, Watchdog};
 use surehook_app::App;
 use surehook_capture::capture::capturer::Capturer;
 use surehook_capture::payload::facts::Limits;
 use surehook_capture::repository::hosted::{HostingError, Storage};
 use surehook_capture::repository::maintenance::Preemption;
 use surehook_core::config::file::Config;
-use surehook_core::model::alerts::problem::LocalProblems;
-use surehook_core::telemetry::metrics::Metrics;
 use surehook_git::command::{Git, GitError, GitSettings};
 use surehook_outbox::internal::pause::{self, PauseState};
-use surehook_outbox::internal::{Listener, WorkerParts};
-use surehook_outbox::{
-    Database, DatabaseError, Liveness, Loops, Subscribers, Wake, WorkerBuilder, WorkerHandle, WorkerSettings,
-};
+use surehook_outbox::{Database, DatabaseError};
 use surehook_store as store;
-use surehook_store::installation::leases::Lease;
 use surehook_web::git::{GitHttpSettings, GitService};
-use surehook_web::health::Health;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use self::drift::Drift;
-use self::health::HealthChecks;
+use self::engine::Engine;
 use self::lease::Keeper;
 use self::listeners::Listeners;
-use self::loops::{ProcessContext, StorageContext};
-use self::self_check::{CheckRoute, CheckedProcess, CheckedStorage, SelfCheck, public_url_router};
+use self::loops::StorageContext;
+use self::self_check::{CheckedStorage, public_url_router};
 pub use self::watchdog::WatchdogSettings;
-use self::watchdog::WatchdogThread;
-
-/// The time that the loops get to stop, beyond the grace period. One that waits for a hung disk never stops.
-const LOOPS_STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The settings of a server.
 #[derive(Debug)]
@@ -140,200 +127,6 @@ pub struct Server {
     http: Option<JoinHandle<()>>,
     closing: CancellationToken,
     grace: Duration,
-}
-
-/// The parts that `serve` and `worker` share: workers, background loops and metrics.
-struct Engine {
-    workers: WorkerHandle,
-    wake: Wake,
-    metrics: Metrics,
-    loops: LoopHealth,
-    /// The requests of the API and the dashboard, and a watchdog that has no thread of its own.
-    tasks: TaskTracker,
-    liveness: Liveness,
-    problems: LocalProblems,
-    /// A worker has none.
-    storage: Option<Storage>,
-    /// Like `storage`.
-    keeper: Option<Arc<Keeper>>,
-    ready: Arc<AtomicBool>,
-    watchdog: Option<WatchdogThread>,
-    /// The installation was restored as paused. No worker, watchdog or task that contacts anybody runs.
-    is_paused: bool,
-}
-
-fn worker_settings(config: &Config, metrics: &Metrics, liveness: &Liveness) -> WorkerSettings {
-    let observed = metrics.clone();
-    WorkerSettings {
-        poll: Duration::from_millis(config.worker.poll_ms),
-        lanes_per_claim: config.worker.lanes_per_claim,
-        deliveries_per_read: config.worker.deliveries_per_read,
-        lanes_in_flight_max: config.worker.lanes_in_flight_max,
-        window_start: config.worker.window_start,
-        grace: config.grace(),
-        still_after: Duration::from_secs(config.worker.still_after_s),
-        node: surehook_core::config::process_name(),
-        observer: Some(Arc::new(move |seen| observed.observe(seen))),
-        subscribers: Subscribers::default(),
-        pulse: liveness.clone(),
-        stalled_after: Duration::from_secs(config.alerts.worker_stuck_s.into()),
-    }
-}
-
-impl Engine {
-    fn start(
-        database: &Database,
-        storage: Option<Storage>,
-        config: &Config,
-        watchdog: Option<WatchdogSettings>,
-        is_paused: bool,
-    ) -> Result<Self, ServeError> {
-        #[cfg(feature = "crash-points")]
-        enable_loop_control();
-        let liveness = Liveness::default();
-        let problems = LocalProblems::default();
-        let metrics = Metrics::new(liveness.clone())?;
-        let wake = if config.worker.notify { Wake::default() } else { Wake::polling_only() };
-        let counted = metrics.clone();
-        let loops = Loops::new(Arc::new(move |name| counted.observe_restart(name)));
-        let observed = metrics.clone();
-        // The name is a label of released metrics.
-        let listener = Listener { name: "news", observer: Some(Arc::new(move |state| observed.observe_news(state))) };
-        let workers = WorkerParts {
-            count: if is_paused { 0 } else { config.worker.count.into() },
-            wake: wake.clone(),
-            loops: loops.clone(),
-            listener: config.worker.notify.then_some(listener),
-        }
-        .start(WorkerBuilder::new(
-            database.clone(),
-            worker_settings(config, &metrics, &liveness),
-            config.retention(),
-        ));
-        let loops = LoopHealth::new(loops, liveness.clone(), config);
-        let context = ProcessContext {
-            config: config.clone(),
-            database: database.clone(),
-            wake: wake.clone(),
-            metrics: metrics.clone(),
-            loops: loops.clone(),
-            alerting_beat: liveness.of("watch"),
-            runtime_beat: liveness.of("runtime"),
-        };
-        let basic = Watchdog {
-            config: config.clone(),
-            role: if storage.is_some() { Role::Serve } else { Role::Worker },
-            to: None,
-            database: database.clone(),
-            loops: loops.clone(),
-            problems: problems.clone(),
-            counts: metrics.watchdog(),
-        };
-        let tasks = TaskTracker::new();
-        let watchdog = if is_paused {
-            tracing::warn!("this installation is paused, and sends nothing until: surehook restore --resume");
-            None
-        } else {
-            Arc::new(context).start_tasks(&loops.runner);
-            watchdog::start(basic, watchdog, &tasks, loops.runner.child_token()).map_err(ServeError::Watchdog)?
-        };
-        // No request is served until the start is complete.
-        let ready = Arc::new(AtomicBool::new(true));
-        Ok(Self {
-            workers,
-            wake,
-            metrics,
-            loops,
-            tasks,
-            liveness,
-            problems,
-            storage,
-            keeper: None,
-            watchdog,
-            ready,
-            is_paused,
-        })
-    }
-
-    fn start_health_checks(&self, database: &Database, config: &Config) {
-        if self.is_paused {
-            return;
-        }
-        let app = self.app(database, self.storage.as_ref());
-        let config = config.clone();
-        let loops = self.loops.clone();
-        self.loops.runner.start(move || HealthChecks::new(app.clone(), &config, loops.clone()));
-    }
-
-    /// Returns the route that the check needs on the listener. A worker has no `storage`.
-    fn start_self_check(
-        &self,
-        database: &Database,
-        listeners: &Listeners,
-        storage: Option<CheckedStorage>,
-        config: &Config,
-    ) -> Router {
-        let route = CheckRoute::default();
-        let router = route.router();
-        // The check would stop at a crash point that a test has armed for its own push.
-        if surehook_outbox::crash::is_watched() {
-            return router;
-        }
-        let id = uuid::Uuid::new_v4();
-        let listener = listeners.client();
-        let process = Arc::new(CheckedProcess { id, database: database.clone(), listener, route, storage });
-        let status = self.loops.self_check.clone();
-        let problems = self.problems.clone();
-        let config = config.clone();
-        self.loops
-            .runner
-            .start(move || SelfCheck::new(Arc::clone(&process), status.clone(), problems.clone(), &config));
-        router
-    }
-
-    fn lease(&self) -> Option<Lease> {
-        self.keeper.as_ref().map(|keeper| keeper.lease.clone())
-    }
-
-    /// The use cases of this process. A worker has no `storage`.
-    fn app(&self, database: &Database, storage: Option<&Storage>) -> App {
-        let app = App::new(database.clone()).with_problems(self.problems.clone()).with_lease(self.lease());
-        match storage {
-            Some(storage) => app.with_storage(storage.clone().with_database(database.clone())),
-            None => app,
-        }
-    }
-
-    fn health(&self, database: &Database, config: &Config) -> Health {
-        Health {
-            database: database.clone(),
-            metrics: self.metrics.clone(),
-            loops: self.loops.clone(),
-            storage: self.storage.as_ref().map(|storage| (storage.storage_id, storage.root.clone())),
-            lease: self.lease(),
-            problems: self.problems.clone(),
-            ready: Arc::clone(&self.ready),
-            endpoints_max: config.metrics.endpoints_max,
-        }
-    }
-
-    /// Without a `grace` period, aborts the requests in flight.
-    async fn stop(&self, grace: Option<Duration>) {
-        self.ready.store(false, Ordering::SeqCst);
-        self.loops.runner.begin_stop();
-        self.tasks.close();
-        let workers = async { if grace.is_none() { self.workers.stop_now().await } else { self.workers.stop().await } };
-        let loops = async {
-            let stopped = async { tokio::join!(self.loops.runner.stop(), self.tasks.wait()) };
-            if tokio::time::timeout(grace.unwrap_or_default() + LOOPS_STOP_TIMEOUT, stopped).await.is_err() {
-                tracing::error!("a background loop does not stop; exiting without it");
-            }
-        };
-        tokio::join!(workers, loops);
-        if let Some(watchdog) = &self.watchdog {
-            watchdog.join().await;
-        }
-    }
 }
 
 impl Server {
@@ -487,16 +280,6 @@ impl Server {
             // Only the abort itself is awaited.
             let _ = http.await;
         }
-    }
-}
-
-/// Lets the test that started this process step its periodic tasks.
-#[cfg(feature = "crash-points")]
-fn enable_loop_control() {
-    if let Some(directory) = surehook_core::config::loop_control()
-        && let Err(error) = surehook_outbox::internal::periodic::remote_control::listen(&directory)
-    {
-        tracing::error!(%error, "cannot listen for the test's loop control");
     }
 }
 

@@ -6,7 +6,7 @@ use surehook_core::config::file::Config;
 use surehook_outbox::Database;
 use surehook_web::{self as web, WebState};
 
-use super::Engine;
+use super::engine::Engine;
 
 /// Their requests may use one in this many of the process's connections. The rest are left for pushes and workers.
 const CONNECTION_SHARE: usize = 4;
