@@ -39,7 +39,10 @@ pub(super) fn owner<'a>(
     let causes = Vec::from_iter(shared.iter().map(|push| &push.update).filter(can_be_cause));
     // A tag whose build has its own contexts explains no status that fits the branch.
     let explained = causes.iter().filter(|other| !other.class.is_tag() || !is_named(Trigger::Tag)).count();
-    if has_further_build(update, &causes, explained, all) {
+    // The commit of a rollback or a fast-forward also has older builds, which none of these updates has started.
+    let from = causes.iter().chain([&update]).map(|cause| cause.earliest_at).fold(started_at, Ord::min);
+    let recent = Vec::from_iter(all.iter().filter(|dated| dated.started_at >= from).copied());
+    if has_further_build(update, &causes, explained, &recent) {
         return None;
     }
     // A CI server whose contexts name the event reports all its workflows as soon as it has the webhook.
@@ -59,9 +62,9 @@ fn is_inconclusive(dated: &Dated<'_>) -> bool {
 }
 
 /// Whether a check has run more often than the `explained` times that `causes` account for.
-fn has_further_build(update: &Update, causes: &[&Update], explained: usize, all: &[Dated<'_>]) -> bool {
+fn has_further_build(update: &Update, causes: &[&Update], explained: usize, recent: &[Dated<'_>]) -> bool {
     let mut checks: BTreeMap<Check<'_>, Vec<Dated<'_>>> = BTreeMap::new();
-    for dated in all.iter().filter(|dated| dated.report.fits(&update.class)) {
+    for dated in recent.iter().filter(|dated| dated.report.fits(&update.class)) {
         checks.entry(dated.report.check()).or_default().push(*dated);
     }
     checks.values().any(|statuses| count_builds(statuses, causes, update) > explained)

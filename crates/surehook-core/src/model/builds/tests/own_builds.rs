@@ -93,6 +93,26 @@ fn the_build_of_a_branch_that_starts_at_the_commit_does_not_hide_a_lost_push() {
 }
 
 #[test]
+fn an_old_build_of_the_commit_does_not_let_a_new_branch_hide_a_lost_push() {
+    let updates: [fn(&'static str) -> Timeline; 2] = [row, |name| row(name).kind(NoCommits).forced()];
+    for update in updates {
+        let tested = |name| {
+            update(name)
+                .also_pushed(-3600, "old")
+                .status(-3590, "a", "test", Success)
+                .rival(60, "refs/heads/topic", NoCommits)
+                .usually("main", &["test", "deploy"])
+                .status(70, "a", "test", Success)
+        };
+        check([
+            tested("it does not deploy").expect(300, Missing).expect_assumed("topic"),
+            tested("it deploys").status(80, "a", "deploy", Success).expect(300, Finished),
+            tested("each branch has a build").status(80, "a", "test", Success).expect(300, Finished),
+        ]);
+    }
+}
+
+#[test]
 fn a_later_push_covers_an_earlier_one_only_with_its_own_build() {
     let tested = |name| {
         let branched = row(name).rival(60, "refs/heads/topic", NoCommits).usually("main", &["test", "deploy"]);
