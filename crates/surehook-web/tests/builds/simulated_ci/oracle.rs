@@ -268,7 +268,10 @@ impl Record {
     /// Whether the forge names the pusher, or the CI server has built a push by the author, or no build can have pushed.
     fn is_known_as_person(&self, lost: &Update) -> bool {
         let mut earlier = self.pipelines.iter().filter(|pipeline| pipeline.at.step < lost.at.step);
-        let is_idle = earlier.clone().all(|pipeline| pipeline.at.time_s + IDLE_AFTER_S < lost.at.time_s);
+        let is_idle = earlier.clone().all(|pipeline| {
+            let started_at = pipeline.approved_at.filter(|at| at.step < lost.at.step).unwrap_or(pipeline.at);
+            started_at.time_s + IDLE_AFTER_S < lost.at.time_s
+        });
         let is_history_whole =
             self.updates.iter().all(|update| update.change.ref_name != MAIN || !update.change.is_forced);
         let has_built_author = earlier.any(|pipeline| {
