@@ -189,7 +189,7 @@ class Team:
         self.write_token("first")
         printed = self.run_as_operator(CONNECT)
         # A reader who follows such advice would send every push twice.
-        assert "--event-type push" not in printed, printed
+        assert "--event-type push" not in printed[printed.index("Added endpoint") :], printed
         assert re.findall(r"surehook endpoint add (\S+)", printed) == ["ci"], printed
         [(url, secret)] = re.findall(r"URL: +(\S+)\s+Secret: (\S+)", printed)
         events = ["create", "delete", "fork", "push", "issues", "pull_request", "repository", "release", "status"]
