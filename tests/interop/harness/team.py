@@ -190,7 +190,8 @@ class Team:
         printed = self.run_as_operator(CONNECT)
         # A reader who follows such advice would send every push twice.
         assert "--event-type push" not in printed[printed.index("Added endpoint") :], printed
-        assert re.findall(r"surehook endpoint add (\S+)", printed) == ["ci"], printed
+        [suggestion] = re.findall(r"surehook endpoint add (.+)", printed)
+        assert suggestion.startswith("acme-builds ") and "--url" not in suggestion, printed
         [(url, secret)] = re.findall(r"URL: +(\S+)\s+Secret: (\S+)", printed)
         events = ["create", "delete", "fork", "push", "issues", "pull_request", "repository", "release", "status"]
         self.hook_path = self.add_webhook(url, secret, events)
