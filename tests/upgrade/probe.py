@@ -14,13 +14,15 @@ import scenario_4
 import scenario_5
 import scenario_6
 import scenario_7
+import scenario_8
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
 
 PULL_REQUEST_HEAD = "e" * 40
 # One has a detached repository, and one is disabled. The others select only failures, or withhold their webhooks.
-UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", *scenario_2.FAILING, *scenario_6.WITHHOLDING}
+UNREACHED_ENDPOINTS = {"orphaned", "departed", "notices", "cautious", "trial-builds"}
+UNREACHED_ENDPOINTS |= {*scenario_2.FAILING, *scenario_6.WITHHOLDING}
 # Each release with templates has its own meaning of `| safe`.
 SAFE_TEMPLATES = {
     "safe-block": '{% set build %}{"ref": "{{ ref_name }}"}{% endset %}{"build": {{ build | safe }}}',
@@ -136,7 +138,9 @@ class Probe:
         if self.number >= 6:
             steps += [partial(self.push_hosted, scenario_6.WITHHELD), self.push_with_report]
         if self.number >= 7:
-            steps += [self.push_with_precedent, self.work_on_selection]
+            steps += [partial(self.push_with_precedent, scenario_7.USUAL), self.work_on_selection]
+        if self.number >= 8:
+            steps.append(partial(self.push_with_precedent, scenario_8.DOCUMENTED))
         return steps
 
     def push(self, url, name, options=()):
@@ -189,9 +193,9 @@ class Probe:
         """The oldest alert gives a shared page its subject."""
         self.site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
 
-    def push_with_precedent(self):
+    def push_with_precedent(self, name):
         self.wait_for_first_missing_build()
-        self.push_hosted(scenario_7.USUAL)
+        self.push_hosted(name)
 
     def work_on_selection(self):
         """Pull requests inside and outside the selection, and a push without a webhook."""

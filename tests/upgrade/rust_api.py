@@ -25,7 +25,15 @@ import formats
 CRATES = ("surehook", "surehook_outbox", "surehook_webhook")
 INTERNAL_CRATES = [f"surehook_{name}" for name in ("alerting", "capture", "core", "git", "receiver", "store", "web")]
 # Public, but documented as no part of the API.
-UNSUPPORTED = ("surehook_outbox::crash", "surehook_outbox::internal")
+UNSUPPORTED = (
+    "surehook_outbox::crash",
+    "surehook_outbox::internal",
+    "surehook_webhook::statement",
+    "surehook_webhook::__fragment",
+    "surehook_webhook::__placeholder",
+    "surehook_webhook::__register",
+    "surehook_webhook::__statement",
+)
 # These types mirror the commands, flags and configuration keys, and grow with them.
 GROWING = ("surehook::cli::", "surehook::config::")
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "UnsafeUnpin"}

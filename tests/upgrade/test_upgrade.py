@@ -11,6 +11,7 @@ import scenario_4
 import scenario_5
 import scenario_6
 import scenario_7
+import scenario_8
 from base_checks import SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
@@ -336,6 +337,16 @@ class SinceFormat7(SinceFormat6):
         self.site.wait_for_rows(1, f"{jobs} WHERE e.name = 'lapsed' AND j.kind = 'backfill' AND j.state = 'done'")
 
 
+class SinceFormat8(SinceFormat7):
+    def repository_checks(self):
+        return [*super().repository_checks(), self.assert_documentation_needs_a_build]
+
+    def assert_documentation_needs_a_build(self, address):
+        site, name = self.site, scenario_8.DOCUMENTED
+        self.clone(git_url(site, address, name, "admin"), f"work-{name}")
+        scenario_7.wait_for_build(site, "documented", scenario_8.push_documentation(site, address), "missing")
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -364,7 +375,11 @@ class Format7(SinceFormat7, unittest.TestCase):
     number = 7
 
 
+class Format8(SinceFormat8, unittest.TestCase):
+    number = 8
+
+
 class Formats(unittest.TestCase):
     def test_every_recorded_format_is_checked(self):
-        cases = (Format1, Format2, Format3, Format4, Format5, Format6, Format7)
+        cases = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8)
         self.assertEqual([case.number for case in cases], formats.numbers())
