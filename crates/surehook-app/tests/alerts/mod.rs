@@ -12,6 +12,7 @@ mod paging;
 mod problem_causes;
 mod replaced_pagers;
 mod restarts;
+mod retention;
 mod tokens;
 mod transitions;
 mod wording;

@@ -40,6 +40,8 @@ timings! {
     public_url_delay = Duration::from_secs(2),
     /// How long a fetched ref update waits for the forge's webhook. Gitea under load has needed over 5 s.
     report_wait = Duration::from_secs(8),
+    /// How long retention may take to catch up with overdue partitions before it opens an alert.
+    retention_catch_up = Duration::from_hours(1),
     /// A step of the self-check is examined after this long. It is also the time between two failures.
     self_check_stall = Duration::from_secs(10),
     /// The processor time that a template may use, in whole seconds.

@@ -53,6 +53,7 @@ impl Site {
     pub(super) async fn start(config: &str) -> Self {
         let mut world = World::new().await;
         world.enable_loop_control();
+        world.set_timing("retention_catch_up", Duration::from_secs(1));
         for name in ["health", "alerting", "scan", "builds"] {
             world.set_loop_interval(name, Duration::from_millis(300));
         }

@@ -108,9 +108,8 @@ impl Waits {
             Kind::StorageUnserved => (SERVER, 2 * MINUTE_S + health, "its lease expires"),
             Kind::DatabaseAway => (DATABASE, config.watchdog.database_away_s + 2 * config.watchdog.every_s, ""),
             Kind::DatabaseUnwritable => (DATABASE, health + watchdog, ""),
-            Kind::DatabaseRewound | Kind::DatabasePrivileges | Kind::PartitionsMissing | Kind::RetentionFailing => {
-                (DATABASE, health, "")
-            }
+            Kind::DatabaseRewound | Kind::DatabasePrivileges | Kind::PartitionsMissing => (DATABASE, health, ""),
+            Kind::RetentionFailing => (DATABASE, Timings::DEFAULT.retention_catch_up.as_secs() + health, ""),
             Kind::NoAlertEndpoint
             | Kind::EndpointPaused
             | Kind::EndpointUnused

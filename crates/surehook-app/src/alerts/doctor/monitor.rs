@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use strum::IntoEnumIterator as _;
+use surehook_core::config::timings::Timings;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::conditions;
@@ -38,6 +39,8 @@ struct Scheduled {
     due_at: Instant,
     last_duration: Duration,
     failures: u32,
+    /// Since when every run of the check has found retention late.
+    late_since: Option<Instant>,
 }
 
 /// The facts that the checks of one round share.
@@ -72,7 +75,7 @@ impl Monitor {
         let due = self.checks.iter_mut().filter(|scheduled| scheduled.due_at <= Instant::now());
         for scheduled in due.filter(|scheduled| storage_id.is_some() || !scheduled.check.is_local()) {
             let started = Instant::now();
-            let result = run_check(app, scheduled.check, &round).await;
+            let result = run_check(app, scheduled, &round).await;
             scheduled.record(result);
             scheduled.due_at = started + scheduled.rest_after(started.elapsed());
         }
@@ -130,7 +133,18 @@ fn can_alert(problem: &Problem) -> bool {
 
 impl Scheduled {
     fn new(check: Check) -> Self {
-        Self { check, due_at: Instant::now(), last_duration: Duration::ZERO, failures: 0 }
+        Self { check, due_at: Instant::now(), last_duration: Duration::ZERO, failures: 0, late_since: None }
+    }
+
+    /// Gives retention the time to catch up. An outage, a shorter period, or the dismissal of an old dead letter makes a
+    /// partition weeks overdue at once, although no run has failed to remove it.
+    fn wait_for_retention(&mut self, problems: &mut [Problem]) {
+        let Some(late) = problems.iter_mut().find(|problem| problem.kind == Kind::RetentionFailing) else {
+            self.late_since = None;
+            return;
+        };
+        let since = self.late_since.get_or_insert_with(Instant::now);
+        late.is_tentative |= since.elapsed() < Timings::get().retention_catch_up;
     }
 
     /// Uses the shorter of the last two durations, so that one stall does not suspend the check for minutes.
@@ -160,7 +174,8 @@ fn forget_storage_problems(app: &App) {
 }
 
 /// The alerts of a check that fails stay as they are.
-async fn run_check(app: &App, check: Check, round: &Round) -> Result<(), AppError> {
+async fn run_check(app: &App, scheduled: &mut Scheduled, round: &Round) -> Result<(), AppError> {
+    let check = scheduled.check;
     let source = match round.storage_id.filter(|_| check.is_local()) {
         Some(storage_id) => format!("{}:{storage_id}", check.name()),
         None => check.name().to_owned(),
@@ -174,6 +189,7 @@ async fn run_check(app: &App, check: Check, round: &Round) -> Result<(), AppErro
     let findings = tokio::time::timeout(CHECK_TIMEOUT, run).await.map_err(timed_out)??;
     let unchecked = Vec::from_iter(findings.iter().flat_map(|finding| finding.unchecked).copied());
     let mut problems: Vec<Problem> = findings.into_iter().filter_map(|finding| finding.problem).collect();
+    scheduled.wait_for_retention(&mut problems);
     // The watchdog needs the problems of this machine even if the database then fails.
     let may_be_delay = !check.is_local() && problems.iter().any(can_alert);
     // This is read after the check and not once per round, because an outage can begin during a round.
