@@ -14,7 +14,7 @@ use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::{self, Horizons, LeaseOutcome, Partition, PartitionRange};
+use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
 use crate::store::{Database, DatabaseError, Session};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
@@ -190,7 +190,7 @@ struct Run<'a, Progress> {
     renewed: Instant,
     settings: RetentionSettings,
     summary: RunSummary,
-    /// The pinned weeks.
+    /// The pinned weeks, except those that a backfill needs whole.
     compactable: Vec<PartitionRange>,
 }
 
@@ -229,32 +229,37 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         self.lanes(session, horizons).await
     }
 
-    /// Removes the expired rows of pinned partitions.
+    /// Removes the expired rows of pinned partitions, and merges them if there are many.
     async fn compact(&mut self, session: &mut Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
         let mut partitions = retention::partitions(session, horizons.weeks).await?;
         partitions.retain(|partition| self.compactable.contains(&partition.week));
-        partitions.sort_by_key(|partition| removal_order(&partition.parent));
-        for partition in partitions {
+        let sizes = retention::sizes(session, &partitions).await?;
+
+        for group in merging::group(&partitions, &sizes) {
             return_if_interrupted!(self, session);
             let compacted = {
-                let mut work = std::pin::pin!(compaction::compact(session, &partition, horizons.published));
+                let mut work = std::pin::pin!(compaction::compact(session, &group, horizons.published));
                 tokio::select! {
                     compacted = &mut work => compacted?,
                     () = pause(COMPACTION_MAX, self.stop, self.progress) => work.await?,
                 }
             };
+
+            let names = Vec::from_iter(group.members.into_iter().map(|member| member.name));
             match compacted {
                 Compacted::Replaced { rows: kept } => {
-                    tracing::info!(partition = partition.name, kept, "removed the expired rows of a pinned partition");
+                    tracing::info!(partition = names.join(", "), kept, "compacted pinned partitions");
                     rows::lanes_are_due(session).await?;
                 }
                 Compacted::Unchanged => {}
                 Compacted::Busy => {
-                    self.summary.busy.push(partition.name);
+                    self.summary.busy.extend(names);
                     break;
                 }
             }
         }
+
+        pins::forget_merged_weeks(session).await?;
         Ok(Proceed::Yes)
     }
 
@@ -272,6 +277,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         pins::save(session, &found).await?;
         self.compactable = weeks.iter().copied().filter(|week| found.hold_attempts(*week)).collect();
         self.summary.pinned = self.compactable.len();
+        self.compactable.retain(|week| !found.hold_whole(*week));
         let stays = |p: &Partition| {
             if p.parent == "outbox_attempts" { found.hold_attempts(p.week) } else { found.hold(p.week) }
         };
@@ -427,10 +433,6 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
     }
 }
 
-/// Deliveries are dropped before the rows they refer to. Attempts go last, so that a delivery never loses its outcome.
 fn removal_order(parent: &str) -> usize {
-    ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"]
-        .iter()
-        .position(|known| *known == parent)
-        .unwrap_or(0)
+    PARENTS.iter().position(|known| *known == parent).unwrap_or(0)
 }

@@ -132,6 +132,7 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
             ("held_until", TimeRule::Due { longest: "interval '5 minutes'", since: None }),
             ("succeeded_at", TimeRule::Past),
             ("partitions_checked_at", TimeRule::Past),
+            ("removed_until", TimeRule::Past),
         ],
     },
     TimeColumns { table: "outbox_statistics_progress", rows: "true", columns: &[("counted_until", TimeRule::Past)] },

@@ -94,6 +94,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0154_proxy_failures",
     "m0155_staged_indexes",
     "m0157_one_staging_trigger",
+    "m0158_removed_history",
+    "m0159_merged_partitions",
 ];
 
 /// From this migration on, `functions.sql` applies.

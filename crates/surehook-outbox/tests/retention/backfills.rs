@@ -77,6 +77,38 @@ async fn cancelled_backfill_pins_nothing_and_cannot_resume_after_retention() {
     create_backfill(&outbox.database, late, &Backfill { since, rate: 1 }).await.unwrap();
 }
 
+#[tokio::test]
+async fn backfill_crosses_weeks_that_were_never_created_but_not_removed_ones() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    outbox.add_delivery(ci, DeliveryState::Dead, 20).await;
+    outbox.add_delivery(ci, DeliveryState::Published, 19).await;
+    let installed = "UPDATE surehook_migrations SET applied_at = (SELECT min(created_at) FROM outbox_events)";
+    outbox.sql.batch_execute(installed).await.unwrap();
+    let late = outbox.endpoint("late", "http://127.0.0.1:9/", "").await;
+
+    let job = backfill(&outbox, late, 21).await.unwrap();
+    assert_eq!(job.items_total, 2);
+    cancel(&outbox.database, job.job_id).await.unwrap();
+
+    // The first week needs all its rows, so only the record of the removal distinguishes the new gap.
+    outbox.turn().await;
+    assert_eq!(expired_partitions(&outbox).await, [20]);
+    assert!(matches!(backfill(&outbox, late, 21).await, Err(BackfillError::Removed { .. })));
+    backfill(&outbox, late, 18).await.unwrap();
+}
+
+#[tokio::test]
+async fn backfill_does_not_cross_an_archived_week() {
+    let (outbox, late) = old().await;
+    outbox.turn().await;
+    let archive = "DO $$ BEGIN EXECUTE format('ALTER TABLE outbox_events DETACH PARTITION %I',
+        'outbox_events' || to_char((now() AT TIME ZONE 'UTC') - interval '3 weeks', '_IYYY\"w\"IW')); END $$";
+    outbox.sql.batch_execute(archive).await.unwrap();
+    assert!(matches!(backfill(&outbox, late, 4).await, Err(BackfillError::Removed { .. })));
+    backfill(&outbox, late, 2).await.unwrap();
+}
+
 /// A week that is about to leave is not whole any more; one that a job has come to need in the meantime does not leave.
 #[tokio::test]
 async fn concurrent_backfill_and_retention_exclude_each_other() {

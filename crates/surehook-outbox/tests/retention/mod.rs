@@ -4,5 +4,6 @@ mod backfills;
 mod compaction;
 mod fixture;
 mod locks;
+mod merging;
 mod partitions;
 mod rows;

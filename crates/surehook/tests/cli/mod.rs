@@ -219,7 +219,7 @@ async fn doctor_reports_why_expired_partitions_are_kept() {
     let text = world.text(&["doctor"]);
     for printed in [
         "ok    retention: 1 expired partition is still needed; events are kept for 9 days",
-        "warn  retention: the partition for the week of 2026-01-05 is kept: ci has 2 dead letters",
+        "warn  retention: the partition from the week of 2026-01-05 is kept: ci has 2 dead letters",
         "surehook dlq replay --endpoint ci",
         "ci has pending deliveries in 2 lanes",
     ] {

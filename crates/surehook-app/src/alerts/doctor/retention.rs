@@ -70,5 +70,5 @@ fn explain_pin(pin: &Pin, endpoint: &str) -> Finding {
         ),
     };
     let week = pin.week.starts_at.strftime("%Y-%m-%d");
-    Finding::warn("retention", format!("the partition for the week of {week} is kept: {reason}"), advice)
+    Finding::warn("retention", format!("the partition from the week of {week} is kept: {reason}"), advice)
 }

@@ -22,7 +22,7 @@ DECLARE
         'outbox_share_batch', 'outbox_store_idempotency_keys', 'outbox_take_turns', 'outbox_warn_of_reused_key',
         'outbox_database_identity', 'outbox_delivery_id', 'outbox_enqueue_and_claim', 'outbox_ensure_partitions',
         'outbox_fan_out', 'outbox_fan_out_staged', 'outbox_forget_lane_keys', 'outbox_make_lanes', 'outbox_record_events',
-        'outbox_blank_credentials', 'outbox_oldest_head',
+        'outbox_blank_credentials', 'outbox_oldest_head', 'outbox_record_removal',
         'outbox_describe_dead_letter', 'outbox_failure_cause', 'outbox_push_ref', 'outbox_set_lane_turn',
         'outbox_other_case_endpoints', 'outbox_scope_matches_any_case', 'surehook_is_forge_name', 'surehook_notify_schedule',
         'outbox_count_failure', 'outbox_describe_cause', 'outbox_end_backoff', 'outbox_follow_state_change',

@@ -1,4 +1,4 @@
-//! Replaces a pinned partition with a copy of the rows that are still needed. `DELETE` would not return the space,
+//! Replaces pinned partitions with one copy of the rows that are still needed. `DELETE` would not return the space,
 //! because nothing is inserted into a past week. One transaction does everything, so a crash changes nothing.
 
 use std::time::Duration;
@@ -7,10 +7,11 @@ use jiff::Timestamp;
 use tokio_postgres::error::SqlState;
 use uuid::Uuid;
 
-use super::{LOCK_RETENTION, Partition, PartitionRange, pins};
+use super::merging::PartitionGroup;
+use super::{LOCK_RETENTION, PARENTS, Partition, PartitionRange, pins};
 use crate::store::session::Params;
 use crate::store::sql::{RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Session, Transaction};
+use crate::store::{DatabaseError, Session, Transaction, column};
 
 /// Attempts to lock the parent table, and the pause in which the work that queued behind an attempt runs.
 const LOCK_TRIES: (u32, Duration) = (5, Duration::from_millis(200));
@@ -69,7 +70,7 @@ const IS_NEEDED_ATTEMPT: &str =
 /// The result of [`compact`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Compacted {
-    /// The partition was replaced by one with this many rows.
+    /// The group was replaced by one partition with this many rows.
     Replaced { rows: u64 },
     /// Its rows are still needed.
     Unchanged,
@@ -77,22 +78,24 @@ pub(crate) enum Compacted {
     Busy,
 }
 
-/// Removes the expired rows of a partition. Deliveries that ended at or after `ended_since` are kept. The other tables
-/// keep what a stored delivery refers to, so any order is safe, but compacting deliveries first frees the most.
+/// Merges a group, and removes its expired rows. Deliveries that ended at or after `ended_since` are kept. The other
+/// tables keep what a stored delivery refers to, so any order is safe, but compacting deliveries first frees the most.
 pub(crate) async fn compact(
     session: &mut Session,
-    partition: &Partition,
+    group: &PartitionGroup,
     ended_since: Timestamp,
 ) -> Result<Compacted, DatabaseError> {
     let params: Params<'_> = &[&ended_since];
-    let params = if partition.parent == "outbox_deliveries" { params } else { &[] };
+    let params = if group.parent == "outbox_deliveries" { params } else { &[] };
+
     let transaction = session.transaction().await?;
     statement!(CONFIGURE_TRANSACTION = "SET LOCAL jit = off; SET LOCAL lock_timeout = '2s'");
     transaction.run_batch(&CONFIGURE_TRANSACTION).await?;
-    let result = match is_due(&transaction, partition, params).await {
-        Ok(true) => replace(&transaction, partition, params).await,
+    let result = match is_due(&transaction, group, params).await {
+        Ok(true) => replace(&transaction, group, params).await,
         other => other.map(|_| Compacted::Unchanged),
     };
+
     match result {
         Ok(replaced @ Compacted::Replaced { .. }) => transaction.commit().await.map(|()| replaced),
         Ok(other) => transaction.rollback().await.map(|()| other),
@@ -118,16 +121,26 @@ fn is_needed(Partition { parent, name, week }: &Partition) -> String {
 /// Each partitioned table in place of one of its partitions, for the shapes of statements.
 fn example_partitions() -> [Partition; 4] {
     let week = PartitionRange { starts_at: Timestamp::UNIX_EPOCH, ends_at: Timestamp::UNIX_EPOCH };
-    let parents = ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"];
-    parents.map(|parent| Partition { parent: parent.into(), name: parent.into(), week })
+    PARENTS.map(|parent| Partition { parent: parent.into(), name: parent.into(), week })
 }
 
-/// Whether the partition has expired rows. Within a day of the last copy, a few do not justify another.
+fn example_group() -> PartitionGroup {
+    let [partition, ..] = example_partitions();
+    PartitionGroup { parent: PARENTS[0], range: partition.week, members: vec![partition] }
+}
+
+/// Whether the group is still to be merged, or has expired rows. Within a day of the last copy, a few rows do not
+/// justify another.
 async fn is_due(
     transaction: &Transaction<'_>,
-    partition: &Partition,
+    group: &PartitionGroup,
     params: Params<'_>,
 ) -> Result<bool, DatabaseError> {
+    if !group.is_merged() {
+        return Ok(true);
+    }
+
+    let partition = &group.members[0];
     let name = &partition.name;
     let kept: i64 = transaction.fetch_one(&count_needed(partition), params).await?.try_get(0)?;
     Ok(transaction.fetch_one(&has_expired_rows(name), &[&kept, name]).await?.try_get(0)?)
@@ -153,54 +166,75 @@ statement! {
 
 async fn replace(
     transaction: &Transaction<'_>,
-    partition: &Partition,
+    group: &PartitionGroup,
     params: Params<'_>,
 ) -> Result<Compacted, DatabaseError> {
-    let Partition { parent, name, week } = partition;
     // Backfills and redeliveries take this lock before they refer to an old event.
     transaction.run(&LOCK_RETENTION, &[]).await?;
-    statement!(IS_ATTACHED = "SELECT FROM outbox_partitions WHERE partition = $1 AND NOT detach_pending");
-    if !pins::by_backfills(transaction, &[*week]).await?.is_empty()
-        || transaction.fetch_optional(&IS_ATTACHED, &[name]).await?.is_none()
-    {
+    if !pins::by_backfills(transaction, &[group.range]).await?.is_empty() || !is_current(transaction, group).await? {
         return Ok(Compacted::Unchanged);
     }
+
     // A trial, so that no copy is wasted while a dump runs.
-    if !lock(transaction, parent).await? {
+    if !lock(transaction, group.parent).await? {
         return Ok(Compacted::Busy);
     }
+
     // The name is new, so that a dump whose snapshot predates the copy fails instead of finding an empty table.
-    let PartitionRange { starts_at, ends_at } = week;
-    let copy = format!("{parent}_{}_{:08x}", starts_at.strftime("%Y%m%d"), Uuid::new_v4().as_fields().0);
-    transaction.run_batch(&create_copy(partition, &copy)).await?;
-    let rows = transaction.run(&fill_copy(partition, &copy), params).await?;
+    let first_day = group.range.starts_at.strftime("%Y%m%d").to_string();
+    let copy = format!("{}_{first_day}_{:08x}", group.parent, Uuid::new_v4().as_fields().0);
+    transaction.run_batch(&create_copy(group, &copy)).await?;
+    let mut rows = 0;
+    for member in &group.members {
+        rows += transaction.run(&fill_copy(member, &copy), params).await?;
+    }
     transaction.run_batch(&finish_copy(&copy)).await?;
+
     statement!(
-        MOVE_NOTE = "
-        WITH old AS (DELETE FROM outbox_partition_notes WHERE partition = $1)
+        MOVE_NOTES = "
+        WITH old AS (DELETE FROM outbox_partition_notes WHERE partition = ANY ($1))
         INSERT INTO outbox_partition_notes (partition, ends_at, compacted_at) VALUES ($2, $3, now())"
     );
-    transaction.run(&MOVE_NOTE, &[name, &copy, ends_at]).await?;
-    if !lock(transaction, parent).await? {
+    transaction.run(&MOVE_NOTES, &[&member_names(group), &copy, &group.range.ends_at]).await?;
+    pins::save_merged(transaction, group.range).await?;
+
+    if !lock(transaction, group.parent).await? {
         return Ok(Compacted::Busy);
     }
-    transaction.run_batch(&swap_in_copy(partition, &copy)).await?;
+    transaction.run_batch(&swap_in_copy(group, &copy)).await?;
     Ok(Compacted::Replaced { rows })
+}
+
+/// Whether the members are still attached, and no other partition lies between them, such as one that is being removed.
+async fn is_current(transaction: &Transaction<'_>, group: &PartitionGroup) -> Result<bool, DatabaseError> {
+    statement!(
+        HAS_ONLY_MEMBERS = "
+        SELECT (array_agg(partition ORDER BY starts_at) = $4::text[] AND NOT bool_or(detach_pending)) IS TRUE
+          FROM outbox_partitions WHERE parent = $1 AND ends_at > $2 AND starts_at < $3"
+    );
+    let PartitionRange { starts_at, ends_at } = &group.range;
+    let names = member_names(group);
+    Ok(transaction.fetch_one(&HAS_ONLY_MEMBERS, &[&group.parent, starts_at, ends_at, &names]).await?.try_get(0)?)
+}
+
+fn member_names(group: &PartitionGroup) -> Vec<&str> {
+    column(&group.members, |member| member.name.as_str())
 }
 
 statement! {
     /// Ends the trial lock first. The table starts unlogged, so that logical replication does not publish its rows again.
     /// The constraint spares ATTACH a scan.
-    fn create_copy(partition: &Partition, copy: &str) = "
+    fn create_copy(group: &PartitionGroup, copy: &str) = "
         ROLLBACK TO locked;
-        LOCK TABLE {name} IN SHARE MODE;
-        CREATE UNLOGGED TABLE {copy} (LIKE {name} INCLUDING ALL,
+        LOCK TABLE {members} IN SHARE MODE;
+        CREATE UNLOGGED TABLE {copy} (LIKE {first} INCLUDING ALL,
             CONSTRAINT within_bounds CHECK (created_at >= '{starts_at}' AND created_at < '{ends_at}'))",
-        name = partition.name,
+        members = member_names(group).join(", "),
+        first = group.members[0].name,
         copy,
-        starts_at = partition.week.starts_at,
-        ends_at = partition.week.ends_at;
-    shapes = example_partitions().map(|partition| create_copy(&partition, "partition_copy"));
+        starts_at = group.range.starts_at,
+        ends_at = group.range.ends_at;
+    shapes = [create_copy(&example_group(), "partition_copy")];
 }
 
 statement! {
@@ -219,16 +253,16 @@ statement! {
 }
 
 statement! {
-    fn swap_in_copy(partition: &Partition, copy: &str) = "
-        DROP TABLE {name};
+    fn swap_in_copy(group: &PartitionGroup, copy: &str) = "
+        DROP TABLE {members};
         ALTER TABLE {parent} ATTACH PARTITION {copy} FOR VALUES FROM ('{starts_at}') TO ('{ends_at}');
         ALTER TABLE {copy} DROP CONSTRAINT within_bounds",
-        name = partition.name,
-        parent = partition.parent,
+        members = member_names(group).join(", "),
+        parent = group.parent,
         copy,
-        starts_at = partition.week.starts_at,
-        ends_at = partition.week.ends_at;
-    shapes = example_partitions().map(|partition| swap_in_copy(&partition, &partition.name));
+        starts_at = group.range.starts_at,
+        ends_at = group.range.ends_at;
+    shapes = [swap_in_copy(&example_group(), "partition_copy")];
 }
 
 /// Locks a parent table after the savepoint `locked`. Each attempt is short, because it blocks all other work on the table.

@@ -1,7 +1,9 @@
 //! The SQL of retention: its lease, the list of partitions, and its status. [`pins`] finds partitions that must be
-//! kept, `compaction` shrinks them, [`removal`] drops the others, and [`rows`] deletes individual rows.
+//! kept, `merging` groups them, and `compaction` shrinks each group to one partition. [`removal`] drops the others, and
+//! [`rows`] deletes individual rows.
 
 pub(crate) mod compaction;
+pub(crate) mod merging;
 pub mod pins;
 pub mod removal;
 pub mod rows;
@@ -10,25 +12,35 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::sql::{RunStatement as _, statement};
-use super::{DatabaseError, Session, read_row};
+use super::{DatabaseError, Session, column, read_row};
 pub use crate::compat::in_retention::*;
 use pins::Pin;
 
 /// The lease duration of a retention run.
 const LEASE_S: i32 = 300;
 
+/// The partitioned tables, in the order of their removal. Deliveries go before the rows that they refer to. Attempts go
+/// last, so that a delivery never loses its outcome.
+pub(crate) const PARENTS: [&str; 4] = ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"];
+
 statement! {
     /// Orders the removal and erasure of old events with the work that is about to refer to them.
     pub(super) LOCK_RETENTION = "SELECT FROM outbox_retention FOR UPDATE"
 }
 
-/// The time range of a partition: one week, unless an operator created other partitions.
+/// The time range of a partition: one week, unless retention merged several or an operator chose another range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub struct PartitionRange {
     /// The inclusive start.
     pub starts_at: Timestamp,
     /// The exclusive end.
     pub ends_at: Timestamp,
+}
+
+impl PartitionRange {
+    pub(crate) fn overlaps(self, other: Self) -> bool {
+        self.starts_at < other.ends_at && other.starts_at < self.ends_at
+    }
 }
 
 /// A partition of one of the large tables.
@@ -122,6 +134,17 @@ pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Parti
         .collect()
 }
 
+/// The size of each partition in bytes, with its indexes.
+pub(crate) async fn sizes(session: &Session, partitions: &[Partition]) -> Result<Vec<i64>, DatabaseError> {
+    statement!(
+        READ_SIZES = "
+        SELECT ARRAY(SELECT coalesce(pg_total_relation_size(to_regclass(p.name)), 0)
+                       FROM unnest($1::text[]) WITH ORDINALITY AS p (name, position) ORDER BY p.position)"
+    );
+    let names = column(partitions, |partition| partition.name.as_str());
+    Ok(session.fetch_one(&READ_SIZES, &[&names]).await?.try_get(0)?)
+}
+
 /// The status of retention, for operators and metrics.
 #[derive(Clone, Debug, serde::Serialize)]
 pub struct RetentionStatus {
@@ -133,7 +156,7 @@ pub struct RetentionStatus {
     pub succeeded_at: Option<Timestamp>,
     /// The error of the last run, if it failed.
     pub error: Option<String>,
-    /// The number of expired weeks that are pinned.
+    /// The number of expired weeks that are pinned. Merged weeks count as one.
     pub weeks_pinned: i64,
 }
 

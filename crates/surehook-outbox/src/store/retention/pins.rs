@@ -61,12 +61,17 @@ impl Pins {
 
     /// Whether all partitions of this week are pinned, not only that of its attempts.
     pub fn hold(&self, week: PartitionRange) -> bool {
-        self.0.values().any(|pin| pin.week == week && pin.why != PinReason::OlderWeek)
+        self.0.values().any(|pin| pin.week.overlaps(week) && pin.why != PinReason::OlderWeek)
     }
 
     /// Whether the attempts of this week are pinned.
     pub fn hold_attempts(&self, week: PartitionRange) -> bool {
-        self.0.values().any(|pin| pin.week == week)
+        self.0.values().any(|pin| pin.week.overlaps(week))
+    }
+
+    /// Whether a backfill needs every event of this week.
+    pub(crate) fn hold_whole(&self, week: PartitionRange) -> bool {
+        self.0.values().any(|pin| pin.week.overlaps(week) && pin.why == PinReason::Backfill)
     }
 }
 
@@ -191,6 +196,28 @@ pub async fn save(session: &mut Session, pins: &Pins) -> Result<(), DatabaseErro
         )
         .await?;
     transaction.commit().await
+}
+
+/// Gives a merged range the stored pins of its weeks, so that its removal does not appear to be overdue.
+pub(super) async fn save_merged(client: &impl Sql, range: PartitionRange) -> Result<(), DatabaseError> {
+    statement!(
+        INSERT_MERGED_PINS = "
+        INSERT INTO outbox_retention_pins (starts_at, ends_at, why, endpoint_id, found)
+        SELECT $1::timestamptz, $2::timestamptz, why, endpoint_id, sum(found) FROM outbox_retention_pins
+         WHERE starts_at >= $1 AND ends_at <= $2 GROUP BY why, endpoint_id
+            ON CONFLICT DO NOTHING"
+    );
+    client.run(&INSERT_MERGED_PINS, &[&range.starts_at, &range.ends_at]).await.map(drop)
+}
+
+/// Deletes the stored pins of the weeks that all tables have merged.
+pub(crate) async fn forget_merged_weeks(session: &Session) -> Result<(), DatabaseError> {
+    statement!(
+        DELETE_MERGED_WEEKS = "
+        DELETE FROM outbox_retention_pins
+         WHERE (starts_at, ends_at) NOT IN (SELECT starts_at, ends_at FROM outbox_partitions WHERE starts_at < ends_at)"
+    );
+    session.run(&DELETE_MERGED_WEEKS, &[]).await.map(drop)
 }
 
 fn bounds(weeks: &[PartitionRange]) -> (Vec<Timestamp>, Vec<Timestamp>) {

@@ -3,22 +3,22 @@
 -- $1  The requested start.
 --
 -- Returns one row: whether $1 is `in_future`, and the `oldest` time from which all events are still stored. That is
--- NULL unless retention has removed a part of the requested range.
-WITH whole AS (
-    -- The complete weeks. A week is incomplete once any of its partitions is marked for removal or compacted.
-    SELECT p.starts_at, p.ends_at FROM outbox_partitions AS p
-     WHERE p.parent = 'outbox_events' AND NOT p.detach_pending
-       AND NOT EXISTS (SELECT FROM outbox_partition_notes AS n
-                        WHERE coalesce(n.leaving_since, n.compacted_at) IS NOT NULL AND n.ends_at = p.ends_at)
-), begins AS (
-    -- The start of the unbroken run of complete weeks up to now.
-    SELECT max(w.starts_at) AS oldest FROM whole AS w
-     WHERE w.starts_at <= now() AND NOT EXISTS (SELECT FROM whole AS before WHERE before.ends_at = w.starts_at)
+-- NULL unless a part of the requested range has been removed. A gap between partitions is no sign of that, because the
+-- weeks in which no process ran were never created.
+WITH attached AS (
+    SELECT starts_at, ends_at FROM outbox_partitions WHERE parent = 'outbox_events' AND NOT detach_pending
+), removals (ends_at) AS (
+    -- Dropped partitions. The clock may have been set back since.
+    SELECT least(removed_until, now()) FROM outbox_retention WHERE removed_until IS NOT NULL
+    UNION ALL
+    -- Weeks that are marked for removal or compacted, or whose events an operator has detached.
+    SELECT n.ends_at FROM outbox_partition_notes AS n
+     WHERE n.ends_at <= now()
+       AND (coalesce(n.leaving_since, n.compacted_at) IS NOT NULL
+            OR NOT EXISTS (SELECT FROM attached AS a WHERE a.ends_at = n.ends_at))
+    UNION ALL
+    -- Everything before the first partition, if the installation is older than that.
+    SELECT min(starts_at) FROM attached
+    HAVING min(starts_at) > (SELECT min(applied_at) FROM surehook_migrations) AND min(starts_at) <= now()
 )
-SELECT clock_timestamp() < $1 AS in_future,
-       -- That start is a limit only if it is later than the installation, which shows that a partition was dropped, or
-       -- if a partition was compacted.
-       CASE WHEN oldest > $1 AND (oldest > (SELECT min(applied_at) FROM surehook_migrations)
-                                  OR EXISTS (SELECT FROM outbox_partition_notes WHERE compacted_at IS NOT NULL))
-            THEN oldest END AS oldest
-  FROM begins
+SELECT clock_timestamp() < $1 AS in_future, max(ends_at) AS oldest FROM removals WHERE ends_at > $1
