@@ -6,7 +6,7 @@ build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
 remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
-long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
+long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 
 # The main steps need none of these.
 install_test_tools() {
@@ -325,6 +325,12 @@ step_git_defaults() {
 step_postgres_upgrade() {
     binaries
     tests/interop/run postgres-upgrade
+}
+
+step_upgrade_between() {
+    binaries
+    cd tests/upgrade || return
+    PATH="${TEST_POSTGRES_BIN:-$(postgres_bin)}:$PATH" python3 -m unittest test_upgrade.formats_between
 }
 
 step_rolling_upgrade() {

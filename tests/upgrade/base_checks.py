@@ -209,3 +209,16 @@ class SinceFormat1:
         address = self.drain()
         self.assert_pending_work_arrived()
         self.assert_repositories_work(address)
+
+    # A format that does not run whole runs these shorter forms of the tests of pending work and of backups.
+
+    def check_stored_data_survives(self):
+        self.fixture.load()
+        address = self.drain()
+        self.assert_pending_work_arrived()
+        self.assert_tokens_and_sequence_continue(address)
+
+    def check_backup_data_survives(self):
+        self.fixture.restore("backup")
+        self.drain()
+        self.assert_pending_work_arrived()

@@ -310,7 +310,11 @@ class SinceFormat6(SinceFormat5):
 
 class SinceFormat7(SinceFormat6):
     def repository_checks(self):
-        added = [self.assert_usual_builds_continue, self.assert_selection_applies, self.assert_catch_up_starts]
+        added = [
+            self.assert_usual_builds_continue,
+            self.assert_selection_applies,
+            self.assert_catch_up_sends_the_missed_event,
+        ]
         return [*super().repository_checks(), *added]
 
     def assert_usual_builds_continue(self, address):
@@ -330,11 +334,10 @@ class SinceFormat7(SinceFormat6):
         followed = self.site.sql("SELECT name FROM repositories WHERE name LIKE 'selective/%' ORDER BY 1")
         self.assertEqual(followed.split(), [scenario_7.INCLUDED, "selective/app-new"])
 
-    def assert_catch_up_starts(self, _address):
+    def assert_catch_up_sends_the_missed_event(self, _address):
         self.site.cli("endpoint resume lapsed --catch-up")
-        # Only the stored time causes this job. It sends nothing, because it takes the years without partitions as expired.
-        jobs = "outbox_jobs AS j JOIN endpoints AS e USING (endpoint_id)"
-        self.site.wait_for_rows(1, f"{jobs} WHERE e.name = 'lapsed' AND j.kind = 'backfill' AND j.state = 'done'")
+        # The missed event is older than the years without partitions.
+        self.arrivals("lapsed", "2")
 
 
 class SinceFormat8(SinceFormat7):
@@ -379,7 +382,23 @@ class Format8(SinceFormat8, unittest.TestCase):
     number = 8
 
 
+FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8)
+DATA_CHECKS = ("test_migrations_keep_every_row", "check_stored_data_survives", "check_backup_data_survives")
+
+
 class Formats(unittest.TestCase):
     def test_every_recorded_format_is_checked(self):
-        cases = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8)
-        self.assertEqual([case.number for case in cases], formats.numbers())
+        self.assertEqual([case.number for case in FORMATS], formats.numbers())
+
+
+def load_tests(loader, _tests, _pattern):
+    """The standard step: the oldest and the newest format whole, and the data of those between."""
+    oldest, *between, newest = FORMATS
+    suite = unittest.TestSuite(map(loader.loadTestsFromTestCase, (Formats, oldest, newest)))
+    suite.addTests(case(name) for case in between for name in DATA_CHECKS)
+    return suite
+
+
+def formats_between():
+    """The long step."""
+    return unittest.TestSuite(map(unittest.defaultTestLoader.loadTestsFromTestCase, FORMATS[1:-1]))
