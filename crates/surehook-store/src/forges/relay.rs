@@ -1,5 +1,7 @@
 //! The ids of the webhooks that forges have sent, and the state of their recovery on GitHub.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use surehook_core::model::forges::HookDelivery;
 use surehook_core::model::forges::schedule::Work;
@@ -274,6 +276,24 @@ pub async fn health(client: &impl Sql) -> Result<Vec<RelayHealth>, DatabaseError
         }))
     };
     client.fetch_all(&read_health(), &[]).await?.iter().map(read).collect()
+}
+
+/// Whether an endpoint selects one of these event types from a repository that the connection follows.
+pub async fn is_any_selected(
+    client: &impl Sql,
+    connection_id: Uuid,
+    event_types: &BTreeSet<String>,
+) -> Result<bool, DatabaseError> {
+    statement!(
+        IS_ANY_SELECTED = "
+        SELECT EXISTS (
+            SELECT FROM remotes AS m JOIN repositories AS r USING (repository_id),
+                   unnest($2::text[]) AS t (event_type),
+                   LATERAL outbox_matching_endpoints(t.event_type, r.repository_id::text, r.name)
+             WHERE r.state IN ('active', 'unavailable', 'held') AND m.connection_id = $1 AND m.stopped IS NULL)"
+    );
+    let event_types = Vec::from_iter(event_types);
+    Ok(client.fetch_one(&IS_ANY_SELECTED, &[&connection_id, &event_types]).await?.try_get(0)?)
 }
 
 pub async fn has_connection(client: &impl Sql, kind: &str) -> Result<bool, DatabaseError> {

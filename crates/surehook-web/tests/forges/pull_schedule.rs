@@ -82,9 +82,17 @@ async fn a_comparison_that_fails_in_the_database_opens_an_alert() {
     }
 }
 
+/// An endpoint also selects an event that only a redelivery can recover.
+async fn site_that_needs_recovery() -> PullSite {
+    let pulls = PullSite::new(Dialect::Github).await;
+    let options = json!({ "repository": "acme/*", "format": "github", "event_types": ["release"] });
+    pulls.site.test.add_endpoint("releases", &pulls.site.mock.url(), options).await;
+    pulls
+}
+
 #[tokio::test]
 async fn a_recovery_that_fails_in_the_database_opens_an_alert() {
-    let pulls = PullSite::new(Dialect::Github).await;
+    let pulls = site_that_needs_recovery().await;
     let test = &pulls.site.test;
     test.execute("ALTER TABLE forge_recovery ADD CONSTRAINT broken CHECK (hook_id IS NULL)").await;
     for _ in 0..2 {
@@ -96,7 +104,7 @@ async fn a_recovery_that_fails_in_the_database_opens_an_alert() {
 
 #[tokio::test]
 async fn work_that_a_running_server_leaves_undone_is_overdue_unless_it_was_paused() {
-    let pulls = PullSite::new(Dialect::Github).await;
+    let pulls = site_that_needs_recovery().await;
     // With the lease below, a command would leave the first fetches to a server that does not exist.
     pulls.site.sync().await;
     let test = &pulls.site.test;

@@ -384,6 +384,15 @@ async fn recovery_reports_what_it_cannot_recover() {
     forge.send_hook("ping", "{}").await;
     site.recover().await;
     site.recover().await;
+    // Comparisons recover pull requests, and no endpoint takes other events from this connection.
+    let releases = json!({ "format": "github", "event_types": ["release"] });
+    site.add("elsewhere", "other/*", releases.clone()).await;
+    test.execute("UPDATE forge_recovery SET gap_since = now(), gap_found_at = now()").await;
+    assert_cleared(test, "recovery_failing").await;
+    assert_cleared(test, "hooks_lost").await;
+    test.execute("UPDATE forge_recovery SET gap_since = NULL, gap_found_at = NULL").await;
+
+    site.add("releases", "acme/*", releases).await;
     let alert = assert_reported(&site.test, "recovery_failing").await;
     assert!(alert.to_string().contains("cannot manage"), "{alert}");
     forge.recover();

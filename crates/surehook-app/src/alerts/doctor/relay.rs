@@ -1,13 +1,16 @@
 //! Checks that the webhooks which endpoints take from forges arrive, or can be recovered.
 
+use std::collections::{BTreeSet, HashMap};
+
+use surehook_capture::payload::relayed::Relayed;
 use surehook_capture::routing::configure::relayed_events;
 use surehook_core::model::alerts::problem::{Cause, Kind, Member, Problem};
 use surehook_core::model::forges::schedule::Work;
 use surehook_core::model::message::Message;
 use surehook_forge::Profile;
-use surehook_outbox::Database;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints;
+use surehook_outbox::{Database, Sql};
 use surehook_store::forges::comparisons;
 use surehook_store::forges::pull_requests::{self, UnsentPull};
 use surehook_store::forges::relay::{self, RelayHealth};
@@ -25,50 +28,76 @@ pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError>
     if connections.is_empty() {
         return Ok(Vec::new());
     }
-    let mut kinds = Vec::new();
-    // Polls recover pushes, and comparisons recover pull requests.
-    let mut kinds_with_other_events = Vec::new();
-    for batch in endpoints::all_batches(database, false).await? {
-        let endpoints = admission::transient(batch.read(database, endpoints::EndpointColumns::Subscription)).await?;
-        for (forge, events) in endpoints.iter().filter_map(relayed_events) {
-            kinds.push(forge.as_str());
-            if events != [Profile::of(forge).hooks.pull_request_event] {
-                kinds_with_other_events.push(forge.as_str());
-            }
-        }
-    }
-    let failures = comparisons::failures(&database.session().await?).await?;
-    let unsent = pull_requests::unsent(&database.session().await?).await?;
+    let selected = selected_events(database).await?;
+    let session = database.session().await?;
+    let failures = comparisons::failures(&session).await?;
+    let unsent = pull_requests::unsent(&session).await?;
+
     let mut findings = Vec::new();
-    // Without such an endpoint, a missed webhook only delays a poll.
-    for connection in connections.iter().filter(|connection| kinds.contains(&connection.kind.as_str())) {
+    for connection in &connections {
+        // Without an endpoint for relayed events, a missed webhook only delays a poll.
+        let Some(other_events) = selected.get(connection.kind.as_str()) else { continue };
+
         let failure = failures.get(&connection.connection_id);
         let mut found = Vec::from_iter(failure.map(|error| comparison_failure(connection, error)));
         found.extend(unsent_pull_requests(connection, &unsent));
-        let has_recovery = connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks);
-        if let Some(problem) = overdue_work(connection, has_recovery) {
-            found.push(allow_catching_up(&database.session().await?, problem).await?);
+        if Work::Comparison.is_overdue(connection.comparison_late_s) {
+            let problem = overdue(connection, "the comparison of pull requests", connection.comparison_late_s);
+            found.push(allow_catching_up(&session, problem).await?);
         }
-        if has_recovery {
-            found.extend(problems(connection));
-        } else if connection.has_received_hooks && kinds_with_other_events.contains(&connection.kind.as_str()) {
-            found.extend(outage(connection));
+
+        let missed = missed_webhooks(&session, connection).await?;
+        if !missed.is_empty() && relay::is_any_selected(&session, connection.connection_id, other_events).await? {
+            found.extend(missed);
         }
+
         let (lost, failing): (Vec<_>, Vec<_>) = found.into_iter().partition(|problem| problem.kind == Kind::HooksLost);
         findings.extend([failing, lost].into_iter().filter_map(combine).map(Finding::problem));
         if !connection.has_received_hooks {
-            let name = &connection.name;
-            let found = format!(
-                "forge {name} has sent no webhook yet, so pull requests are late, and other events are not relayed"
-            );
-            findings.push(Finding::warn(
-                "relay",
-                found,
-                format!("Add its hook URL to the forge: surehook forge show {name}"),
-            ));
+            findings.push(no_webhook_warning(&connection.name));
         }
     }
     Ok(findings)
+}
+
+/// Has an entry for each kind of forge whose relayed events an endpoint selects, with the types that only a webhook
+/// can bring. Polls recover pushes, and comparisons recover pull requests.
+async fn selected_events(database: &Database) -> Result<HashMap<&'static str, BTreeSet<String>>, AppError> {
+    let mut selected: HashMap<_, BTreeSet<_>> = HashMap::new();
+    for batch in endpoints::all_batches(database, false).await? {
+        let endpoints = admission::transient(batch.read(database, endpoints::EndpointColumns::Subscription)).await?;
+        for (forge, mut names) in endpoints.iter().filter_map(relayed_events) {
+            names.retain(|name| *name != Relayed::pull_request(forge).name);
+            let events = names.into_iter().filter_map(|name| Relayed::new(forge, name, None));
+            selected.entry(forge.as_str()).or_default().extend(events.map(Relayed::event_type));
+        }
+    }
+    Ok(selected)
+}
+
+/// The problems with webhooks that may not have arrived, whether or not an endpoint needs them.
+async fn missed_webhooks(client: &impl Sql, connection: &RelayHealth) -> Result<Vec<Problem>, AppError> {
+    let has_recovery = connection.kind.parse().is_ok_and(|kind| Profile::of(kind).redelivers_hooks);
+    if !has_recovery {
+        return Ok(Vec::from_iter(outage(connection).filter(|_| connection.has_received_hooks)));
+    }
+
+    let mut found = Vec::new();
+    // One overdue task is enough to report the schedule.
+    if Work::Recovery.is_overdue(connection.recovery_late_s)
+        && !Work::Comparison.is_overdue(connection.comparison_late_s)
+    {
+        let problem = overdue(connection, "the recovery of webhooks", connection.recovery_late_s);
+        found.push(allow_catching_up(client, problem).await?);
+    }
+    found.extend(recovery_problems(connection));
+    Ok(found)
+}
+
+fn no_webhook_warning(name: &str) -> Finding {
+    let found =
+        format!("forge {name} has sent no webhook yet, so pull requests are late, and other events are not relayed");
+    Finding::warn("relay", found, format!("Add its hook URL to the forge: surehook forge show {name}"))
 }
 
 fn comparison_failure(connection: &RelayHealth, error: &Message) -> Problem {
@@ -77,20 +106,10 @@ fn comparison_failure(connection: &RelayHealth, error: &Message) -> Problem {
     about(Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(error.cause()), "pull_requests")
 }
 
-fn overdue_work(connection: &RelayHealth, has_recovery: bool) -> Option<Problem> {
-    let RelayHealth { connection_id, name, comparison_late_s, recovery_late_s, .. } = connection;
-    let (work, late_s) = if Work::Comparison.is_overdue(*comparison_late_s) {
-        ("the comparison of pull requests", comparison_late_s)
-    } else if has_recovery && Work::Recovery.is_overdue(*recovery_late_s) {
-        ("the recovery of webhooks", recovery_late_s)
-    } else {
-        return None;
-    };
+fn overdue(connection: &RelayHealth, work: &str, late_s: i64) -> Problem {
+    let RelayHealth { connection_id, name, .. } = connection;
     let details = format!("forge {name}: {work} is overdue by {}", span_words(late_s.unsigned_abs()));
-    Some(about(
-        Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(Cause::Overdue),
-        "schedule",
-    ))
+    about(Problem::new(Kind::RecoveryFailing, connection_id, name, details).with_cause(Cause::Overdue), "schedule")
 }
 
 fn unsent_pull_requests(connection: &RelayHealth, all: &[UnsentPull]) -> Option<Problem> {
@@ -120,7 +139,7 @@ fn outage(connection: &RelayHealth) -> Option<Problem> {
     Some(about(Problem::new(Kind::HooksLost, connection_id, name, details), &until.as_second().to_string()))
 }
 
-fn problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> {
+fn recovery_problems(connection: &RelayHealth) -> impl Iterator<Item = Problem> {
     let RelayHealth { connection_id, name, error, overdue, lost, gap_since, .. } = connection;
     let webhooks = |number: i64| count(number, "webhook", "webhooks");
     let failing = error.as_ref().map(|error| format!("missed webhooks cannot be recovered: {error}")).or_else(|| {
