@@ -73,7 +73,9 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let known = precedents::of_repository(database, due.repository_id).await?;
     let matching = known.clone().matching(&deadline.context);
     let mut updates = facts::updates(database, &due.event_ids).await?;
-    updates.retain(|update| !matching.has(&update.precedent_class()));
+    if !matching.are_provisional(&deadline.context) {
+        updates.retain(|update| !matching.has(&update.precedent_class()));
+    }
     if updates.is_empty() {
         return Ok(true);
     }

@@ -41,6 +41,27 @@ async fn a_precedent_comes_from_an_existing_head_and_outlasts_its_status() {
 }
 
 #[tokio::test]
+async fn a_preview_stops_counting_once_the_repository_has_a_ci_server() {
+    let receiver = Receiver::accepting().await;
+    let options = json!({ "send": "never", "expect_builds": "usual", "expect_status": "*" });
+    let (site, _) = prepare(Dialect::Gitea, &receiver, options).await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+    site.mock.add_status(APP, &site.mock.git(APP, ["rev-parse", "main"]), "Vercel", "success");
+
+    for (contexts, expected) in
+        [(&["Vercel"][..], "finished"), (&["Vercel", "test"], "finished"), (&["Vercel"], "missing")]
+    {
+        let sha = push(&site, "main").await;
+        for context in contexts {
+            site.mock.add_status(APP, &sha, context, "success");
+        }
+        let states = check.states_after(2).await;
+        assert!(states.ends_with(expected), "{contexts:?}: {states}");
+    }
+}
+
+#[tokio::test]
 async fn a_build_is_not_repeated_because_its_check_run_cannot_be_read() {
     let receiver = Receiver::accepting().await;
     let (site, _) = prepare(Dialect::Github, &receiver, json!({ "send": "if-missing" })).await;

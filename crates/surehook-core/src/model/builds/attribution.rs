@@ -64,8 +64,9 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) has_own_webhook: bool,
     /// See [`super::Reports::shares_builds`].
     pub(super) shares_builds: bool,
-    pub(super) expects_only_usual: bool,
-    /// The repository's precedents, if the endpoint expects only usual builds and the update has one.
+    /// The repository's precedents, if the endpoint expects only usual builds.
+    pub(super) all_precedents: Option<&'a Precedents>,
+    /// The same, but only if the update has one.
     pub(super) precedents: Option<&'a Precedents>,
 }
 
@@ -152,8 +153,8 @@ impl<'a> Attribution<'_, 'a> {
         // Nor is any update if that build starts much later, as when a person rolls a branch back to a tagged commit.
         let is_late =
             |dated: &Dated<'_>| dated.started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN;
-        let needs_own_kind =
-            self.precedents.is_some() || (self.expects_only_usual && !self.shares_builds && own.iter().all(is_late));
+        let needs_own_kind = self.precedents.is_some()
+            || (self.all_precedents.is_some() && !self.shares_builds && own.iter().all(is_late));
         if needs_own_kind && own.iter().all(is_for_other_kind) {
             own.clear();
         }
@@ -174,6 +175,16 @@ impl<'a> Attribution<'_, 'a> {
     pub(super) fn has_pull_request(&self) -> bool {
         let own = SightingKind::PullRequest { branch: Some(self.update.branch.clone()) };
         self.sightings.iter().any(|other| other.kind == own)
+    }
+
+    /// Whether the CI server is known to build another push of the commit. An endpoint that expects all builds has no
+    /// precedents, and states that with its filters.
+    pub(super) fn is_usually_built(&self, other: &Update) -> bool {
+        if let Some(precedents) = self.all_precedents {
+            return precedents.has(&other.precedent_class());
+        }
+        let push = SightingKind::Pushed { ref_name: other.target.ref_name.clone() };
+        self.sightings.iter().any(|seen| seen.kind == push && seen.expected_by.contains(&self.endpoint_id))
     }
 
     /// Whether the update is a tag, and the status names a branch's build that a later push explains. The name alone

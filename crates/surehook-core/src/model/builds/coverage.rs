@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::attribution::{Attribution, Dated, Report, Sighting, dated};
 use super::precedent::Precedents;
+use super::reporter::{ANY_CONTEXT, Reporter};
 use super::rivals::SharedPush;
 use super::status::{CommitStatus, StatusState, Trigger, decisive};
 use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind, blocked_runs, checks};
@@ -39,6 +40,8 @@ pub struct Reports {
     /// Those of the CI server, if the endpoint expects only usual builds.
     pub precedents: Option<Precedents>,
     skipped_pipelines: Vec<Report>,
+    /// Statuses of previews or bots have been removed.
+    has_auxiliary_statuses: bool,
     endpoint_id: Uuid,
 }
 
@@ -70,7 +73,8 @@ pub struct Coverage<'a> {
     pub is_optional: bool,
     /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub assumed_for: Option<&'a str>,
-    /// The update has no status, and another ref has got the build of its commit or of a later update's.
+    /// The update has no status, and another ref has got the build of its commit or of a later update's, or only
+    /// previews and bots have reported.
     pub has_only_foreign_builds: bool,
     /// The forge has skipped the update's pipeline.
     pub is_skipped: bool,
@@ -93,6 +97,7 @@ impl Reports {
     /// The facts as one endpoint sees them: only the statuses whose context matches, of builds that an update can have
     /// started. An invalid glob matches nothing.
     pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
+        let is_any_context = glob == ANY_CONTEXT;
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
             blocked_runs::mark_approvals(reports);
@@ -102,6 +107,10 @@ impl Reports {
             reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
             !reports.is_empty()
         });
+        if is_any_context {
+            self.remove_auxiliary_statuses();
+        }
+
         for push in self.shared.values_mut().flatten() {
             for contexts in [&mut push.constant_contexts, &mut push.precedent_contexts] {
                 contexts.retain(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
@@ -109,6 +118,18 @@ impl Reports {
         }
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
         Self { endpoint_id, ..self }
+    }
+
+    /// Does nothing for an endpoint that expects all builds.
+    fn remove_auxiliary_statuses(&mut self) {
+        let Some(usual_builder) = self.precedents.as_ref().map(Precedents::builder) else { return };
+        self.statuses.retain(|_, reports| {
+            let builder = Reporter::builder_among(reports.iter().map(Reporter::of)).max(usual_builder);
+            let reported = reports.len();
+            reports.retain(|report| Reporter::of(report) == builder);
+            self.has_auxiliary_statuses |= reports.len() < reported;
+            !reports.is_empty()
+        });
     }
 
     /// Why the scopes or filters of an endpoint demand no build for an event.
@@ -202,7 +223,9 @@ impl Reports {
             is_optional: builds.own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
             has_only_foreign_builds: deciding.is_none()
-                && (builds.taken_by.is_some() || later_builds.any(|later| later.taken_by.is_some())),
+                && (self.has_auxiliary_statuses
+                    || builds.taken_by.is_some()
+                    || later_builds.any(|later| later.taken_by.is_some())),
             is_skipped: self
                 .skipped_pipelines
                 .iter()
@@ -226,7 +249,7 @@ impl Reports {
             endpoint_id: self.endpoint_id,
             has_own_webhook: self.has_own_webhook,
             shares_builds: self.shares_builds,
-            expects_only_usual: self.precedents.is_some(),
+            all_precedents: self.precedents.as_ref(),
             precedents: self.precedents.as_ref().filter(|precedents| precedents.has(&update.class)),
         };
         let (own, taken_by) = attribution.own(&all);

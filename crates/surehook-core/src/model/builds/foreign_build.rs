@@ -1,11 +1,16 @@
 //! Recognizes that the only build of a special branch's commit was made for another ref, such as a branch that somebody
 //! started there. That build usually runs the tests, and does not deploy.
+//!
+//! For example, `main` always has `test` and `deploy`. Somebody starts `topic` at its head, which then gets only `test`.
+//! If the CI server builds ordinary branches, that is taken for the build of `topic`. Otherwise `main` has skipped a job.
+//!
+//! These rules are frozen: see docs/adr/0109-shared-commits.md.
 
 use std::collections::BTreeMap;
 
 use super::attribution::{Attribution, Check, Dated};
+use super::reporter::is_auxiliary;
 use super::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush, count_builds, has_tag_word};
-use super::sample::is_auxiliary;
 use super::{Progress, Update};
 use crate::model::builds::status::Trigger;
 
@@ -15,7 +20,7 @@ pub(super) fn owner<'a>(
     all: &[Dated<'a>],
     candidates: &[Dated<'a>],
 ) -> Option<&'a Update> {
-    let Attribution { update, shared, precedents, has_own_webhook, .. } = *attribution;
+    let Attribution { update, shared, has_own_webhook, .. } = *attribution;
     let own = shared.iter().find(|push| push.update.target.event_id == update.target.event_id)?;
     let candidates =
         Vec::from_iter(candidates.iter().filter(|dated| !is_auxiliary(&dated.report.status.context)).copied());
@@ -30,11 +35,12 @@ pub(super) fn owner<'a>(
             && other.is_directly_followed_by(started_at)
     };
     let can_be_cause = |other: &&Update| {
-        let is_earlier = other.target.pushed_at < update.target.pushed_at;
+        let is_named_tag = other.class.is_tag() && is_named(Trigger::Tag);
+        let is_later = other.target.pushed_at >= update.target.pushed_at;
         other.target.ref_name != update.target.ref_name
             && other.earliest_at <= started_at
-            && (!other.class.is_tag() || is_named(Trigger::Tag) || has_prompted_build(other))
-            && (!is_earlier || precedents.is_none_or(|precedents| precedents.has(&other.precedent_class())))
+            && (!other.class.is_tag() || is_named_tag || has_prompted_build(other))
+            && (attribution.is_usually_built(other) || (is_named_tag && is_later))
     };
     let causes = Vec::from_iter(shared.iter().map(|push| &push.update).filter(can_be_cause));
     // A tag whose build has its own contexts explains no status that fits the branch.

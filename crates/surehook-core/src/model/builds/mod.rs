@@ -4,6 +4,7 @@
 //! 2. The store gathers each `update` and `status` as [`Reports`]. `attribution` and `rivals` decide which statuses
 //!    belong to an update, and `checks` which of those are current. `coverage` adds later updates and the ref's end.
 //!    `foreign_build` recognizes another branch's build, and `blocked_runs` an approval in Gitea Actions.
+//!    `reporter` recognizes previews and bots.
 //! 3. [`Expectation::advance`] applies the deadlines, and `queue` postpones them behind earlier builds.
 //! 4. `verdict` decides what becomes of an overdue build. With `usual`, it needs a `precedent` for the update's
 //!    `class`. `rescue` searches for a reason not to send a withheld webhook.
@@ -19,6 +20,7 @@ mod foreign_build;
 pub mod precedent;
 pub mod pull_request;
 mod queue;
+mod reporter;
 pub mod rescue;
 mod rivals;
 pub mod sample;

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::attribution::{Check, Dated, Report, dated};
+use super::reporter::{ANY_CONTEXT, Reporter};
 use super::rivals::{has_tag_word, results};
 use super::status::{StatusState, Trigger};
 use super::{ContextGlob, UpdateClass};
@@ -33,8 +34,12 @@ pub struct BuildCause {
 }
 
 impl Precedents {
-    /// Those of the CI server whose contexts match the glob.
+    /// Those of the CI server whose contexts match the glob. `*` leaves out bots, and previews beside a CI server.
     pub fn matching(mut self, glob: &str) -> Self {
+        if glob == ANY_CONTEXT {
+            let builder = self.builder();
+            self.0.retain(|(_, context)| Reporter::named_in(context) == builder);
+        }
         let glob = ContextGlob::parse(&glob.to_lowercase()).ok();
         self.0.retain(|(_, context)| glob.as_ref().is_some_and(|glob| glob.matches(context)));
         self
@@ -44,6 +49,15 @@ impl Precedents {
         let built = BTreeSet::from_iter(self.0.iter().map(|(class, _)| class));
         let tag_families = built.iter().filter(|class| class.is_tag()).count();
         built.contains(class) || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
+    }
+
+    /// Whether the glob accepts these precedents only until a CI server has one, so that the search must continue.
+    pub fn are_provisional(&self, glob: &str) -> bool {
+        glob == ANY_CONTEXT && self.builder() != Reporter::CiServer
+    }
+
+    pub(super) fn builder(&self) -> Reporter {
+        Reporter::builder_among(self.0.iter().map(|(_, context)| Reporter::named_in(context)))
     }
 
     /// Adds what the statuses of one commit prove. `reports` are in the order of their ids.

@@ -2,6 +2,8 @@
 //!
 //! Each ref needs its own build, but most statuses name no ref. So the builds of each check are counted, and given out in
 //! an assumed order: a branch first, then the tags. Where the order is in doubt, the update keeps its statuses.
+//!
+//! These rules are frozen: see docs/adr/0109-shared-commits.md.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

@@ -37,10 +37,10 @@ pub struct CommitStatus {
 }
 
 impl CommitStatus {
-    /// A plain status can say so only in its description, as Woodpecker's does.
+    /// A plain status can say so only in its description, as those of Woodpecker and CircleCI do.
     pub fn awaits_approval(&self) -> bool {
-        let names_approval = |text: &String| text.to_ascii_lowercase().contains("approval");
-        self.state == StatusState::Pending && self.description.as_ref().is_some_and(names_approval)
+        let text = self.description.as_deref().unwrap_or_default().to_ascii_lowercase();
+        self.state == StatusState::Pending && (text.contains("approval") || text.contains("on hold"))
     }
 
     /// A status has no state for this, so CI servers end the description with the word. A count of tests is no such report.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use super::ContextGlob;
-use super::sample::is_auxiliary;
+use super::reporter::is_auxiliary;
 
 /// Fewer commits can be those of a new repository, whose matching workflow has not had a reason to run.
 const COMMITS_MIN: usize = 3;

@@ -19,6 +19,8 @@ use self::record::Record;
 
 /// Chosen so that each property has a story that puts it at risk. Choose again after changing what is drawn.
 const DEFAULT_SEEDS: &[u64] = &[0, 1, 3, 11, 39, 40, 227, 755, 867, 1031, 4363, 5185];
+/// In these stories, surehook guesses correctly whose build a shared commit has, and must continue to.
+const WELL_GUESSED_SEEDS: &[u64] = &[43, 227, 336];
 /// A run of this many seeds must have a case of everything that the oracle counts, and so must the default seeds.
 const REPRESENTATIVE_SEEDS_MIN: usize = 300;
 const NEW_SEEDS: u64 = 50;
@@ -34,12 +36,19 @@ struct Summary {
 
 impl Summary {
     fn add(&mut self, seed: u64, record: &Record, prints_story: bool) {
-        let judgement = oracle::judge(record);
+        let mut judgement = oracle::judge(record);
+        if DEFAULT_SEEDS.contains(&seed) || WELL_GUESSED_SEEDS.contains(&seed) {
+            judgement.violations.append(&mut judgement.wrong_guesses);
+        }
+
         if prints_story || !judgement.violations.is_empty() {
             println!("\nseed {seed}\n{}", record.log.join("\n"));
         }
         let cases = judgement.totals.iter().filter(|(_, count)| *count > 0);
         println!("seed {seed} has {:?}", Vec::from_iter(cases));
+        for (property, details) in judgement.wrong_guesses {
+            println!("seed {seed} cannot decide {property}: {details}");
+        }
         for (property, details) in judgement.violations {
             println!("seed {seed} violates {property}: {details}");
             self.add_failure(property, seed);

@@ -6,6 +6,9 @@
 //! 4. `usual` pages for nothing that `all` would not.
 //! 5. A push is shown as passed only if the CI server has run the workflows of its ref.
 //! 6. An endpoint says so if its glob matches none of the statuses that it keeps getting.
+//!
+//! A status does not say whose it is. If `main` loses its webhook and another ref builds the commit, the facts can be
+//! those of a `main` that has skipped a job. surehook then guesses, and a wrong guess violates no property.
 
 use std::collections::BTreeSet;
 
@@ -25,17 +28,18 @@ const WRONG_NOTICE: &str = "property 6 (the notice about the glob)";
 const SENT_DESPITE_NEVER: &str = "--send never (started a pipeline)";
 /// By this time after its start, a pipeline has long ended.
 const IDLE_AFTER_S: u64 = 1_200;
-/// Enough for a poll and a delivery, but not for a retry.
-const PROMPT_START_S: u64 = 20;
 
 pub(super) struct Judgement {
     /// Each property that is violated, with the subject.
     pub(super) violations: Vec<(&'static str, String)>,
+    /// The same for the cases that the statuses cannot decide.
+    pub(super) wrong_guesses: Vec<(&'static str, String)>,
     pub(super) totals: Vec<(&'static str, usize)>,
 }
 
 pub(super) fn judge(record: &Record) -> Judgement {
     let mut violations = Vec::new();
+    let mut wrong_guesses = Vec::new();
     let mut rescues = 0;
     for (number, pipeline) in record.pipelines.iter().enumerate() {
         if pipeline.origin != Origin::Surehook {
@@ -51,7 +55,9 @@ pub(super) fn judge(record: &Record) -> Judgement {
     }
     violations.extend(record.missed_only_as_usual.iter().map(|build| (STRICTER_THAN_ALL, build.clone())));
     for (ref_name, commit) in record.passed.iter().filter(|(ref_name, commit)| !record.may_pass(ref_name, *commit)) {
-        violations.push((FALSELY_PASSED, format!("{ref_name} c{commit}")));
+        let is_guess = record.is_undecidable(record.last_update_of(ref_name, *commit));
+        let list = if is_guess { &mut wrong_guesses } else { &mut violations };
+        list.push((FALSELY_PASSED, format!("{ref_name} c{commit}")));
     }
     if !record.is_notice_right() {
         violations.push((WRONG_NOTICE, format!("shown: {}", record.has_glob_notice)));
@@ -63,7 +69,8 @@ pub(super) fn judge(record: &Record) -> Judgement {
     let usual = Vec::from_iter(losses.iter().filter(|lost| lost.needs_build() && record.has_precedent(lost)));
     for lost in &usual {
         if let Some(property) = record.judge_loss(lost) {
-            violations.push((property, format!("{} c{}", lost.change.ref_name, lost.change.after)));
+            let list = if record.is_undecidable(lost) { &mut wrong_guesses } else { &mut violations };
+            list.push((property, format!("{} c{}", lost.change.ref_name, lost.change.after)));
         }
     }
     let totals = vec![
@@ -80,7 +87,7 @@ pub(super) fn judge(record: &Record) -> Judgement {
         ("notices about a wrong glob", usize::from(record.has_glob_notice && record.setup.has_wrong_glob)),
         ("paged builds", record.paged.len()),
     ];
-    Judgement { violations, totals }
+    Judgement { violations, wrong_guesses, totals }
 }
 
 impl Update {
@@ -154,7 +161,7 @@ impl Record {
 
     /// Whether a push that has no pipeline of its own ref may be shown as passed.
     fn may_pass(&self, ref_name: &str, commit: CommitNumber) -> bool {
-        let update = self.update_of(ref_name, commit, Moment { step: usize::MAX, ..Moment::default() });
+        let update = self.last_update_of(ref_name, commit);
         self.polled_with(update).chain(self.successors(update)).any(|covering| {
             // A new branch accepts any build of its commit.
             let is_new_branch = covering.kind().is_branch() && covering.change.before.is_none();
@@ -228,21 +235,21 @@ impl Record {
         let is_shared = pipeline.origin == Origin::Person
             || (kinds.contains(&RefKind::PullRequest) && kinds.contains(&RefKind::Ordinary));
         let has_workflows = lost.contexts.iter().all(|context| pipeline.contexts.contains(context));
-        pipeline.commit == lost.change.after
-            && (has_workflows
-                || (is_shared && !self.setup.has_narrow_globs)
-                || self.is_ambiguous_tag_build(pipeline, lost))
+        pipeline.commit == lost.change.after && (has_workflows || (is_shared && !self.setup.has_narrow_globs))
     }
 
-    /// A limit that the manual states: under the branch's context, a tag's build looks like the branch's own with a
-    /// workflow skipped, unless it starts at once and long after the push.
-    fn is_ambiguous_tag_build(&self, pipeline: &Pipeline, push: &Update) -> bool {
-        let tag = self.update_behind(pipeline);
-        let starts_at_once = pipeline.approved_at.is_none() && pipeline.at.time_s <= tag.at.time_s + PROMPT_START_S;
-        tag.kind() == RefKind::Tag
-            && tag.at.step > push.at.step
-            && pipeline.contexts[0] == push.contexts[0]
-            && !(starts_at_once && tag.at.scene > push.at.scene)
+    /// Whether the update, or a later push that would cover it, has no pipeline, but another ref's looks like it: that
+    /// one has the same commit, does not precede the last poll, and has no context that would give it away.
+    fn is_undecidable(&self, update: &Update) -> bool {
+        let looks_like = |pipeline: &Pipeline, push: &Update| {
+            pipeline.ref_name != push.change.ref_name
+                && pipeline.commit == push.change.after
+                && pipeline.approved_at.unwrap_or(pipeline.at).poll_period >= push.at.poll_period
+                && pipeline.contexts.iter().all(|context| push.contexts.contains(context))
+        };
+        let covering = self.polled_with(update).chain(self.successors(update));
+        let mut unbuilt = covering.filter(|push| push.is_lost || push.verdict != Verdict::Build);
+        unbuilt.any(|push| self.pipelines.iter().any(|pipeline| looks_like(pipeline, push)))
     }
 
     /// Whether nobody has touched the update, and nothing else has built its commit.
@@ -314,6 +321,10 @@ impl Record {
             update.change.ref_name == ref_name && update.change.after == commit && update.at.step <= until.step
         });
         found.unwrap_or_else(|| panic!("{ref_name} never had c{commit}:\n{}", self.log.join("\n")))
+    }
+
+    fn last_update_of(&self, ref_name: &str, commit: CommitNumber) -> &Update {
+        self.update_of(ref_name, commit, Moment { step: usize::MAX, ..Moment::default() })
     }
 
     fn update_behind(&self, pipeline: &Pipeline) -> &Update {

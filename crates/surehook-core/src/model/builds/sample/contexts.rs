@@ -1,18 +1,11 @@
-//! Tells the contexts of CI servers from those of other services, and writes a glob for them.
+//! Writes a glob for some of the contexts that were found.
 
 use std::collections::BTreeSet;
 
-/// Only its name gives such a service away: it reports on at least as many heads as the CI server does.
-const AUXILIARY_WORDS: &str = "preview previews vercel netlify cloudflare amplify readthedocs chromatic codecov \
-    coveralls sonarcloud snyk gitguardian coderabbit mergify renovate cla dco wip";
+pub(crate) use crate::model::builds::reporter::is_auxiliary;
+
 /// The limit of the setting.
 const GLOB_CHARS_MAX: usize = 255;
-
-/// Whether a context is that of a preview or a bot, which says nothing about the tests.
-pub(crate) fn is_auxiliary(context: &str) -> bool {
-    let mut words = context.split(|character: char| !character.is_alphanumeric());
-    words.any(|word| AUXILIARY_WORDS.split(' ').any(|known| known.eq_ignore_ascii_case(word)))
-}
 
 /// A glob for the `wanted` contexts among `all`. `None` if there are none, or too many.
 pub(super) fn glob_for(wanted: &[&str], all: &[&str]) -> Option<String> {

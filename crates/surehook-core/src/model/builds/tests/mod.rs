@@ -6,6 +6,7 @@
 mod own_builds;
 mod precedents;
 mod queues;
+mod reporters;
 mod rescues;
 mod timeline;
 mod twins;

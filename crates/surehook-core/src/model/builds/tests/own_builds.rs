@@ -2,6 +2,7 @@
 
 use super::timeline::{Timeline, at, check, row};
 use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Running};
+use crate::model::builds::UpdateClass::OrdinaryBranch;
 use crate::model::builds::UpdateKind::{NoCommits, Reset};
 use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 
@@ -140,5 +141,20 @@ fn the_precedents_show_the_contexts_of_a_branch_without_recent_builds() {
         tested("the glob omits the deployment").glob("test").expect(300, Finished),
         tested("the previous head did not deploy either").usually("main", &["Test"]).expect(300, Finished),
         tested("only its tag was built").usually("main", &["ci/tag/publish"]).expect(300, Missing),
+    ]);
+}
+
+#[test]
+fn a_branch_that_skips_a_job_loses_its_build_only_to_a_ref_that_is_known_to_be_built() {
+    let main = || row("").update.class;
+    let tested = |name| {
+        let branched = row(name).rival(60, "refs/heads/topic", NoCommits).usually("main", &["test", "deploy"]);
+        branched.status(70, "a", "test", Success)
+    };
+    check([
+        tested("only main has been built").with_precedents(&[main()]).expect(300, Finished),
+        tested("nothing has been built").with_precedents(&[]).expect(300, Finished),
+        tested("other branches have too").with_precedents(&[main(), OrdinaryBranch]).expect(300, Missing),
+        tested("the endpoint's filters select only main").filtering_rivals().expect(300, Finished),
     ]);
 }

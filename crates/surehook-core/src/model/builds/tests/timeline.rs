@@ -5,7 +5,7 @@ use uuid::Uuid;
 
 use crate::model::builds::precedent::Precedents;
 use crate::model::builds::rescue::{AuthorHistory, RescueEvidence, RescueObstacle};
-use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
+use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState, Trigger};
 use crate::model::builds::{
     AwaitedBuild, BuildTarget, Ending, Expectation, ExpectationState, Limits, Queue, QueueEntry, Report, Reports,
     SharedPush, Sighting, SightingKind, Update, UpdateClass, UpdateKind,
@@ -256,6 +256,12 @@ impl Timeline {
         self
     }
 
+    /// The forge says what has started the job of the last status.
+    pub(super) fn started_by(mut self, trigger: Trigger) -> Self {
+        self.statuses.last_mut().unwrap().origin.trigger = Some(trigger);
+        self
+    }
+
     /// The last status is a check run or a job.
     pub(super) fn run(mut self, source: &str, suite_id: i64, started_s: i64) -> Self {
         self.statuses.last_mut().unwrap().origin = StatusOrigin {
@@ -293,6 +299,14 @@ impl Timeline {
         target.ref_name = ref_name.into();
         shared.push(shared_push(Update { kind, ..Update::of_target(target) }));
         self.sighting(seconds, SightingKind::Pushed { ref_name: ref_name.into() }, vec![ENDPOINT_ID])
+    }
+
+    /// The endpoint's filters leave out the rivals so far.
+    pub(super) fn filtering_rivals(mut self) -> Self {
+        for sighting in self.facts.sightings.values_mut().flatten() {
+            sighting.expected_by.clear();
+        }
+        self
     }
 
     /// Earlier commits of this branch were built alone, with these contexts.
