@@ -3170,6 +3170,7 @@ END $function$;
 --  65. crates/surehook-store/migrations/m0151_build_rules.sql
 --  66. crates/surehook-store/migrations/m0153_pause_ids.sql
 --  67. crates/surehook-store/migrations/m0156_queue_pages.sql
+--  68. crates/surehook-store/migrations/m0170_listed_facts.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3752,10 +3753,17 @@ CREATE TABLE forge_identities (
     clone_url text,
     -- The visibility and other facts for rendered bodies, from the latest listing or push webhook.
     facts jsonb NOT NULL DEFAULT '{}'::jsonb,
+    -- Whether the forge has archived it, so that it accepts no push.
+    is_archived boolean NOT NULL DEFAULT false,
+    -- The estimate of its size on disk by the forge. NULL: unknown.
+    size_bytes bigint,
+    -- The short name, which is known before the first fetch.
+    default_branch text,
     CONSTRAINT forge_identities_pkey PRIMARY KEY (repository_id),
     CONSTRAINT forge_identities_repository_id_fkey FOREIGN KEY (repository_id)
         REFERENCES remotes(repository_id) ON DELETE CASCADE,
-    CONSTRAINT forge_identities_facts_check CHECK (jsonb_typeof(facts) = 'object'::text)
+    CONSTRAINT forge_identities_facts_check CHECK (jsonb_typeof(facts) = 'object'::text),
+    CONSTRAINT forge_identities_size_bytes_check CHECK (size_bytes >= 0)
 );
 
 -- Which changes the webhook of each connection is expected to report.

@@ -270,6 +270,8 @@ fn repository(url: &ForgeUrl, fields: &Value, names: [&str; 4]) -> Option<ForgeR
         is_importing: false,
         is_private: fields["private"] != false,
         has_code: true,
+        is_archived: fields["archived"] == true,
+        size_bytes: size(&fields["size"]).map(|kibibytes| kibibytes.saturating_mul(1024)),
         full_name,
     })
 }
@@ -283,6 +285,10 @@ fn text(value: &Value) -> Option<String> {
 fn line(value: &Value) -> Option<String> {
     const BYTES_MAX: usize = 2048;
     text(value).filter(|text| text.len() <= BYTES_MAX && !text.contains(char::is_control))
+}
+
+fn size(value: &Value) -> Option<i64> {
+    value.as_i64().filter(|size| *size >= 0)
 }
 
 fn time(value: &Value) -> Option<Timestamp> {

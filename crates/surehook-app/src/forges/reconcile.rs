@@ -97,9 +97,9 @@ impl<'a> Reconciler<'a> {
         let missing = self.confirm_absences(&mut repositories, prune).await?;
         let listed = repositories.len() as i32;
         let mut unfollowed = self.select(repositories).await?;
-        // Renames come first, because they free names.
+        // Renames come first, because they free names. Fetches start meanwhile, so the most active follow.
         let mut ordered: Vec<&ForgeRepository> = self.wanted.values().collect();
-        ordered.sort_by_key(|found| !self.members.contains_key(&found.id));
+        ordered.sort_by_key(|found| (!self.members.contains_key(&found.id), found.rank()));
         let mut registered = 0;
         for found in ordered {
             let (first_fetch, outcome) = match self.members.get(&found.id) {

@@ -25,6 +25,21 @@ async fn a_large_organization_is_listed_less_often() {
 }
 
 #[tokio::test]
+async fn a_listing_records_the_size_of_a_repository_and_whether_it_is_archived() {
+    for dialect in Dialect::ALL {
+        let site = new_site(dialect).await;
+        site.mock.create("ada/app");
+        site.mock.update("ada/app", |repository| repository.size_kib = 3);
+        site.connect_without_fetching(json!({ "org": "ada" })).await;
+        assert_eq!(site.test.count("SELECT size_bytes FROM forge_identities WHERE NOT is_archived").await, 3072);
+
+        site.mock.update("ada/app", |repository| repository.is_archived = true);
+        site.sync().await;
+        assert_eq!(site.test.count("SELECT count(*) FROM forge_identities WHERE is_archived").await, 1);
+    }
+}
+
+#[tokio::test]
 async fn a_stalled_listing_does_not_repeat_what_its_successor_did() {
     let site = new_site(Dialect::Github).await;
     site.create("other/source", &[]);

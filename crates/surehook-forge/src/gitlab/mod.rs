@@ -10,7 +10,7 @@ use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
 use super::dialect::{ForgeCommit, ResultsFuture};
-use super::{Client, Dialect, Profile, line, text, time};
+use super::{Client, Dialect, Profile, line, size, text, time};
 
 const PROFILE: Profile = Profile {
     label: "GitLab",
@@ -51,11 +51,11 @@ impl Dialect for Gitlab {
     }
 
     fn user_routes(&self, user: &str) -> Vec<String> {
-        vec![format!("/users/{}/projects?order_by=id&sort=asc", escaped(user))]
+        vec![format!("/users/{}/projects?statistics=true&order_by=id&sort=asc", escaped(user))]
     }
 
     fn repository_route(&self, id: i64) -> String {
-        format!("/projects/{id}")
+        format!("/projects/{id}?statistics=true")
     }
 
     /// Versions before 17.8 ignore `sort`, and list the oldest first.
@@ -78,6 +78,7 @@ impl Dialect for Gitlab {
                 && (fields["mirror"] != true || fields["empty_repo"] == true),
             is_private: fields["visibility"] != "public",
             has_code: fields["repository_access_level"] != "disabled",
+            size_bytes: size(&fields["statistics"]["repository_size"]),
             ..super::repository(url, fields, ["path_with_namespace", "http_url_to_repo", "web_url", "ssh_url_to_repo"])?
         })
     }

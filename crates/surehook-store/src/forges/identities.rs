@@ -27,7 +27,7 @@ pub async fn of(
     statement!(
         LIST_IDENTITIES = "
         SELECT r.repository_id, r.name, i.created_at, i.clone_url AS public_clone_url,
-               (i.facts ->> 'is_private')::boolean AS is_private,
+               (i.facts ->> 'is_private')::boolean AS is_private, i.is_archived, i.size_bytes, i.default_branch,
                r.created_at + (f.listed_at - f.last_success_at) AS mirrored_at
           FROM forges AS f, repositories AS r
           JOIN remotes AS m ON m.repository_id = r.repository_id
@@ -35,7 +35,9 @@ pub async fn of(
          WHERE f.connection_id = $1 AND r.repository_id = ANY ($2)"
     );
     let read = |row: &Row| -> Result<(Uuid, ForgeIdentity), DatabaseError> {
-        let identity = read_row!(row => ForgeIdentity { name, created_at, mirrored_at, public_clone_url, is_private });
+        let identity = read_row!(row => ForgeIdentity {
+            name, created_at, mirrored_at, public_clone_url, is_private, is_archived, size_bytes, default_branch,
+        });
         Ok((row.try_get("repository_id")?, identity))
     };
     client.fetch_all(&LIST_IDENTITIES, &[&connection_id, &repository_ids]).await?.iter().map(read).collect()
@@ -53,13 +55,23 @@ pub async fn find(
 pub async fn save(client: &impl Sql, repository_id: Uuid, upstream: &ForgeRepository) -> Result<(), DatabaseError> {
     statement!(
         SAVE_IDENTITY = "
-        INSERT INTO forge_identities AS i (repository_id, upstream_id, created_at, clone_url, facts)
-        VALUES ($1, $2, $3, $4, jsonb_build_object('is_private', $5::boolean))
+        INSERT INTO forge_identities AS i
+               (repository_id, upstream_id, created_at, clone_url, facts, is_archived, size_bytes, default_branch)
+        VALUES ($1, $2, $3, $4, jsonb_build_object('is_private', $5::boolean), $6, $7, $8)
             ON CONFLICT (repository_id) DO UPDATE
-           SET upstream_id = $2, created_at = $3, clone_url = $4, facts = i.facts || excluded.facts"
+           SET upstream_id = $2, created_at = $3, clone_url = $4, facts = i.facts || excluded.facts,
+               is_archived = $6, size_bytes = coalesce($7, i.size_bytes), default_branch = $8"
     );
-    let ForgeRepository { id, created_at, public_clone_url, is_private, .. } = upstream;
-    client.run(&SAVE_IDENTITY, &[&repository_id, id, created_at, public_clone_url, is_private]).await.map(drop)
+    let ForgeRepository {
+        id, created_at, public_clone_url, is_private, is_archived, size_bytes, default_branch, ..
+    } = upstream;
+    client
+        .run(
+            &SAVE_IDENTITY,
+            &[&repository_id, id, created_at, public_clone_url, is_private, is_archived, size_bytes, default_branch],
+        )
+        .await
+        .map(drop)
 }
 
 /// Saves the facts that a webhook has given. The others keep their values.

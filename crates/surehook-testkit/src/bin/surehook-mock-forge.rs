@@ -2,6 +2,8 @@
 //!
 //! It prints its URL and token as a line of JSON, then responds to each command on standard input with another.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 use surehook_testkit::forge::{Dialect, MockForge, TOKEN, TokenKind};
 
@@ -31,15 +33,26 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
             return json!({ "api": counts.api, "charged": counts.charged, "git": counts.git, "refused": counts.refused });
         }
         ["publish", name] => forge.update(name, |repository| repository.is_private = false),
+        ["archive", name] => forge.update(name, |repository| repository.is_archived = true),
+        ["size", name, kib] => forge.update(name, |repository| repository.size_kib = kib.parse().expect("KiB")),
+        ["age", name, age] => forge.update(name, |repository| {
+            repository.created_at -= seconds(age);
+            repository.activity_at -= seconds(age);
+        }),
+        ["pack-delay", name, delay] => forge.update(name, |repository| repository.pack_delay = Some(seconds(delay))),
         ["status", name, sha, context, state] => forge.add_status(name, sha, context, state),
         ["check-run", name, sha, run, conclusion] => forge.set_check_run(name, sha, run, Some(conclusion)),
         ["token-kind", "classic"] => forge.set_token_kind(TokenKind::Classic),
         ["token-kind", "fine-grained"] => forge.set_token_kind(TokenKind::FineGrained),
-        ["latency", ms] => forge.set_api_latency(std::time::Duration::from_millis(ms.parse().expect("milliseconds"))),
+        ["latency", ms] => forge.set_api_latency(Duration::from_millis(ms.parse().expect("milliseconds"))),
         ["hook", url, secret] => forge.set_hook(url, secret),
-        ["pass-time", seconds] => forge.pass_time(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),
-        ["throttle", seconds] => forge.throttle(std::time::Duration::from_secs(seconds.parse().expect("seconds"))),
+        ["pass-time", time] => forge.pass_time(seconds(time)),
+        ["throttle", time] => forge.throttle(seconds(time)),
         _ => panic!("unknown command {command:?}"),
     }
     Value::Null
+}
+
+fn seconds(text: &str) -> Duration {
+    Duration::from_secs(text.parse().expect("seconds"))
 }

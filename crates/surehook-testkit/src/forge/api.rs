@@ -119,14 +119,17 @@ pub(super) fn respond(shared: &Arc<Mutex<State>>, request: &Request) -> MockResp
     }
     let is_for_pack = String::from_utf8_lossy(&request.body).contains("command=fetch");
     let release = (is_for_pack && matches!(state.fault, Some(Fault::SlowPack))).then(|| state.recovered.clone());
-    let Some(directory) = named(&state, name).filter(|found| found.has_code).map(|found| found.path.clone()) else {
+    let Some(repository) = named(&state, name).filter(|found| found.has_code) else {
         return MockResponse::status(404);
     };
+    let directory = repository.path.clone();
+    let delay = repository.pack_delay.filter(|_| is_for_pack);
     drop(state);
     let response = repositories::serve(&directory, &format!("/{rest}"), query, request);
-    match release {
-        Some(release) => response.held_until(&release),
-        None => response,
+    match (release, delay) {
+        (Some(release), _) => response.held_until(&release),
+        (None, Some(delay)) => response.after(delay),
+        (None, None) => response,
     }
 }
 
@@ -187,7 +190,7 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
             .then(|| listing(state, call, user, |found| state.dialect != Github || !found.is_private))?,
         (Github, "GET", &["user", "repos"]) => listing(state, call, USERS[0], |found| found.is_private),
         (Github | Gitea, "GET", &["repositories", id]) | (Gitlab, "GET", &["projects", id]) => {
-            Reply::ok(bodies::repository(state, by_id(id)?))
+            Reply::ok(described(state, call, by_id(id)?))
         }
         (Github | Gitea, "GET", &["repos", owner, name, "commits", sha, "statuses"]) => {
             page(state, call, bodies::reports(state, by_name(owner, name)?, sha, false), Value::clone)
@@ -316,12 +319,21 @@ pub(super) fn listing(state: &State, call: &Call<'_>, owner: &str, is_shown: imp
         |found: &Repository| name_below(found, owner).is_some_and(|name| has_subgroups || !name.contains('/'));
     let found = visible(state).filter(|found| found.is_listed && is_owned(found) && is_shown(found));
     page(state, call, Vec::from_iter(found), |repository| {
-        let mut body = bodies::repository(state, repository);
+        let mut body = described(state, call, repository);
         if let (Github, Some(fields)) = (state.dialect, body.as_object_mut()) {
             fields.remove("parent");
         }
         body
     })
+}
+
+/// A repository, with the statistics that GitLab adds on request.
+fn described(state: &State, call: &Call<'_>, repository: &Repository) -> Value {
+    let mut body = bodies::repository(state, repository);
+    if state.dialect == Gitlab && call.parameter("statistics") == Some("true") && !call.path.contains("/groups/") {
+        body["statistics"] = json!({ "repository_size": repository.size_kib * 1024 });
+    }
+    body
 }
 
 fn page<T>(state: &State, call: &Call<'_>, items: Vec<T>, render: impl Fn(&T) -> Value) -> Reply {

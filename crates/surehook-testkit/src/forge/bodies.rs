@@ -10,10 +10,9 @@ const REPOSITORY_LINKS: &str = "archive assignees blobs branches collaborators c
     contributors deployments downloads events forks git_commits git_refs git_tags hooks issue_comment issue_events \
     issues keys labels languages merges milestones notifications pulls releases stargazers statuses subscribers \
     subscription tags teams trees";
-const REPOSITORY_COUNTS: &str = "forks forks_count network_count open_issues open_issues_count size stargazers_count \
+const REPOSITORY_COUNTS: &str = "forks forks_count network_count open_issues open_issues_count stargazers_count \
     subscribers_count watchers watchers_count";
-const REPOSITORY_FLAGS: &str =
-    "archived disabled has_discussions has_downloads has_issues has_pages has_projects has_wiki";
+const REPOSITORY_FLAGS: &str = "disabled has_discussions has_downloads has_issues has_pages has_projects has_wiki";
 const USER_LINKS: &str =
     "avatar events followers following gists html organizations received_events repos starred subscriptions";
 const ELSEWHERE: &str = "https://old.example.com/app.git";
@@ -26,6 +25,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     let created_at = repository.created_at.to_string();
     let activity_at = repository.activity_at.to_string();
     let mut body = json!({ "id": id, "name": name, "default_branch": default_branch, "created_at": created_at });
+    body["archived"] = repository.is_archived.into();
     if state.dialect == Gitlab {
         let import = if *is_importing {
             "started"
@@ -49,7 +49,7 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     }
     let fields = json!({
         "full_name": full_name, "html_url": web_url, "clone_url": clone_url, "ssh_url": ssh_url, "private": is_private,
-        "fork": parent.is_some(), "owner": user(state, owner), "updated_at": activity_at,
+        "fork": parent.is_some(), "owner": user(state, owner), "updated_at": activity_at, "size": repository.size_kib,
     });
     body = merged(body, fields);
     if let Some(parent) = parent {

@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::io::{Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -35,6 +36,12 @@ pub struct Repository {
     pub is_private: bool,
     /// If false, it has only issues, and Git does not find it. GitHub does not show that.
     pub has_code: bool,
+    /// Only the API shows it. A test can still push.
+    pub is_archived: bool,
+    /// What the API says, whatever the files take. GitLab shows it only on request, and never in a group's listing.
+    pub size_kib: u64,
+    /// How long Git waits for each pack.
+    pub pack_delay: Option<Duration>,
     /// If false, listings omit it, as when a page shifts.
     pub is_listed: bool,
     /// The token has no access, so the API and Git respond as if it did not exist.
@@ -84,6 +91,9 @@ impl State {
             is_importing: false,
             is_private: true,
             has_code: true,
+            is_archived: false,
+            size_kib: 0,
+            pack_delay: None,
             is_listed: true,
             is_hidden: false,
             is_marked_for_deletion: false,

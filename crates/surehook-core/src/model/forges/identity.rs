@@ -19,6 +19,9 @@ pub struct ForgeIdentity {
     pub mirrored_at: Timestamp,
     pub public_clone_url: Option<String>,
     pub is_private: Option<bool>,
+    pub is_archived: Option<bool>,
+    pub size_bytes: Option<i64>,
+    pub default_branch: Option<String>,
 }
 
 impl ForgeIdentity {
@@ -47,6 +50,9 @@ impl ForgeIdentity {
         (self.created_at.is_none() && listed.created_at.is_some())
             || self.public_clone_url != listed.public_clone_url
             || self.is_private != Some(listed.is_private)
+            || self.is_archived != Some(listed.is_archived)
+            || (listed.size_bytes.is_some() && self.size_bytes != listed.size_bytes)
+            || self.default_branch != listed.default_branch
     }
 }
 
@@ -74,6 +80,9 @@ mod tests {
                 mirrored_at: at(60_000),
                 public_clone_url: None,
                 is_private: None,
+                is_archived: None,
+                size_bytes: None,
+                default_branch: None,
             };
             assert_eq!(identity.is_other(Some(name), found_ms.map(at)), is_other, "{known_ms:?} {name} {found_ms:?}");
         }

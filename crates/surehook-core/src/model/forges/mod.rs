@@ -16,9 +16,10 @@ pub mod remote;
 pub mod reports;
 pub mod schedule;
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use strum::{Display, EnumString, IntoStaticStr};
 use url::Url;
@@ -28,6 +29,9 @@ use self::remote::RemoteUrl;
 use super::alerts::problem::Cause;
 use super::builds::status::{StatusOrigin, StatusState};
 use super::message::Message;
+
+/// A repository is *dormant* once it has had no push or pull request for this long.
+pub const DORMANT_AFTER: SignedDuration = SignedDuration::from_hours(90 * 24);
 
 const URL_BYTES_MAX: usize = 1024;
 const PATH_BYTES_MAX: usize = 512;
@@ -228,12 +232,21 @@ pub struct ForgeRepository {
     pub is_private: bool,
     /// False if it has only issues or a wiki, so that Git cannot fetch it.
     pub has_code: bool,
+    /// It accepts no push.
+    pub is_archived: bool,
+    /// The forge's estimate of its size on disk. GitLab omits it from the listing of a group.
+    pub size_bytes: Option<i64>,
 }
 
 impl ForgeRepository {
     /// The part of the name below `org`. `None` if the repository belongs to another owner.
     pub fn name_in(&self, org: &str) -> Option<&str> {
         name_in(&self.full_name, org)
+    }
+
+    /// Sorts the most recently active repository first, and archived ones last.
+    pub fn rank(&self) -> impl Ord + use<> {
+        (self.is_archived, Reverse(self.activity_at))
     }
 }
 

@@ -215,5 +215,7 @@ fn repository() -> ForgeRepository {
         is_importing: false,
         is_private: true,
         has_code: true,
+        is_archived: false,
+        size_bytes: None,
     }
 }
