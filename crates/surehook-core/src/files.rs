@@ -14,6 +14,8 @@ const LOW_INODES: u64 = 100_000;
 /// A disk is full below a hundredth of its capacity, unless it has room for a WAL segment and a small push.
 const FULL_BYTES: u64 = 16 << 20;
 const FULL_INODES: u64 = 32;
+/// First fetches leave this much to the database and to pushes, or a third of a smaller disk.
+const RESERVED_BYTES: u64 = 256 << 20;
 /// A file can change twice within one tick of the file system's clock, so newer timestamps prove nothing.
 pub const TICK_MAX: Duration = Duration::from_millis(100);
 /// The same, for a file system that stores whole seconds.
@@ -24,6 +26,14 @@ pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         other => other.map(Some),
+    }
+}
+
+/// "20 MiB", "1.5 GiB".
+pub fn size_words(bytes: u64) -> String {
+    match bytes.div_ceil(1 << 20) {
+        mebibytes @ ..1024 => format!("{mebibytes} MiB"),
+        mebibytes => format!("{}.{} GiB", mebibytes / 1024, mebibytes % 1024 * 10 / 1024),
     }
 }
 
@@ -92,6 +102,14 @@ impl Space {
 
     pub fn is_low(self) -> bool {
         self.is_below(10, LOW_BYTES, LOW_INODES)
+    }
+
+    /// The bytes that first fetches may still use.
+    pub fn spare_bytes(self) -> u64 {
+        if self.total_bytes == 0 {
+            return u64::MAX;
+        }
+        self.free_bytes.saturating_sub(RESERVED_BYTES.min(self.total_bytes / 3))
     }
 
     /// What a full disk lacks.

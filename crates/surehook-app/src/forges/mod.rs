@@ -34,6 +34,7 @@ use secrecy::{ExposeSecret as _, SecretString};
 use serde_json::json;
 use surehook_capture::repository::remote::PollMode;
 use surehook_capture::routing::EventRouter;
+use surehook_core::files::{Space, size_words};
 use surehook_core::message;
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::model::forges::first_fetch::FirstFetch;
@@ -226,7 +227,8 @@ pub async fn advance(app: &App, name: &str) -> Result<ForgeView, AppError> {
     if budgets::find(&session, id).await?.is_some_and(|account| account.is_token_rejected) {
         return Err(AppError::unavailable("The forge has rejected the token or app."));
     }
-    let all = members::of(&session, &[id]).await?;
+    let mut all = members::of(&session, &[id]).await?;
+    all.sort_by_key(|member| member.next_poll_at);
     let mut unserved = Vec::new();
     let rounds = 1 + all.len() / PROGRESS_SCALE;
     for member in all.iter().filter(|member| member.is_pending).take(rounds * FETCHES_MAX) {
@@ -319,6 +321,7 @@ async fn saved(
     if needs_listing {
         let skipped = forge.skipped.iter().filter(|skipped| skipped.is_persistent).take(WARNINGS_MAX);
         warnings.extend(skipped.map(|skipped| format!("{} is skipped: {}", skipped.name, skipped.reason).into()));
+        warnings.extend(Box::pin(space_warning(app, &forge)).await);
         warnings.extend(expiry_notice(forge.token_expires_at, forge.as_of).map(Warning::from));
         if forge.repositories == 0 && !forge.includes.is_empty() {
             warnings.push(format!("no repository of {} matches {}", forge.org, forge.includes.join(" or ")).into());
@@ -328,6 +331,25 @@ async fn saved(
     warnings.extend(forge.budget.warning(forge.kind));
     let hook_secret = hook_secret.map(|secret| secret.expose_secret().to_owned());
     Ok(WithWarnings { value: SavedForge { forge, hook_secret }, warnings })
+}
+
+/// `None` if the first fetches fit on this storage's disk, or if that is unknown.
+async fn space_warning(app: &App, forge: &ForgeView) -> Option<Warning> {
+    let needed = forge.unfetched_bytes?;
+    let root = app.open_storage().await.ok()?.root.clone();
+    let spare = surehook_core::blocking::run(move || Space::of(&root)).await.ok()?.ok()?.spare_bytes();
+    if needed <= spare {
+        return None;
+    }
+
+    let text = format!(
+        "the repositories need about {}, but the disk can spare {}, so those that do not fit will wait; free some \
+         space, or leave them out: surehook forge set {} --exclude GLOB",
+        size_words(needed),
+        size_words(spare),
+        forge.name
+    );
+    Some(text.into())
 }
 
 pub(crate) async fn require_unique(

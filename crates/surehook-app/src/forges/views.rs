@@ -82,6 +82,9 @@ pub struct ForgeView {
     /// The first four of those, by name.
     #[serde(default)]
     pub pending_names: Vec<String>,
+    /// The forge's estimate of what the remaining first fetches will download. Null if it lists no size for any.
+    #[serde(default)]
+    pub unfetched_bytes: Option<u64>,
     /// How many of them the last listing lacked, if that needs confirmation.
     pub missing: i32,
     /// The number of repositories that are left out: by the globs, as the fork of a security advisory, or for lack of code.
@@ -234,6 +237,7 @@ impl ForgeView {
             repositories: members.iter().filter(|member| member.stopped.is_none()).count(),
             pending: members.iter().filter(|member| member.is_pending).count(),
             pending_names: pending_names.take(PENDING_NAMES_MAX).collect(),
+            unfetched_bytes: unfetched_bytes(members),
             missing: forge.missing,
             excluded: unfollowed.values().filter(is_excluded).count(),
             importing: unfollowed.values().filter(is_importing).count(),
@@ -256,6 +260,10 @@ impl ForgeView {
             as_of,
         }
     }
+}
+
+fn unfetched_bytes(members: &[Member]) -> Option<u64> {
+    members.iter().filter_map(|member| member.unfetched_bytes).map(i64::unsigned_abs).reduce(u64::saturating_add)
 }
 
 fn skipped<'a>(

@@ -1,5 +1,6 @@
 //! The rows of `remotes` that belong to a forge connection. They hold a copy of its settings, but not of its token.
 
+use jiff::Timestamp;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::ForgeRepository;
 use surehook_core::model::forges::first_fetch::FirstFetch;
@@ -42,6 +43,10 @@ pub struct Member {
     pub awaits_hook: bool,
     /// It awaits its first poll.
     pub is_pending: bool,
+    /// First fetches are due in the order in which the listing has registered them.
+    pub next_poll_at: Timestamp,
+    /// The forge's estimate of its size, if it has one and the first fetch is still to come.
+    pub unfetched_bytes: Option<i64>,
     /// Why its last poll failed. Missing refs have an alert of their own.
     pub last_error: Option<String>,
     pub last_error_cause: Cause,
@@ -55,7 +60,7 @@ pub async fn of(client: &impl Sql, connection_ids: &[Uuid]) -> Result<Vec<Member
     let read = |row: &Row| {
         Ok(read_row!(row => Member {
             repository_id, connection_id, upstream_id, name, url, web_url, ssh_url, is_removed, awaits_hook, is_pending,
-            last_error, failure_persists;
+            next_poll_at, unfetched_bytes, last_error, failure_persists;
             last_error_cause: Cause::parse(row.try_get("last_error_cause")?),
             stopped: row.try_get::<_, Option<&str>>("stopped")?.and_then(|name| name.parse().ok()),
         }))
@@ -174,6 +179,17 @@ pub async fn set_first_fetch(client: &impl Sql, id: Uuid, next: Option<&FirstFet
     let next = next.map(|first| serde_json::json!(first).to_string());
     statement!(SET_FIRST_FETCH = "UPDATE remotes SET first_fetch = $2::text::jsonb WHERE repository_id = $1");
     client.run(&SET_FIRST_FETCH, &[&id, &next]).await.map(drop)
+}
+
+/// Raises [`FirstFetch::needed_bytes`], unless the first fetch has ended meanwhile.
+pub async fn raise_needed_bytes(client: &impl Sql, id: Uuid, bytes: u64) -> Result<(), DatabaseError> {
+    statement!(
+        RAISE_NEEDED_BYTES = "
+        UPDATE remotes SET first_fetch = first_fetch || jsonb_build_object('needed_bytes', $2::bigint)
+         WHERE repository_id = $1 AND coalesce((first_fetch ->> 'needed_bytes')::bigint, 0) < $2"
+    );
+    let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
+    client.run(&RAISE_NEEDED_BYTES, &[&id, &bytes]).await.map(drop)
 }
 
 /// Sets the object format of a mirror that has never had a ref.

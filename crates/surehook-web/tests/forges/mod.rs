@@ -5,6 +5,7 @@ mod alerts;
 mod app_setup;
 mod apps;
 mod budget;
+mod first_fetches;
 mod hooks;
 mod lossy_hooks;
 mod outdated_pull_requests;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_capture::repository::remote::{PollMode, Poller, Synced};
+use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::telemetry::metrics::Metrics;
 use surehook_core::telemetry::remotes::PollResult;
@@ -336,6 +337,8 @@ async fn poll(poller: Poller, metrics: Metrics, remote: Remote, reservation: Opt
             tracing::info!(repository, updated, deleted, "fetched from the remote");
             PollResult::Changed
         }
+        // A wait for disk space is logged once. If it lasts, it has an alert.
+        Ok(Err(error)) if error.cause() == Cause::NoSpace && remote.failures > 0 => PollResult::Failed,
         Ok(Err(error)) => {
             tracing::warn!(repository, %error, failures = remote.failures + 1, "poll failed; will retry");
             PollResult::Failed

@@ -5,6 +5,7 @@ mod commands;
 mod costs;
 mod faults;
 mod servers;
+mod small_disk;
 
 use std::cell::RefCell;
 use std::collections::HashSet;

@@ -136,7 +136,7 @@ impl Poller {
         client.replace_git_token(refused).await.map_err(token_error)
     }
 
-    async fn identity(&self, remote: &Remote) -> Result<Option<ForgeIdentity>, DatabaseError> {
+    pub(super) async fn identity(&self, remote: &Remote) -> Result<Option<ForgeIdentity>, DatabaseError> {
         let Some(connection_id) = remote.connection_id else { return Ok(None) };
         identities::find(&self.storage.database.session().await?, connection_id, remote.repository.repository_id).await
     }

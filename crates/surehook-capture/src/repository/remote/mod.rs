@@ -11,6 +11,7 @@ mod plan;
 mod poll;
 mod rebuild;
 mod replay;
+mod room;
 
 pub use self::create::{FollowError, NewMirror};
 pub use self::mirror::Synced;

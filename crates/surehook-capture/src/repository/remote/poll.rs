@@ -173,14 +173,7 @@ impl Poller {
         let opened = in_directory(&path, move |path| Ok(directory::open(path, id).is_ok()));
         let is_here = remote.repository.storage_id == self.storage.storage_id && opened.await?;
         if remote.first_fetch.is_some() {
-            let Some(value) = upstream.list_refs().await?.into_values().next() else {
-                return if is_here && remote.is_cloned {
-                    Ok(Synced::default())
-                } else {
-                    self.rebuild(remote, git, upstream, mode).await
-                };
-            };
-            return self.rebuild(&self.with_hash(remote, value.kind()).await?, git, upstream, mode).await;
+            return Box::pin(self.fetch_first(remote, git, upstream, mode, is_here && remote.is_cloned)).await;
         }
         if !is_here {
             return self.rebuild(remote, git, upstream, mode).await;
@@ -194,6 +187,26 @@ impl Poller {
         let mirror = Mirror::lock(&path, id).await?;
         match self.fetch(remote, &mirror, git, upstream, mode).await? {
             Some(synced) => Ok(synced),
+            None => self.rebuild(remote, git, upstream, mode).await,
+        }
+    }
+
+    /// Clones a connection's repository whose refs have never been fetched.
+    async fn fetch_first(
+        &self,
+        remote: &Remote,
+        git: &Git,
+        upstream: &Upstream<'_>,
+        mode: PollMode,
+        has_empty_mirror: bool,
+    ) -> Result<Synced, PollError> {
+        if has_empty_mirror && upstream.list_refs().await?.is_empty() {
+            return Ok(Synced::default());
+        }
+
+        let _room = self.claim_room(remote, mode).await?;
+        match upstream.list_refs().await?.into_values().next() {
+            Some(value) => self.rebuild(&self.with_hash(remote, value.kind()).await?, git, upstream, mode).await,
             None => self.rebuild(remote, git, upstream, mode).await,
         }
     }

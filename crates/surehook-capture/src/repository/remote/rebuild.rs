@@ -83,7 +83,8 @@ impl Poller {
             let mut plan = Plan::new(&known, &wanted, prune);
             let mut set_aside = None;
             if listed.withheld == 0 {
-                set_aside = mirror.sync(git, upstream, &wanted, Prune::Always).await?.set_aside;
+                let download = Box::pin(mirror.sync(git, upstream, &wanted, Prune::Always));
+                set_aside = self.within_room(&current, path, download).await?.set_aside;
                 // The download may have used a newer listing.
                 plan = Plan::new(&known, &mirror.refs().await?, prune);
             }

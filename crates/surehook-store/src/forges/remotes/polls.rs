@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_core::model::alerts::problem::{Member, Problem};
+use surehook_core::model::alerts::problem::{Cause, Member, Problem};
 use surehook_core::model::forges::budget::Priority;
 use surehook_core::model::forges::remote::{PollError, RemoteProblem};
 use surehook_core::model::forges::schedule::{Jitter, Schedule, Streak, Work};
@@ -206,7 +206,7 @@ pub async fn record(
     transaction.commit().await?;
     // Outside the transaction, because a connection is locked before its remotes.
     match (polled.connection_id, error) {
-        (Some(connection_id), Some(_)) if polled.failures == 0 && !is_rate_limited => {
+        (Some(connection_id), Some(_)) if polled.failures == 0 && !is_rate_limited && cause != Cause::NoSpace => {
             forges::signal(&session, connection_id).await
         }
         (Some(connection_id), None) if polled.failures > 0 => {

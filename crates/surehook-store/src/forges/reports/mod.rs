@@ -91,18 +91,25 @@ pub async fn remove_expired(client: &impl Sql, retention_days: u16) -> Result<()
     // DELETE has no LIMIT, so a subquery picks the rows. Its order selects the index `{TABLE}_by_age`.
     const DELETE_EXPIRED: &str = "
         DELETE FROM {TABLE} WHERE ctid = ANY (ARRAY(
-            SELECT ctid FROM {TABLE} WHERE {COLUMN} < now() - make_interval(hours => $1)
+            SELECT ctid FROM {TABLE} WHERE {COLUMN} < now() - make_interval(hours => $1) AND NOT ({IS_KEPT})
              ORDER BY {COLUMN} LIMIT {EXPIRED_PER_STATEMENT} FOR UPDATE SKIP LOCKED))";
+    // Only its report tells a push of older commits from history, however long the first fetch waits.
+    const AWAITS_FIRST_FETCH: &str = "is_pending AND EXISTS (
+        SELECT FROM remotes AS m
+         WHERE m.connection_id = forge_reports.connection_id AND m.upstream_id = forge_reports.upstream_id
+           AND m.first_fetch IS NOT NULL AND m.stopped IS NULL)";
     statement!(
         DELETE_EXPIRED_REPORTS = DELETE_EXPIRED,
         TABLE = "forge_reports",
         COLUMN = "received_at",
+        IS_KEPT = AWAITS_FIRST_FETCH,
         EXPIRED_PER_STATEMENT
     );
     statement!(
         DELETE_EXPIRED_UPDATES = DELETE_EXPIRED,
         TABLE = "forge_captured_updates",
         COLUMN = "captured_at",
+        IS_KEPT = "false",
         EXPIRED_PER_STATEMENT
     );
     let retention_hours = i32::from(retention_days.max(1)) * 24;

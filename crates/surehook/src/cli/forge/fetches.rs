@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use surehook_app::forges::{ForgeView, SavedForge};
 use surehook_app::{AppError, WithWarnings};
+use surehook_core::files::size_words;
 
 use super::text;
 use crate::cli::CliError;
@@ -71,6 +72,17 @@ impl WaitArgs {
                 saved.warnings.push(format!("the server will fetch the remaining repositories: {error}").into());
             }
         }
+    }
+}
+
+/// Says on standard error how much the first fetches will download.
+pub(super) fn print_estimate(forge: &ForgeView) {
+    match forge.unfetched_bytes {
+        Some(bytes) => eprintln!("The first fetches will download about {}.", size_words(bytes)),
+        None if forge.pending > 0 => {
+            eprintln!("The forge lists no sizes. A first fetch stops before it fills the disk.");
+        }
+        None => {}
     }
 }
 

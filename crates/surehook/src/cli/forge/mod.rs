@@ -189,6 +189,7 @@ pub(super) async fn run(globals: &Globals, command: ForgeCommand, out: Out) -> R
                 paused: false,
             };
             let saved = client.add_forge(request).await?;
+            fetches::print_estimate(&saved.value.forge);
             if check_builds {
                 return Box::pin(builds::watch_and_check(client, saved, wait, out)).await;
             }

@@ -3,6 +3,7 @@
 use surehook_app::endpoints::alert_only;
 use surehook_app::forges::steps::{self, HookSetup};
 use surehook_app::forges::{ForgeView, RemovedForge, SavedForge};
+use surehook_core::files::size_words;
 
 use crate::cli::output::{Row, cell, count, properties, span_words, when, when_or};
 
@@ -128,6 +129,7 @@ pub(super) fn details(forge: &ForgeView) -> String {
         (forge.budget.first_fetches_s > 0)
             .then(|| ("first fetches", format!("about {}", span_words(forge.budget.first_fetches_s)))),
     );
+    rows.extend(forge.unfetched_bytes.map(|bytes| ("still to fetch", format!("about {}", size_words(bytes)))));
     rows.extend(forge.token_expires_at.map(|at| ("token expires", when(at, now))));
     rows.extend(forge.hook_error.clone().map(|error| ("inbound webhooks rejected", error)));
     if let Some(error) = &forge.last_error {

@@ -50,6 +50,9 @@ pub struct FirstFetch {
     /// The repository has no code, so there is nothing to fetch yet.
     #[serde(default)]
     pub awaits_code: bool,
+    /// The disk space that it waits for, after a download that did not fit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub needed_bytes: Option<u64>,
 }
 
 /// A ref of the first fetch.
@@ -93,6 +96,7 @@ impl FirstFetch {
             may_be_import: repository.may_be_import,
             pushed: Vec::new(),
             awaits_code: !repository.has_code,
+            needed_bytes: None,
         }
     }
 

@@ -34,4 +34,6 @@ SELECT repository_id, is_failing, connection_id, priority, {HOST} AS host FROM (
               JOIN repositories AS r USING (repository_id)
              WHERE r.state IN ('active', 'unavailable', 'held') AND {IS_POLLED}
                AND {DUE_AT} <= now()) AS due) AS m
- WHERE nth <= {LISTED_MAX} ORDER BY since
+ WHERE nth <= {LISTED_MAX}
+ -- A push does not wait behind a connection's first fetches. The budget keeps its pushes from starving other polls.
+ ORDER BY connection_id IS NOT NULL AND priority IN ('hook', 'changed') DESC, since
