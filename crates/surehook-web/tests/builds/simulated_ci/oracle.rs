@@ -242,10 +242,13 @@ impl Record {
     /// one has the same commit, does not precede the last poll, and has no context that would give it away.
     fn is_undecidable(&self, update: &Update) -> bool {
         let looks_like = |pipeline: &Pipeline, push: &Update| {
+            // Some CI servers call the build of a tag a push.
+            let has_fitting_contexts = pipeline.contexts.iter().all(|context| push.contexts.contains(context))
+                || (push.kind() == RefKind::Tag && RefKind::of(&pipeline.ref_name).is_branch());
             pipeline.ref_name != push.change.ref_name
                 && pipeline.commit == push.change.after
                 && pipeline.approved_at.unwrap_or(pipeline.at).poll_period >= push.at.poll_period
-                && pipeline.contexts.iter().all(|context| push.contexts.contains(context))
+                && has_fitting_contexts
         };
         let covering = self.polled_with(update).chain(self.successors(update));
         let mut unbuilt = covering.filter(|push| push.is_lost || push.verdict != Verdict::Build);
