@@ -85,6 +85,8 @@
 --  68. crates/surehook-outbox/migrations/m0154_proxy_failures.sql
 --  69. crates/surehook-outbox/migrations/m0155_staged_indexes.sql
 --  70. crates/surehook-outbox/migrations/m0157_one_staging_trigger.sql
+--  71. crates/surehook-outbox/migrations/m0158_removed_history.sql
+--  72. crates/surehook-outbox/migrations/m0159_merged_partitions.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -835,6 +837,8 @@ CREATE TABLE outbox_partition_notes (
     compacted_at timestamp with time zone,
     CONSTRAINT outbox_partition_notes_pkey PRIMARY KEY (partition)
 );
+CREATE TRIGGER outbox_partition_notes_record_removal AFTER DELETE ON outbox_partition_notes FOR EACH ROW
+    EXECUTE FUNCTION outbox_record_removal();
 
 -- Jobs that erase the history of a removed endpoint, or of an owner, step by step. Finished ones are kept.
 CREATE TABLE outbox_purges (
@@ -943,6 +947,8 @@ CREATE TABLE outbox_retention (
     lanes_after bigint,
     -- When a process that runs no worker, and can create partitions, last checked them.
     partitions_checked_at timestamp with time zone,
+    -- The end of the latest partition that was dropped or replaced. NULL if none is known.
+    removed_until timestamp with time zone,
     CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
     CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
     CONSTRAINT outbox_retention_held CHECK ((held_by IS NULL) = (held_until IS NULL)),
@@ -952,7 +958,7 @@ CREATE TABLE outbox_retention (
 
 -- Reasons to keep expired weekly partitions, as found by the last retention run.
 CREATE TABLE outbox_retention_pins (
-    -- The week: the lower bound of its partitions.
+    -- The lower bound of the partitions, which cover one week or several merged ones.
     starts_at timestamp with time zone NOT NULL,
     -- The upper bound.
     ends_at timestamp with time zone NOT NULL,
@@ -966,7 +972,7 @@ CREATE TABLE outbox_retention_pins (
     found bigint NOT NULL,
     -- When it was found.
     noted_at timestamp with time zone NOT NULL DEFAULT now(),
-    CONSTRAINT outbox_retention_pins_pkey PRIMARY KEY (starts_at, why, endpoint_id),
+    CONSTRAINT outbox_retention_pins_pkey PRIMARY KEY (starts_at, ends_at, why, endpoint_id),
     CONSTRAINT outbox_retention_pins_check CHECK (ends_at > starts_at),
     CONSTRAINT outbox_retention_pins_found_check CHECK (found > 0),
     CONSTRAINT outbox_retention_pins_why_check CHECK (why = ANY (ARRAY['undelivered'::text, 'dead_letter'::text,
@@ -2548,6 +2554,16 @@ BEGIN
     needs_router := matched.needs_router;
 END $function$;
 
+-- Internal. Advances outbox_retention.removed_until.
+CREATE OR REPLACE FUNCTION outbox_record_removal()
+ RETURNS trigger
+ LANGUAGE plpgsql
+AS $function$
+BEGIN
+    UPDATE outbox_retention SET removed_until = OLD.ends_at WHERE removed_until IS NULL OR removed_until < OLD.ends_at;
+    RETURN NULL;
+END $function$;
+
 -- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
 -- that owner's endpoints, whatever its scope. Internal.
 CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -3170,7 +3186,8 @@ END $function$;
 --  65. crates/surehook-store/migrations/m0151_build_rules.sql
 --  66. crates/surehook-store/migrations/m0153_pause_ids.sql
 --  67. crates/surehook-store/migrations/m0156_queue_pages.sql
---  68. crates/surehook-store/migrations/m0170_listed_facts.sql
+--  68. crates/surehook-store/migrations/m0164_build_excuses.sql
+--  69. crates/surehook-store/migrations/m0170_listed_facts.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3363,7 +3380,7 @@ CREATE TABLE build_endings (
     endpoint_id uuid NOT NULL,
     -- ref_deleted, closed, draft, unfollowed, excluded (by expect_pull_requests), no_new_commits, out_of_scope,
     -- skip_requested, filtered or declined (by the CI server). For an unconfirmed build: no_precedent,
-    -- unknown_precedent, may_hide_push, awaits_approval or doubtful_build.
+    -- unknown_precedent, usually_unbuilt, may_hide_push, awaits_approval or doubtful_build.
     reason text NOT NULL,
     CONSTRAINT build_endings_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT build_endings_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
@@ -3371,7 +3388,32 @@ CREATE TABLE build_endings (
     CONSTRAINT build_endings_reason_check CHECK (reason = ANY (ARRAY['ref_deleted'::text, 'closed'::text,
         'draft'::text, 'unfollowed'::text, 'excluded'::text, 'no_new_commits'::text, 'out_of_scope'::text,
         'skip_requested'::text, 'filtered'::text, 'declined'::text, 'no_precedent'::text, 'unknown_precedent'::text,
-        'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text]))
+        'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text]))
+);
+
+-- Internal. The keys of the updates whose builds have never started. They outlast the events and the builds.
+CREATE TABLE build_excuses (
+    -- The endpoint, which expects only usual builds.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- As in build_precedents.
+    kind text NOT NULL,
+    -- As in build_precedents.
+    family text NOT NULL,
+    -- The committer's name. For a pull request, its author if that is a bot, and otherwise empty.
+    person text NOT NULL,
+    -- A top-level file, or a top-level directory with a file extension. Empty for a tag or an empty commit.
+    area text NOT NULL,
+    -- The counted misses. With 2, the key needs no build.
+    misses smallint NOT NULL,
+    -- Whether a further miss waits for the next build of the same kind and family.
+    has_uncounted_miss boolean NOT NULL,
+    -- The time of the update or dismissal that last changed the row.
+    pushed_at timestamp with time zone NOT NULL,
+    CONSTRAINT build_excuses_pkey PRIMARY KEY (endpoint_id, repository_id, kind, family, person, area),
+    CONSTRAINT build_excuses_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT build_excuses_misses_check CHECK (misses >= 0)
 );
 
 -- Internal. The classes of updates that a repository's CI servers have built. They outlast the statuses, so that a
@@ -3379,17 +3421,18 @@ CREATE TABLE build_endings (
 CREATE TABLE build_precedents (
     -- The repository.
     repository_id uuid NOT NULL,
-    -- ordinary_branch, special_branch, tag, pull_request or documentation.
+    -- ordinary_branch, default_branch, special_branch, tag, pull_request or documentation. Before 0.9.0, the default
+    -- branch was stored as a special one.
     kind text NOT NULL,
-    -- The start of the name of a special branch or a tag. For documentation, the kind of its ref, a space, and that
-    -- family. Otherwise empty.
+    -- The name of the default branch, or the start of the name of a special branch or a tag. For documentation, the
+    -- kind of its ref, a space, and that family. Otherwise empty.
     family text NOT NULL,
     -- A context of such a build, in lowercase.
     context text NOT NULL,
     CONSTRAINT build_precedents_pkey PRIMARY KEY (repository_id, kind, family, context),
     CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
-    CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'special_branch'::text,
-        'tag'::text, 'pull_request'::text, 'documentation'::text]))
+    CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'default_branch'::text,
+        'special_branch'::text, 'tag'::text, 'pull_request'::text, 'documentation'::text]))
 );
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
@@ -4186,6 +4229,27 @@ CREATE TABLE manifest_references (
     -- The server that is sent the value. NULL if none is, as for a signing secret.
     recipient text,
     CONSTRAINT manifest_references_pkey PRIMARY KEY (resource, key)
+);
+
+-- Internal. The keys that a missing build has in build_excuses. The build can outlast its event, and still start or be
+-- remembered.
+CREATE TABLE missed_build_keys (
+    -- The push or pull request event.
+    event_id uuid NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- As in build_precedents.
+    kind text NOT NULL,
+    -- As in build_precedents.
+    family text NOT NULL,
+    -- The person of each key.
+    people text[] NOT NULL,
+    -- The area of each key, in the same order.
+    areas text[] NOT NULL,
+    CONSTRAINT missed_build_keys_pkey PRIMARY KEY (event_id, endpoint_id),
+    CONSTRAINT missed_build_keys_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
+        REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
+    CONSTRAINT missed_build_keys_check CHECK (cardinality(people) = cardinality(areas) AND cardinality(areas) > 0)
 );
 
 -- Unused since release 0.5.0.

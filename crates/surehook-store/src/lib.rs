@@ -93,6 +93,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0151_build_rules",
     "m0153_pause_ids",
     "m0156_queue_pages",
+    "m0164_build_excuses",
     "m0170_listed_facts",
 ];
 

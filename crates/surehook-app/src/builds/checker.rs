@@ -14,7 +14,7 @@ use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::{self, BuildCheck};
 use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};
-use surehook_store::builds::{facts, queues, rescues, status_reads};
+use surehook_store::builds::{excuses, facts, queues, rescues, status_reads};
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -22,7 +22,7 @@ use super::heads::read_heads;
 use super::overdue::Overdue;
 use super::queues::Queues;
 use super::rescue::Rescues;
-use super::{expected_pull_requests, read_reports};
+use super::{expected_pull_requests, learning, read_reports};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
@@ -67,6 +67,7 @@ impl Checker {
         if self.prune_at <= Instant::now()
             && !deadline_checks::prune(&self.database, self.retention_days.into()).await?
         {
+            excuses::forget_others(&self.database, &endpoint_ids(&self.deadlines().await?)).await?;
             self.prune_at = Instant::now() + PRUNE_EVERY;
         }
         Ok(())
@@ -219,6 +220,11 @@ impl Checker {
                 self.request_reads(&decision.unread).await?;
                 next = decision.next;
             }
+
+            if deadline.expects_only_usual && coverage.own.is_some() && next != build.expectation {
+                Box::pin(learning::record_build(&self.database, build, &reports.update(&build.push))).await?;
+            }
+
             if build.expectation.becomes_missing(next) && queues.is_none() {
                 overdue.push(build.clone());
             } else if build.expectation.becomes_missing(next) {
@@ -228,6 +234,7 @@ impl Checker {
                     deadline,
                     coverage,
                     has_doubtful_build: reports.has_doubtful_build(&build.push),
+                    built_inner_head: reports.built_inner_head(&build.push),
                     missing: next,
                 };
                 Box::pin(overdue.settle(&self.database, check)).await?;

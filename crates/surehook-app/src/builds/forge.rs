@@ -148,8 +148,8 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads its pull request, the commits of later pushes,
-/// and those that can speak against its rescue.
+/// Reads a build's commit. If the build would become missing, it also reads its pull request, the commits of combined
+/// and later pushes, and those that can speak against its rescue.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -174,6 +174,9 @@ async fn read_build(
     };
     let is_overdue = is_missing(&reports) && !reader.end_pull_request(&read.source, push).await?;
     if read.is_deciding && is_overdue {
+        for sha in reports.inner_heads_to_read(push) {
+            reader.read_commit(&read.source, sha).await?;
+        }
         for sha in forge_statuses::later_commits(database, push).await? {
             reader.read_commit(&read.source, &sha).await?;
             if !is_missing(&read_reports(database, &[push], deadline).await?) {

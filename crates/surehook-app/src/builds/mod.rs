@@ -15,9 +15,11 @@
 mod check;
 mod checker;
 mod declines;
+pub mod dismissal;
 mod evidence;
 mod forge;
 mod heads;
+mod learning;
 pub(crate) mod missing_text;
 mod overdue;
 pub(crate) mod queues;

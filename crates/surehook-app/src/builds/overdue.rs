@@ -1,5 +1,6 @@
 //! Gathers the facts about an overdue build, and carries out the verdict.
 
+use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::rescue::RescueObstacle;
 use surehook_core::model::builds::verdict::{
     BuildStart, OverdueBuild, Precedent, Proof, RescueFacts, Verdict, WebhookState,
@@ -9,8 +10,9 @@ use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::BuildCheck;
 use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::precedents;
+use surehook_store::builds::{excuses, keys, precedents};
 
+use super::learning;
 use super::rescue::{Rescues, may_be_rescued};
 
 /// A build that has passed its deadline and is not queued.
@@ -20,6 +22,7 @@ pub(super) struct Overdue<'a> {
     pub(super) deadline: &'a BuildDeadline,
     pub(super) coverage: Coverage<'a>,
     pub(super) has_doubtful_build: bool,
+    pub(super) built_inner_head: Option<&'a str>,
     /// Its next state if it becomes missing.
     pub(super) missing: Expectation,
 }
@@ -28,16 +31,24 @@ impl Overdue<'_> {
     pub(super) async fn settle(&self, database: &Database, check: &BuildCheck) -> Result<(), DatabaseError> {
         let Self { build, deadline, coverage, missing, .. } = *self;
         let rescues = Rescues { database, check };
+        let mut keys = None;
+        if deadline.expects_only_usual {
+            let event = keys::of_update(database, &self.update, self.built_inner_head).await?;
+            learning::record_earlier_build(database, build, &event).await?;
+            keys = Some(event.head);
+        }
+
         let mut facts = OverdueBuild {
-            start: self.start(),
+            start: BuildStart::of(missing, coverage),
             skip: self.update.skip,
-            precedent: self.precedent(database).await?,
+            precedent: self.precedent(database, keys.as_ref()).await?,
             is_only_sender: deadline.send == SendMode::Always && build.is_sent,
             has_doubtful_build: self.has_doubtful_build,
             rescue: None,
             age: check.alive_at.duration_since(build.delivered_at),
             within_s: deadline.within_s,
         };
+
         // These facts cost a poll and reads, so they are gathered only for a build that would otherwise page.
         if may_be_rescued(build, deadline) && facts.seems_lost() {
             let due_at = missing.due_at((deadline.within_s, deadline.result_within_s));
@@ -48,6 +59,7 @@ impl Overdue<'_> {
                 rescues.facts(build, deadline, due_at).await?
             });
         }
+
         let verdict = match facts.decide() {
             Verdict::Rescue => rescues.send(build, deadline).await?,
             verdict => verdict,
@@ -59,6 +71,9 @@ impl Overdue<'_> {
                 expected::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None).await
             }
             Verdict::Miss(obstacle) => {
+                if let Some(keys) = keys.filter(|_| facts.start == BuildStart::Unreported) {
+                    learning::record_miss(database, build, &keys).await?;
+                }
                 let endpoint = deadline.name.as_str();
                 let commit = build.push.commit_sha.as_str();
                 tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");
@@ -67,34 +82,22 @@ impl Overdue<'_> {
         }
     }
 
-    fn start(&self) -> BuildStart {
-        if self.coverage.awaits_approval {
-            BuildStart::AwaitsApproval
-        } else if self.missing.started_at.is_some() {
-            BuildStart::Started
-        } else if self.coverage.is_skipped {
-            BuildStart::Skipped
-        } else {
-            BuildStart::Unreported
-        }
-    }
+    /// `keys` is `None` if the endpoint expects all builds.
+    async fn precedent(&self, database: &Database, keys: Option<&UpdateKeys>) -> Result<Precedent, DatabaseError> {
+        let Some(keys) = keys else { return Ok(Precedent::Unneeded) };
+        let Self { build, deadline, .. } = *self;
+        let excuses =
+            excuses::of_repository(&database.session().await?, build.endpoint_id, build.push.repository_id).await?;
 
-    async fn precedent(&self, database: &Database) -> Result<Precedent, DatabaseError> {
-        if !self.deadline.expects_only_usual {
-            return Ok(Precedent::Unneeded);
-        }
         // In this order, because a survey stores its precedents before it ends.
-        let is_survey_pending = precedents::is_survey_pending(database, self.build).await?;
-        let precedents = precedents::of_repository(database, self.build.push.repository_id).await?;
-        let precedents = precedents.matching(&self.deadline.context);
-        Ok(if precedents.has(&self.update.precedent_class()) {
-            Precedent::Found
-        } else if is_survey_pending {
-            Precedent::Unknown
-        } else if self.build.forge_error.is_some() && precedents.0.is_empty() {
-            Precedent::Unreadable
-        } else {
-            Precedent::Absent
+        let is_survey_pending = precedents::is_survey_pending(database, build).await?;
+        let precedents = precedents::of_repository(database, build.push.repository_id).await?;
+        let precedents = precedents.matching(&deadline.context);
+
+        Ok(match Precedent::of(&precedents, &self.update.precedent_class(), &excuses, keys) {
+            Precedent::Absent if is_survey_pending => Precedent::Unknown,
+            Precedent::Absent if build.forge_error.is_some() && precedents.0.is_empty() => Precedent::Unreadable,
+            known => known,
         })
     }
 }

@@ -50,7 +50,8 @@ pub use self::flag_names::flag_schemas;
 pub use self::patch::EndpointPatch;
 pub(super) use self::preview::preview;
 pub use self::read::{
-    EndpointDetail, EndpointQuery, EndpointView, list, list_matching, list_of, list_page, show, summarize_page,
+    EndpointDetail, EndpointQuery, EndpointView, ExcusedUpdates, list, list_matching, list_of, list_page, show,
+    summarize_page,
 };
 pub(crate) use self::read::{detail, named_like};
 pub(crate) use self::record::TemplateView;

@@ -16,6 +16,7 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::concurrency;
 use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
+use surehook_store::builds::excuses;
 use surehook_store::builds::rescues::{self, BuildCounts};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
@@ -93,9 +94,21 @@ pub struct EndpointDetail {
     /// Up to 20 contexts that were reported for its latest builds, whether or not `expect_status` matches them.
     #[serde(default)]
     pub reported_contexts: Vec<String>,
+    /// With `expect_builds` set to `usual`, the updates that it has learned not to expect builds of. It covers the
+    /// 5,000 newest combinations of a person and a path pattern.
+    #[serde(default)]
+    pub excused_updates: Vec<ExcusedUpdates>,
     /// Settings that are valid but probably unintended, and steps left for the operator.
     #[schema(value_type = Vec<String>)]
     pub warnings: Vec<Warning>,
+}
+
+/// A kind of update that needs no build, because the CI server has skipped it twice or an operator has said so.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ExcusedUpdates {
+    pub repository: String,
+    /// The refs, the person and the files, for people.
+    pub description: String,
 }
 
 impl EndpointView {
@@ -277,6 +290,7 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
     };
     let reported_contexts =
         if builds.is_some() { crate::health::contexts::latest(session, id).await? } else { Vec::new() };
+    let excused_updates = excused_updates(session, &endpoint).await?;
     let endpoint = reader.view(endpoint, routing, &backlog).await?;
     let unmatched = reader.problems.unmatched(id).iter().map(unmatched_scope);
     let others = [event_types, review_refs, unrouted].into_iter().flatten().map(Warning::from);
@@ -285,9 +299,21 @@ pub(crate) async fn detail(app: &App, endpoint: StoredEndpoint) -> Result<Endpoi
         windows: windows.into_iter().map(Into::into).collect(),
         builds,
         reported_contexts,
+        excused_updates,
         now: BacklogView::new(backlog, alerts),
         warnings: invalid.map(Warning::from).into_iter().chain(unmatched).chain(others).chain(patterns).collect(),
     })
+}
+
+async fn excused_updates(session: &Session, endpoint: &StoredEndpoint) -> Result<Vec<ExcusedUpdates>, AppError> {
+    if endpoint.settings.expect_builds != "usual" {
+        return Ok(Vec::new());
+    }
+    let excused = excuses::list(session, endpoint.endpoint_id).await?;
+    Ok(excused
+        .into_iter()
+        .map(|(repository, keys)| ExcusedUpdates { repository, description: keys.describe() })
+        .collect())
 }
 
 /// Builds views from data that is read once for all endpoints.

@@ -1,5 +1,7 @@
 //! Lists expected builds, each with the result of its push.
 
+use std::collections::HashMap;
+
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
@@ -8,13 +10,14 @@ use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
 use surehook_outbox::store::history::EventSelection;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::list::{self, BuildSelection, BuildSubset};
-use surehook_store::builds::pull_request_changes;
+use surehook_store::builds::{keys, pull_request_changes};
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
 use super::labels::parse_commit;
 use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
+use crate::builds::dismissal::offers_remembering;
 use crate::builds::queues;
 use crate::lookup::filters;
 use crate::time::{self, TimeSpec};
@@ -143,6 +146,10 @@ row_view! {
         #[serde(default)]
         pub unsent_reason: Option<String> =
             build.rescue_obstacle.filter(|_| !build.is_sent).map(|obstacle| obstacle.describe().to_owned()),
+        /// The updates that need no build after this one is dismissed with `remember`, for people. Null if it cannot be
+        /// remembered, and after the first 100 items of a page.
+        #[serde(default)]
+        pub similar_updates: Option<String> = None,
         /// The result at this endpoint. Null if the event has expired, and after the first 100 items of a page.
         #[serde(default)]
         pub outcome: Option<PushOutcome> = None,
@@ -274,17 +281,39 @@ async fn views(
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
     let endings = expected::endings(&app.database, &event_ids).await?;
     let places = queues::places(&app.database, deadlines, &builds).await?;
+    let similar = similar_updates(app, deadlines, &builds).await?;
+
     let view = |build: ExpectedBuild| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
         let key = (build.push.event_id, build.endpoint_id);
-        ExpectedBuildView::new(
+        let view = ExpectedBuildView::new(
             build,
             endpoint,
             endings.get(&key).copied(),
             places.get(&key).copied().unwrap_or_default(),
-        )
+        );
+        ExpectedBuildView { similar_updates: similar.get(&key).cloned(), ..view }
     };
     Ok(builds.into_iter().map(view).collect())
+}
+
+/// Describes what remembering each of the first [`OUTCOMES_MAX`] builds would excuse, by event and endpoint.
+async fn similar_updates(
+    app: &App,
+    deadlines: &[BuildDeadline],
+    builds: &[ExpectedBuild],
+) -> Result<HashMap<(Uuid, Uuid), String>, AppError> {
+    let mut offered = Vec::new();
+    for build in builds.iter().take(OUTCOMES_MAX) {
+        let deadline = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
+        if deadline.is_some_and(|deadline| offers_remembering(build, deadline)) {
+            offered.push((build.push.event_id, build.endpoint_id));
+        }
+    }
+
+    let event_ids = Vec::from_iter(offered.iter().map(|(event_id, _)| *event_id));
+    let stored = keys::list_missed(&app.database, &event_ids).await?;
+    Ok(offered.into_iter().filter_map(|build| Some((build, stored.get(&build)?.describe()))).collect())
 }
 
 /// Reads the outcomes that the first [`OUTCOMES_MAX`] builds lack.

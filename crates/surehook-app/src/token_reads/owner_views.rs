@@ -50,6 +50,7 @@ pub(crate) fn endpoint_detail(detail: EndpointDetail) -> EndpointDetail {
         now: backlog(&detail.now),
         builds: None,
         reported_contexts: Vec::new(),
+        excused_updates: Vec::new(),
         warnings: Vec::new(),
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of builds.
 
 pub(crate) mod deadlines;
+mod excuses;
 mod filters;
 mod forge_reads;
 pub(crate) mod forge_results;

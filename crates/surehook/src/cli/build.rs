@@ -1,9 +1,9 @@
-//! `surehook build`: lists the builds that endpoints expect, and dismisses missing ones.
+//! `surehook build`: lists the builds that endpoints expect, dismisses missing ones, and forgets what those taught.
 
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
 use jiff::Timestamp;
-use surehook_app::builds::{DismissBuilds, DismissedBuilds};
+use surehook_app::builds::dismissal::{DismissBuilds, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::wording::count;
@@ -50,7 +50,8 @@ pub enum BuildCommand {
     /// Stop waiting for missing builds, which resolves their alerts
     #[command(after_help = "Examples:\n  \
         surehook build dismiss --endpoint ci\n  \
-        surehook build dismiss 5b3a1f6e")]
+        surehook build dismiss 5b3a1f6e\n  \
+        surehook build dismiss 5b3a1f6e --remember")]
     Dismiss {
         /// One missing build, by its delivery, event or commit as `build list` shows them
         #[arg(value_name = "ID", conflicts_with = "event")]
@@ -61,6 +62,19 @@ pub enum BuildCommand {
         /// Only the build of this push
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         event: Option<Uuid>,
+        /// Also expect no builds of updates with the same kind of ref, committer and files. Needs one build, and an endpoint with --expect-builds usual
+        #[arg(long)]
+        remember: bool,
+    },
+    /// Expect builds again of the updates that `endpoint show` lists as not built
+    #[command(after_help = "Example:\n  surehook build forget --endpoint ci --repo acme/app")]
+    Forget {
+        /// The endpoint that lists them
+        #[arg(long, value_name = "NAME")]
+        endpoint: String,
+        /// Only those of this repository
+        #[arg(long, value_name = "REPO")]
+        repo: Option<String>,
     },
 }
 
@@ -85,24 +99,34 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
             let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
-        BuildCommand::Dismiss { build, endpoint, event } => {
+        BuildCommand::Dismiss { build, endpoint, event, remember } => {
             let request = match build {
-                Some(id) => only_missing_build(client, &id, endpoint).await?,
-                None => DismissBuilds { endpoint: endpoint.unwrap_or_default(), event_id: event },
+                Some(id) => {
+                    let build = only_missing_build(client, &id, endpoint).await?;
+                    DismissBuilds { endpoint: build.endpoint_name, event_id: Some(build.event_id), remember }
+                }
+                None => DismissBuilds { endpoint: endpoint.unwrap_or_default(), event_id: event, remember },
             };
             let result = client.dismiss_builds(request).await?;
-            let DismissedBuilds { dismissed, remaining } = result;
-            let remaining = if remaining > 0 { format!(" Still missing: {remaining}.") } else { String::new() };
-            out.one(&result, || {
-                format!("Dismissed {}.{remaining}", count(dismissed, "missing build", "missing builds"))
+            out.one(&result, || match result.remaining {
+                0 => result.summary(),
+                remaining => format!("{} Still missing: {remaining}.", result.summary()),
             })
+        }
+        BuildCommand::Forget { endpoint, repo } => {
+            let result = client.forget_excuses(ForgetExcuses { endpoint, repository: repo }).await?;
+            out.one(&result, || result.summary())
         }
     })
     .await
 }
 
 /// Selects the missing build whose delivery, event or commit begins with `id`. Fails unless there is exactly one.
-async fn only_missing_build(client: Client<'_>, id: &str, endpoint: Option<String>) -> Result<DismissBuilds, CliError> {
+async fn only_missing_build(
+    client: Client<'_>,
+    id: &str,
+    endpoint: Option<String>,
+) -> Result<ExpectedBuildView, CliError> {
     let advice = "List them with: surehook build list --state missing";
     if id.len() < DIGITS_MIN {
         return Err(CliError::new(format!("Give at least {DIGITS_MIN} digits of a missing build's id."), advice));
@@ -115,7 +139,7 @@ async fn only_missing_build(client: Client<'_>, id: &str, endpoint: Option<Strin
         ids.iter().any(|known| known.starts_with(&prefix))
     });
     match builds.as_slice() {
-        [build] => Ok(DismissBuilds { endpoint: build.endpoint_name.clone(), event_id: Some(build.event_id) }),
+        [build] => Ok(build.clone()),
         [] => Err(CliError::new(format!("No missing build has the delivery, event or commit {id}."), advice)),
         several => Err(CliError::new(
             format!("{id} matches {} missing builds, so none was dismissed.", several.len()),

@@ -17,7 +17,9 @@ const DOCUMENTATION_FILES: [&str; 7] = ["readme", "changelog", "license", "licen
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum UpdateClass {
     OrdinaryBranch,
-    /// The default branch, or a family of branches such as those for releases.
+    /// The default branch, with its name at the time.
+    DefaultBranch(String),
+    /// A family of branches, such as those for releases.
     SpecialBranch(String),
     /// A family of tags.
     Tag(String),
@@ -42,7 +44,7 @@ impl UpdateClass {
         }
         match ref_name.strip_prefix("refs/heads/") {
             Some(branch) if Some(branch) == default_branch => {
-                Self::SpecialBranch(format!("{branch:.FAMILY_CHARS_MAX$}"))
+                Self::DefaultBranch(format!("{branch:.FAMILY_CHARS_MAX$}"))
             }
             Some(branch) if is_special(branch) => Self::SpecialBranch(family(branch)),
             Some(_) => Self::OrdinaryBranch,
@@ -54,6 +56,7 @@ impl UpdateClass {
     pub fn to_stored(&self) -> (&'static str, String) {
         match self {
             Self::OrdinaryBranch => ("ordinary_branch", String::new()),
+            Self::DefaultBranch(name) => ("default_branch", name.clone()),
             Self::SpecialBranch(family) => ("special_branch", family.clone()),
             Self::Tag(family) => ("tag", family.clone()),
             Self::PullRequest => ("pull_request", String::new()),
@@ -70,7 +73,13 @@ impl UpdateClass {
             let (kind, family) = family.split_once(' ')?;
             return Some(Self::from_stored(kind, family.to_owned())?.documentation());
         }
-        let all = [Self::OrdinaryBranch, Self::SpecialBranch(family.clone()), Self::Tag(family), Self::PullRequest];
+        let all = [
+            Self::OrdinaryBranch,
+            Self::DefaultBranch(family.clone()),
+            Self::SpecialBranch(family.clone()),
+            Self::Tag(family),
+            Self::PullRequest,
+        ];
         all.into_iter().find(|class| class.to_stored().0 == kind)
     }
 
@@ -82,15 +91,42 @@ impl UpdateClass {
         matches!(self, Self::Tag(_))
     }
 
+    /// The default branch is special too.
     pub fn is_special_branch(&self) -> bool {
-        matches!(self, Self::SpecialBranch(_))
+        matches!(self, Self::DefaultBranch(_) | Self::SpecialBranch(_))
+    }
+
+    /// Whether a build in this class is a precedent for `other`. That of the default branch stays with both its role
+    /// and its name, because a CI server that ignores a renamed default branch is broken.
+    pub(super) fn is_precedent_for(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::DefaultBranch(_), Self::DefaultBranch(_)) => true,
+            (Self::DefaultBranch(name), Self::SpecialBranch(family))
+            | (Self::SpecialBranch(family), Self::DefaultBranch(name)) => name == family,
+            (Self::Documentation(built), Self::Documentation(other)) => built.is_precedent_for(other),
+            _ => self == other,
+        }
+    }
+
+    /// Its updates, for people.
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::OrdinaryBranch => "pushes to ordinary branches".into(),
+            Self::DefaultBranch(name) => format!("pushes to {name}"),
+            Self::SpecialBranch(family) if family.is_empty() => "pushes to numbered branches".into(),
+            Self::SpecialBranch(family) => format!("pushes to {family}*"),
+            Self::Tag(family) if family.is_empty() => "numbered tags".into(),
+            Self::Tag(family) => format!("tags {family}*"),
+            Self::PullRequest => "pull requests".into(),
+            Self::Documentation(class) => class.describe(),
+        }
     }
 
     /// Whether a build with this trigger can be that of an update in the class.
     pub(super) fn fits(&self, trigger: Trigger) -> bool {
         match trigger {
             Trigger::Push => *self != Self::PullRequest,
-            Trigger::Branch => matches!(self, Self::OrdinaryBranch | Self::SpecialBranch(_)),
+            Trigger::Branch => *self == Self::OrdinaryBranch || self.is_special_branch(),
             Trigger::Tag => self.is_tag(),
             Trigger::PullRequest => *self == Self::PullRequest,
             Trigger::Manual => true,

@@ -7,7 +7,7 @@
 //!    `reporter` recognizes previews and bots.
 //! 3. [`Expectation::advance`] applies the deadlines, and `queue` postpones them behind earlier builds.
 //! 4. `verdict` decides what becomes of an overdue build. With `usual`, it needs a `precedent` for the update's
-//!    `class`. `rescue` searches for a reason not to send a withheld webhook.
+//!    `class`, and no entry in `excuses` for its `keys`. `rescue` searches for a reason not to send a withheld webhook.
 //!
 //! `sample` compares an endpoint's settings with existing heads, and `unmatched` with its latest builds.
 
@@ -16,7 +16,9 @@ mod blocked_runs;
 mod checks;
 mod class;
 mod coverage;
+pub mod excuses;
 mod foreign_build;
+pub mod keys;
 pub mod precedent;
 pub mod pull_request;
 mod queue;
@@ -80,6 +82,8 @@ pub enum Ending {
     Declined,
     NoPrecedent,
     UnknownPrecedent,
+    /// See [`excuses::Excuses`].
+    UsuallyUnbuilt,
     /// See [`SkipRequest::LastPush`].
     MayHidePush,
     AwaitsApproval,
@@ -92,7 +96,12 @@ impl Ending {
     pub fn is_unconfirmed(self) -> bool {
         matches!(
             self,
-            Self::NoPrecedent | Self::UnknownPrecedent | Self::MayHidePush | Self::AwaitsApproval | Self::DoubtfulBuild
+            Self::NoPrecedent
+                | Self::UnknownPrecedent
+                | Self::UsuallyUnbuilt
+                | Self::MayHidePush
+                | Self::AwaitsApproval
+                | Self::DoubtfulBuild
         )
     }
 
@@ -110,6 +119,9 @@ impl Ending {
             Self::Declined => "the CI server answered that its own filters skip the change",
             Self::NoPrecedent => "the CI server is not known to build this kind of update in this repository",
             Self::UnknownPrecedent => "not all of this repository's earlier builds can be read; check the token",
+            Self::UsuallyUnbuilt => {
+                "the CI server has skipped such updates before; the endpoint lists them as not built"
+            }
             Self::MayHidePush => "the last commit asks to skip CI, but an earlier one may have been pushed separately",
             Self::AwaitsApproval => "the build waits for a person's approval",
             Self::DoubtfulBuild => "the commit's only build seems to be that of another ref",

@@ -4,13 +4,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 use super::attribution::{Check, Dated, Report, dated};
 use super::reporter::{ANY_CONTEXT, Reporter};
 use super::rivals::{has_tag_word, results};
 use super::status::{StatusState, Trigger};
-use super::{ContextGlob, UpdateClass};
+use super::{ContextGlob, SkipRequest, Update, UpdateClass, UpdateKind};
 
 /// A CI server that has built this many families of tags is assumed to build all tags.
 const TAG_FAMILIES_FOR_ALL: usize = 2;
@@ -33,6 +33,23 @@ pub struct BuildCause {
     pub is_documentation: bool,
 }
 
+impl BuildCause {
+    /// `within_s` is the deadline for a first status.
+    pub fn of_update(update: &Update, within_s: i32) -> Self {
+        let within = SignedDuration::from_secs(within_s.into());
+        Self {
+            class: update.class.clone(),
+            name: update.branch.clone(),
+            from: Some(update.earliest_at),
+            until: update.target.pushed_at.checked_add(within).unwrap_or(Timestamp::MAX),
+            // Some CI servers apply no path filter to a new branch.
+            is_documentation: update.is_documentation
+                && update.kind == UpdateKind::Advance
+                && update.skip == SkipRequest::None,
+        }
+    }
+}
+
 impl Precedents {
     /// Those of the CI server whose contexts match the glob. `*` leaves out bots, and previews beside a CI server.
     pub fn matching(mut self, glob: &str) -> Self {
@@ -48,7 +65,16 @@ impl Precedents {
     pub fn has(&self, class: &UpdateClass) -> bool {
         let built = BTreeSet::from_iter(self.0.iter().map(|(class, _)| class));
         let tag_families = built.iter().filter(|class| class.is_tag()).count();
-        built.contains(class) || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
+        built.iter().any(|built| built.is_precedent_for(class))
+            || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
+    }
+
+    /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
+    /// the default branch, so its role may be unknown although it has a precedent.
+    pub fn are_incomplete_for(&self, update: &Update) -> bool {
+        let is_default = |class: &UpdateClass| matches!(class, UpdateClass::DefaultBranch(_));
+        let lacks_role = is_default(&update.class) && !self.0.iter().any(|(class, _)| is_default(class));
+        lacks_role || !self.has(&update.precedent_class())
     }
 
     /// Whether the glob accepts these precedents only until a CI server has one, so that the search must continue.
@@ -92,7 +118,9 @@ impl Precedents {
         {
             return vec![class];
         }
-        let is_usual = |cause: &BuildCause| self.0.contains(&(cause.class.clone(), context.to_owned()));
+        let is_usual = |cause: &BuildCause| {
+            self.0.iter().any(|(class, known)| known == context && class.is_precedent_for(&cause.class))
+        };
         let mut proven = Vec::new();
         let mut unexplained_builds = 0;
         for started_at in build_starts(statuses) {

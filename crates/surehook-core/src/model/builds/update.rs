@@ -184,7 +184,7 @@ pub fn short_ref_name(name: &str) -> &str {
     name.strip_prefix("refs/heads/").or(name.strip_prefix("refs/tags/")).unwrap_or(name)
 }
 
-fn changed_paths(commit: &Commit) -> impl Iterator<Item = &String> {
+pub(super) fn changed_paths(commit: &Commit) -> impl Iterator<Item = &String> {
     [&commit.added, &commit.removed, &commit.modified].into_iter().flatten()
 }
 
@@ -194,7 +194,7 @@ fn head_before_documentation(push: &PushEvent) -> Option<String> {
 }
 
 /// The head, and those of its first parents that the push has brought.
-fn first_parents(push: &PushEvent) -> impl Iterator<Item = &Commit> {
+pub(super) fn first_parents(push: &PushEvent) -> impl Iterator<Item = &Commit> {
     let first_parent = |commit: &&Commit| push.commits.iter().find(|other| Some(&other.id) == commit.parents.first());
     std::iter::successors(push.head_commit.as_ref(), first_parent).take(1 + INNER_HEADS_MAX)
 }

@@ -5,8 +5,11 @@
 
 use jiff::SignedDuration;
 
+use super::excuses::Excuses;
+use super::keys::UpdateKeys;
+use super::precedent::Precedents;
 use super::rescue::RescueObstacle;
-use super::{Ending, QUEUE_WAIT_MAX, SkipRequest};
+use super::{Coverage, Ending, Expectation, QUEUE_WAIT_MAX, SkipRequest, UpdateClass};
 
 /// A newer push can come one deadline later, and then has two of its own.
 const WAITED_DEADLINES_MAX: i64 = 3;
@@ -45,6 +48,8 @@ pub enum Precedent {
     /// The endpoint expects a build of every update.
     Unneeded,
     Found,
+    /// It has, but it does not build updates with the same keys.
+    Excused,
     Absent,
     /// None was found, but some of the forge's results cannot be read.
     Unreadable,
@@ -88,6 +93,33 @@ pub enum Verdict {
     Dismiss(Ending),
 }
 
+impl BuildStart {
+    pub fn of(expectation: Expectation, coverage: Coverage<'_>) -> Self {
+        if coverage.awaits_approval {
+            Self::AwaitsApproval
+        } else if expectation.started_at.is_some() {
+            Self::Started
+        } else if coverage.is_skipped {
+            Self::Skipped
+        } else {
+            Self::Unreported
+        }
+    }
+}
+
+impl Precedent {
+    /// What has been learned about an update whose precedents have this `class`.
+    pub fn of(precedents: &Precedents, class: &UpdateClass, excuses: &Excuses, keys: &UpdateKeys) -> Self {
+        if !precedents.has(class) {
+            Self::Absent
+        } else if excuses.cover(keys) {
+            Self::Excused
+        } else {
+            Self::Found
+        }
+    }
+}
+
 impl OverdueBuild {
     pub fn decide(self) -> Verdict {
         match self.decide_as_unbuilt() {
@@ -118,6 +150,7 @@ impl OverdueBuild {
         }
         match self.precedent {
             Precedent::Absent => return Verdict::Dismiss(Ending::NoPrecedent),
+            Precedent::Excused => return Verdict::Dismiss(Ending::UsuallyUnbuilt),
             Precedent::Unknown if self.can_wait() => return Verdict::Wait,
             Precedent::Unknown | Precedent::Unreadable => return Verdict::Dismiss(Ending::UnknownPrecedent),
             Precedent::Unneeded | Precedent::Found => {}
@@ -187,6 +220,8 @@ mod tests {
             (usual(Precedent::Absent), Dismiss(Ending::NoPrecedent)),
             (OverdueBuild { start: BuildStart::Started, ..usual(Precedent::Absent) }, Miss(None)),
             (usual(Precedent::Unknown), Wait),
+            (OverdueBuild { precedent: Precedent::Excused, ..lost }, Dismiss(Ending::UsuallyUnbuilt)),
+            (OverdueBuild { start: BuildStart::Started, ..usual(Precedent::Excused) }, Miss(None)),
             (old(usual(Precedent::Unknown)), Dismiss(Ending::UnknownPrecedent)),
             (lost, Rescue),
             (old(lost), Rescue),

@@ -3,12 +3,13 @@
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
-use surehook_app::builds::{self, DismissBuilds, ExpectationState};
+use surehook_app::builds::ExpectationState;
+use surehook_app::builds::dismissal::{self, DismissBuilds, ForgetExcuses};
+use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::events::{self, EventView};
 use surehook_app::pushes::list::ChangeView;
 use surehook_app::pushes::progress::{PushOutcome, PushResult};
-use surehook_app::wording::count;
 use uuid::Uuid;
 
 use super::pushes::{self, PushRow};
@@ -16,7 +17,10 @@ use super::ui::{self, Field};
 use super::{PageResult, Routes, Visit, action, links, page};
 
 pub(super) fn routes() -> Routes {
-    Routes::new().route("/-/builds", page(list)).route("/-/builds/dismiss", action(dismiss))
+    Routes::new()
+        .route("/-/builds", page(list))
+        .route("/-/builds/dismiss", action(dismiss))
+        .route("/-/builds/forget", action(forget))
 }
 
 async fn list(visit: Visit) -> PageResult {
@@ -68,9 +72,20 @@ async fn list(visit: Visit) -> PageResult {
 
 async fn dismiss(visit: Visit) -> PageResult {
     let form = visit.params();
-    let request = DismissBuilds { endpoint: form.text("endpoint").to_owned(), event_id: form.typed("event")? };
-    let dismissed = builds::dismiss(visit.admin()?, request).await?.dismissed;
-    Ok(visit.done(format!("Dismissed {}.", count(dismissed, "missing build", "missing builds"))))
+    let request = DismissBuilds {
+        endpoint: form.text("endpoint").to_owned(),
+        event_id: form.typed("event")?,
+        remember: form.text("remember") == "true",
+    };
+    let dismissed = dismissal::dismiss(visit.admin()?, request).await?;
+    Ok(visit.done(dismissed.summary()))
+}
+
+async fn forget(visit: Visit) -> PageResult {
+    let form = visit.params();
+    let request = ForgetExcuses { endpoint: form.text("endpoint").to_owned(), repository: form.optional("repository") };
+    let forgotten = dismissal::forget(visit.admin()?, request).await?;
+    Ok(visit.done(forgotten.summary()))
 }
 
 fn row(visit: &Visit, event_id: Uuid, events: &[EventView], builds: &[ExpectedBuildView]) -> Markup {
@@ -120,5 +135,26 @@ pub(super) fn actions(visit: &Visit, build: &ExpectedBuildView) -> Markup {
             (visit.button(&format!("{}/redeliver", links::delivery(build.delivery_id)), "Redeliver"))
         }
         (visit.button(&links::with_query("builds/dismiss", query), "Dismiss"))
+        @if let Some(updates) = &build.similar_updates {
+            @let path = links::with_query("builds/dismiss", [query[0], query[1], ("remember", "true")]);
+            @let question = format!("In {}, stop alerting about {updates}?", build.repository);
+            (visit.danger_button(&path, "Silence similar updates", &question))
+        }
     }
+}
+
+/// The updates of which an endpoint has learned to expect no build. They are ordered by repository.
+pub(super) fn excused(visit: &Visit, endpoint: &str, updates: &[ExcusedUpdates]) -> Markup {
+    let rows = html! {
+        @for group in updates.chunk_by(|one, other| one.repository == other.repository) {
+            @let repository = group[0].repository.as_str();
+            @let path = links::with_query("builds/forget", [("endpoint", endpoint), ("repository", repository)]);
+            tr {
+                td { (repository) }
+                td { @for kind in group { p { (kind.description) } } }
+                td { (visit.button(&path, "Forget")) }
+            }
+        }
+    };
+    ui::card("Not built", ui::table("Not built", &["Repository", "Updates that open no alert", "Action"], rows))
 }

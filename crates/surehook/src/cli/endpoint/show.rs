@@ -204,6 +204,12 @@ fn backlog_rows(detail: &EndpointDetail) -> Rows {
     if endpoint.record.rotating_secret {
         rows.push(("rotation", format!("in progress; end it with: surehook endpoint rotate-secret {name} --finish")));
     }
+    for updates in &detail.excused_updates {
+        rows.push(("not built", format!("{}: {}", updates.repository, updates.description)));
+    }
+    if !detail.excused_updates.is_empty() {
+        rows.push(("to forget these", format!("surehook build forget --endpoint {name}")));
+    }
     rows.extend(windows.iter().map(|worker| ("worker", describe_worker(worker, now))));
     for alert in &backlog.alerts {
         rows.push(("alert", format!("{}, opened {}", alert.kind, when(alert.opened_at, now))));

@@ -157,7 +157,7 @@ kinds! {
     BuildMissing = "build_missing", Some(Error), explained_by: [], remedy: [
         "List the builds: surehook build list --state missing --endpoint {name}",
         "Correct the CI server, then see how to start the build: surehook delivery explain DELIVERY",
-        "If the build is not needed: surehook build dismiss DELIVERY",
+        "If the build is not needed (with usual builds, --remember also silences similar ones): surehook build dismiss DELIVERY",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
     AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [

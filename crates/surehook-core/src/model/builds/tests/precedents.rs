@@ -42,6 +42,21 @@ fn a_precedent_extends_only_to_similar_refs() {
 }
 
 #[test]
+fn the_precedent_of_the_default_branch_stays_with_its_role_and_its_name() {
+    let branch = |name: &str, default| UpdateClass::of(&format!("refs/heads/{name}"), Some(default));
+    for (built, other, is_usual) in [
+        (branch("master", "master"), branch("main", "main"), true),
+        (branch("master", "master"), branch("master", "develop"), true),
+        (branch("develop", "master"), branch("develop", "develop"), true),
+        (branch("master", "develop"), branch("develop", "develop"), false),
+        (branch("master", "master"), branch("main", "master"), false),
+    ] {
+        let precedents = Precedents([(built.clone(), "ci".into())].into());
+        assert_eq!(precedents.has(&other), is_usual, "{built:?} {other:?}");
+    }
+}
+
+#[test]
 fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
     let existing = |name: &str| BuildCause {
         class: class(name),

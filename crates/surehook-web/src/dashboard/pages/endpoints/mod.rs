@@ -77,7 +77,7 @@ async fn list(visit: Visit) -> PageResult {
 }
 
 async fn show(visit: Visit) -> PageResult {
-    let EndpointDetail { endpoint, now, builds, warnings, .. } =
+    let EndpointDetail { endpoint, now, builds, excused_updates, warnings, .. } =
         endpoints::show(visit.admin()?, visit.params().text("id")).await?;
     let endpoint = endpoint.masked(Mask::Hide);
     let id = endpoint.record.endpoint_id.to_string();
@@ -109,6 +109,7 @@ async fn show(visit: Visit) -> PageResult {
                 small { "Within the retention period. A build is rescued if it starts after surehook sends its lost webhook." }
             }))
         }
+        @if !excused_updates.is_empty() { (super::builds::excused(&visit, &endpoint.record.name, &excused_updates)) }
         div.row { (statistics::range_tabs(&visit)) }
         (charts)
         @if latest.is_empty() {

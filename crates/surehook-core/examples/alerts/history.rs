@@ -1,0 +1,195 @@
+//! Reads a file of histories, and turns its lines into the events and statuses that surehook would have stored.
+
+use std::collections::BTreeMap;
+use std::io::BufRead;
+
+use jiff::{SignedDuration, Timestamp};
+use serde::Deserialize;
+use surehook_core::model::builds::keys::{EventKeys, UpdateKeys};
+use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
+use surehook_core::model::builds::{
+    BuildTarget, Report, SkipRequest, Update, UpdateKind, is_only_documentation, short_ref_name,
+};
+use surehook_core::model::pushes::payload::{Commit, Person, PushEvent, Repository};
+use uuid::Uuid;
+
+const POLL_EVERY_S: i64 = 60;
+/// The first pushes of a repository only teach, as its existing heads would.
+const TEACHING_PUSHES: u32 = 8;
+
+/// One update. `benches/histories/README.md` describes the fields.
+#[derive(Deserialize)]
+pub(crate) struct Line {
+    #[serde(skip)]
+    pub(crate) number: u32,
+    pub(crate) repo: String,
+    pub(crate) push: u32,
+    t: u32,
+    #[serde(rename = "ref")]
+    ref_name: String,
+    paths: Option<Vec<String>>,
+    author: Option<String>,
+    committer: Option<String>,
+    skip_marker: bool,
+    pub(crate) starts_build: bool,
+    pub(crate) why_not: Option<String>,
+    contexts: Vec<String>,
+    fork: Option<bool>,
+}
+
+/// The updates of one ref that one poll has found.
+pub(crate) struct Event {
+    /// Oldest first, and never empty.
+    pub(crate) lines: Vec<Line>,
+    pub(crate) update: Update,
+    /// `None` for a pull request.
+    payload: Option<PushEvent>,
+}
+
+/// The events of each repository, oldest first.
+pub(crate) fn read(input: impl BufRead) -> Result<Vec<Vec<Event>>, String> {
+    let mut repositories: BTreeMap<String, Vec<Line>> = BTreeMap::new();
+    for (number, text) in (1..).zip(input.lines()) {
+        let text = text.map_err(|error| format!("cannot read line {number}: {error}"))?;
+        let line: Line = serde_json::from_str(&text).map_err(|error| format!("line {number} is invalid: {error}"))?;
+        if line.starts_build && line.contexts.is_empty() {
+            return Err(format!("line {number} starts a build, but has no contexts"));
+        }
+        repositories.entry(line.repo.clone()).or_default().push(Line { number, ..line });
+    }
+    Ok(repositories.into_values().map(poll).collect())
+}
+
+impl Line {
+    pub(crate) fn is_measured(&self) -> bool {
+        self.push >= TEACHING_PUSHES
+    }
+
+    pub(crate) fn is_pull_request(&self) -> bool {
+        number_in(&self.ref_name).is_some()
+    }
+
+    /// Each update has a commit of its own. Actions name the ref of a build, so refs never compete for one.
+    pub(crate) fn sha(&self) -> String {
+        self.number.to_string()
+    }
+
+    /// The statuses of its build, which passes at once.
+    pub(crate) fn reports(&self) -> Vec<Report> {
+        let report = |(status_id, context): (i64, &String)| Report {
+            status: CommitStatus {
+                status_id,
+                sha: self.sha(),
+                state: StatusState::Success,
+                context: context.clone(),
+                description: None,
+                target_url: None,
+                creator: String::new(),
+                created_at: time(self.t.into()),
+            },
+            origin: StatusOrigin { branch: Some(short_ref_name(&self.ref_name).into()), ..StatusOrigin::default() },
+        };
+        (0..).zip(&self.contexts).map(report).collect()
+    }
+
+    /// A mirror lacks the commits of a fork.
+    fn known_paths(&self) -> Option<&[String]> {
+        self.paths.as_deref().filter(|_| self.fork != Some(true))
+    }
+
+    fn polled_at(&self) -> Timestamp {
+        let polls_before = i64::from(self.t) / POLL_EVERY_S;
+        time((polls_before + 1) * POLL_EVERY_S)
+    }
+}
+
+impl Event {
+    pub(crate) fn head(&self) -> &Line {
+        self.lines.last().expect("an event has a line")
+    }
+
+    pub(crate) fn keys(&self, built_head: Option<&str>) -> EventKeys {
+        match &self.payload {
+            Some(push) => EventKeys::of_push(push, built_head),
+            None => UpdateKeys::of_pull_request(self.head().author.as_deref(), self.head().known_paths()).into(),
+        }
+    }
+
+    fn new(lines: Vec<Line>, default_branch: Option<&str>) -> Self {
+        let head = lines.last().expect("an event has a line");
+        let event_id = Uuid::from_u128(head.number.into());
+        let payload = (!head.is_pull_request()).then(|| push_payload(&lines, head, default_branch));
+
+        let mut update = match &payload {
+            Some(push) => Update::of_push(event_id, head.polled_at(), push.clone()).expect("the push has a head"),
+            None => pull_request(event_id, head),
+        };
+        update.earliest_at = head.polled_at() - SignedDuration::from_secs(POLL_EVERY_S);
+        Self { lines, update, payload }
+    }
+}
+
+/// Combines the lines of one repository into events. Its first branch is the default one.
+fn poll(lines: Vec<Line>) -> Vec<Event> {
+    let default_branch = lines.iter().find_map(|line| line.ref_name.strip_prefix("refs/heads/")).map(str::to_owned);
+
+    let mut polled: BTreeMap<(Timestamp, String), Vec<Line>> = BTreeMap::new();
+    for line in lines {
+        polled.entry((line.polled_at(), line.ref_name.clone())).or_default().push(line);
+    }
+    polled.into_values().map(|lines| Event::new(lines, default_branch.as_deref())).collect()
+}
+
+fn push_payload(lines: &[Line], head: &Line, default_branch: Option<&str>) -> PushEvent {
+    let person = |name: &Option<String>| Person { name: name.clone().unwrap_or_default(), email: None };
+    let mut commits: Vec<Commit> = Vec::new();
+    for line in lines {
+        commits.push(Commit {
+            id: line.sha(),
+            parents: Vec::from_iter(commits.last().map(|parent| parent.id.clone())),
+            message: if line.skip_marker { "Change [skip ci]" } else { "Change" }.into(),
+            author: person(&line.author),
+            committer: person(&line.committer),
+            modified: line.paths.clone().unwrap_or_default(),
+            files_truncated: line.paths.is_none(),
+            ..Commit::default()
+        });
+    }
+
+    let is_tag = head.ref_name.starts_with("refs/tags/");
+    PushEvent {
+        sequence: head.number.into(),
+        repository: Repository { default_branch: default_branch.map(str::to_owned), ..Repository::default() },
+        name: head.ref_name.clone(),
+        after: head.sha(),
+        created: is_tag,
+        reconstructed: true,
+        head_commit: commits.last().cloned(),
+        commits: if is_tag { Vec::new() } else { commits },
+        ..PushEvent::default()
+    }
+}
+
+fn pull_request(event_id: Uuid, head: &Line) -> Update {
+    let target = BuildTarget {
+        event_id,
+        repository_id: Uuid::nil(),
+        ref_name: head.ref_name.clone(),
+        after_sha: head.sha(),
+        commit_sha: head.sha(),
+        sequence: 0,
+        pushed_at: head.polled_at(),
+    };
+    Update {
+        kind: UpdateKind::Advance,
+        skip: if head.skip_marker { SkipRequest::Whole } else { SkipRequest::None },
+        is_from_fork: head.fork == Some(true),
+        is_documentation: is_only_documentation(head.known_paths().unwrap_or_default()),
+        ..Update::of_target(target)
+    }
+}
+
+fn time(seconds: i64) -> Timestamp {
+    Timestamp::UNIX_EPOCH + SignedDuration::from_secs(seconds)
+}
