@@ -2,6 +2,8 @@
 
 import os
 import re
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -16,44 +18,82 @@ pytestmark = pytest.mark.follow_gitea
 NAMES = [f"acme/app-{number:02}" for number in range(15)]
 WITHOUT_CI = NAMES[4::9]
 WITH_PREVIEW = NAMES[::5]
-# The preview service has reported on the second.
-UNBUILT = [NAMES[1], NAMES[10]]
 SKIPPED = NAMES[2]
+# Their heads change only README.md. The second one's parent is unbuilt.
+WITH_README = NAMES[6:8]
+ARCHIVED = NAMES[8]
+# Neither has had a push for a year, but the second has pull requests.
+DORMANT = NAMES[9]
+WITH_PULLS = NAMES[11]
+# The preview service has reported on the last.
+UNBUILT = [NAMES[1], WITH_README[1], NAMES[10]]
+
+
+def commit(clone, message, path, parent=None):
+    if parent:
+        clone.git("checkout", "--detach", parent)
+    clone.commit(message, path)
+    return clone.git("rev-parse", "HEAD")
+
+
+def push(forge, clone, name, *refspecs):
+    clone.git("push", f"http://{gitea.USER}:{forge.token}@127.0.0.1:{forge.port}/{name}.git", *refspecs)
+
+
+def report_success(forge, name, sha, context):
+    forge.post(f"repos/{name}/statuses/{sha}", {"state": "success", "context": context})
 
 
 def create_organization(forge, clone):
+    """Returns the title and the link of each unbuilt head, as Gitea gives them."""
     forge.post("orgs", {"username": "acme"})
-    commits = []
-    for message in ("First", "Second", "Third", "Tidy [skip ci]"):
-        clone.commit(message, "file")
-        commits.append(clone.git("rev-parse", "HEAD"))
-    built, _, head, marked = commits
+    built, _, code, marked = (commit(clone, title, "file") for title in ("First", "Second", "Third", "Tidy [skip ci]"))
+    readme = commit(clone, "Explain", "README.md", parent=code)
+    heads = {SKIPPED: marked} | dict.fromkeys(WITH_README, readme)
+
     for name in NAMES:
         forge.post("orgs/acme/repos", {"name": name.removeprefix("acme/"), "private": True, "default_branch": "main"})
-        remote = f"http://{gitea.USER}:{forge.token}@127.0.0.1:{forge.port}/{name}.git"
-        clone.git("push", remote, f"{marked if name == SKIPPED else head}:refs/heads/main")
-        statuses = [(head, "deploy/netlify")] if name in WITH_PREVIEW else []
+        push(forge, clone, name, f"{heads.get(name, code)}:refs/heads/main")
+        if name in WITH_PREVIEW:
+            report_success(forge, name, code, "deploy/netlify")
         if name not in WITHOUT_CI:
-            statuses.append((built if name in UNBUILT else head, "ci/test"))
-        for commit, context in statuses:
-            forge.post(f"repos/{name}/statuses/{commit}", {"state": "success", "context": context})
-    return head
+            report_success(forge, name, built if name in [*UNBUILT, ARCHIVED, DORMANT] else code, "ci/test")
+
+    proposed = {"readme": readme} | {name: commit(clone, name, "file", parent=code) for name in ("built", "lost")}
+    push(forge, clone, WITH_PULLS, *(f"{sha}:refs/heads/{branch}" for branch, sha in proposed.items()))
+    report_success(forge, WITH_PULLS, proposed["built"], "ci/test")
+    pulls = [
+        forge.post(f"repos/{WITH_PULLS}/pulls", {"title": name, "head": name, "base": "main"}) for name in proposed
+    ]
+
+    commits = [forge.request("GET", f"repos/{name}/git/commits/main") for name in UNBUILT]
+    expected = [(found["commit"]["message"].strip(), found["html_url"]) for found in commits]
+    return [*expected, ("lost", pulls[-1]["html_url"])]
+
+
+def add_past(forge):
+    forge.request("PATCH", f"repos/{ARCHIVED}", {"archived": True})
+    # The API cannot date a repository.
+    age = "UPDATE repository SET updated_unix = updated_unix - 365 * 86400 WHERE 'acme/' || name IN (?, ?)"
+    with closing(sqlite3.connect(forge.repositories.with_name("gitea.db"), timeout=30)) as database, database:
+        database.execute(age, (DORMANT, WITH_PULLS))
 
 
 def test_one_command_names_the_unbuilt_heads(tmp_path, monkeypatch):
-    with gitea.start(tmp_path / "gitea.log") as forge:
-        head = create_organization(forge, Clone(tmp_path / "clone"))
+    with gitea.start(tmp_path / "gitea.log") as forge, migrated_data_directory() as data:
+        expected = create_organization(forge, Clone(tmp_path / "clone"))
+        add_past(forge)
         monkeypatch.chdir(tmp_path)
         Path("token.txt").write_text(forge.token)
         forge_add = documented_command("docs/quick-starts/forge.md", "forge add", f"http://127.0.0.1:{forge.port}")
-        # No server runs, so --no-wait leaves every mirror empty.
-        for options in ([], ["--no-wait"]):
-            with migrated_data_directory() as data:
-                surehook = ["sh", "-c", 'exec "$@" 2>&1', "sh", os.environ["SUREHOOK_BINARY"], "--data", data]
-                report = run([*surehook, *forge_add, *options])
-            assert "open pull requests of 15 repositories" in report
+        surehook = ["sh", "-c", 'exec "$@" 2>&1', "sh", os.environ["SUREHOOK_BINARY"], "--data", data]
+
+        # No server runs, so the first check has no mirror, and the second has all.
+        for command in (forge_add, ["endpoint", "test", "acme-builds"]):
+            report = run([*surehook, *command])
+            print(report)
+            assert "open pull requests of 13 repositories.\nLeft out 1 archived repository, and 1 without" in report
             # The label depends on how long ago the set-up has pushed.
-            named = re.findall(r"(?:no build|too recent to tell)  +(.*)", report)
-            assert named == [f"{name}, main, {head[:7]}" for name in UNBUILT]
+            assert re.findall(r'(?:no build|too recent to tell)  .* ago: "(.*?)".* (http.*)', report) == expected
             assert re.findall(r"no CI +(.*)", report) == [", ".join(WITHOUT_CI)]
             assert "endpoint set acme-builds --expect-status 'ci/*'" in report

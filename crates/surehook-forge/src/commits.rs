@@ -6,7 +6,7 @@ use surehook_core::model::builds::sample::BranchCommit;
 use surehook_core::model::forges::ForgeError;
 
 use crate::api::escaped;
-use crate::dialect::fields::{commit, is_marked};
+use crate::dialect::fields::commit;
 use crate::{Client, time};
 
 /// The response of GitHub and Gitea for a repository without commits.
@@ -46,12 +46,11 @@ impl Client {
 
 /// The second name of each field is GitLab's.
 fn listed_commit(fields: &Value) -> Option<ListedCommit> {
+    let id = commit(&fields["sha"]).or_else(|| commit(&fields["id"]))?;
+    let committed_at = time(&fields["commit"]["committer"]["date"]).or(time(&fields["committed_date"]))?;
+    let message = fields["commit"]["message"].as_str().or(fields["message"].as_str()).unwrap_or_default();
     Some(ListedCommit {
-        commit: BranchCommit {
-            id: commit(&fields["sha"]).or_else(|| commit(&fields["id"]))?,
-            committed_at: time(&fields["commit"]["committer"]["date"]).or(time(&fields["committed_date"]))?,
-            has_skip_marker: is_marked(&fields["commit"]["message"]) || is_marked(&fields["message"]),
-        },
+        commit: BranchCommit::new(id, committed_at, message),
         first_parent: commit(&fields["parents"][0]["sha"]).or_else(|| commit(&fields["parent_ids"][0])),
     })
 }

@@ -12,6 +12,7 @@
 
 mod api;
 mod cache;
+mod changed_paths;
 mod commits;
 mod credential;
 mod dialect;
@@ -43,6 +44,7 @@ use surehook_core::model::message::{Message, Part};
 use uuid::Uuid;
 
 use self::api::Api;
+pub use self::changed_paths::ChangeSet;
 pub use self::credential::{AppKey, Credential};
 pub use self::dialect::pulls::PullDetails;
 use self::dialect::{Dialect, ForgeCommit};
@@ -76,6 +78,8 @@ pub struct CommitResults {
     pub statuses: Vec<ForgeStatus>,
     /// Which of its results are invisible and why, as a clause.
     pub unreadable: Option<String>,
+    /// It has too many results to read, so the absence of a build proves nothing.
+    pub is_partial: bool,
 }
 
 /// The API of one connection. Clones share their connections, cached responses and rate limit.
@@ -112,6 +116,12 @@ impl Client {
     #[must_use]
     pub fn metered(self, meter: Arc<dyn Meter>) -> Self {
         Self { api: Arc::new(self.api.metered(meter)), ..self }
+    }
+
+    /// A client for work that can wait. It is rate-limited while only a fifth of the forge's own limit is left.
+    #[must_use]
+    pub fn keeping_reserve(self) -> Self {
+        Self { api: Arc::new(self.api.keeping_reserve()), ..self }
     }
 
     /// Drops the shared clients of all other connections.
@@ -208,10 +218,14 @@ impl Client {
     }
 
     /// The newest plain statuses of a commit, in no particular order.
-    pub async fn statuses(&self, id: i64, full_name: &str, sha: &str) -> Result<Vec<ForgeStatus>, ForgeError> {
+    async fn statuses(&self, id: i64, full_name: &str, sha: &str) -> Result<CommitResults, ForgeError> {
         let dialect = self.dialect();
         let route = dialect.statuses_route(id, full_name, sha);
-        self.api.newest(&route, dialect.paging(), None, |fields| dialect.status(fields), |status| status.id).await
+        let newest = self
+            .api
+            .newest(&route, dialect.paging(), None, |fields| dialect.status(fields), |status| status.id)
+            .await?;
+        Ok(CommitResults { statuses: newest.items, unreadable: None, is_partial: newest.is_partial })
     }
 
     /// An app is no user, so only its installation lists the private ones.

@@ -28,6 +28,8 @@ pub struct Profile {
     pub visibility_advice: &'static str,
     /// What a credential needs to read builds and pull requests, in whole sentences.
     pub results_permission: &'static str,
+    /// In the address of a pull request's page, the part between the repository and the number.
+    pub(crate) pull_request_path: &'static str,
     /// Its webhooks.
     pub hooks: HookProfile,
 }

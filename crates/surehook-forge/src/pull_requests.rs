@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use serde_json::Value;
+use surehook_core::model::builds::sample::title_of;
 use surehook_core::model::endpoints::filter::PullRequestFacts;
 use surehook_core::model::forges::ForgeError;
 use surehook_core::model::forges::comparison::{PullAction, PullState};
@@ -34,6 +35,8 @@ pub struct ListedPull {
     pub created_at: Option<Timestamp>,
     /// As far as the list shows them.
     pub facts: PullRequestFacts,
+    /// One short line.
+    pub title: String,
 }
 
 /// One page of a repository's open and closed pull requests.
@@ -49,9 +52,22 @@ impl Client {
     /// The organization's pull requests that have changed since a time, or else all open ones. `None` if the forge or
     /// the token does not allow this, or there are too many; [`Self::pull_requests_of`] may still work.
     pub async fn pull_requests(&self, since: Option<Timestamp>) -> Result<Option<Vec<ListedPull>>, ForgeError> {
+        self.search_pulls(since, since.is_none()).await
+    }
+
+    /// Like [`Self::pull_requests`], without the closed ones, which are usually too many for a long period.
+    pub async fn open_pull_requests(&self, since: Timestamp) -> Result<Option<Vec<ListedPull>>, ForgeError> {
+        self.search_pulls(Some(since), true).await
+    }
+
+    async fn search_pulls(
+        &self,
+        since: Option<Timestamp>,
+        is_open_only: bool,
+    ) -> Result<Option<Vec<ListedPull>>, ForgeError> {
         let org = escaped(&self.settings.org);
         let since_text = since.map(|since| escaped(&format!("{since:.0}")));
-        let route = self.dialect().search_route(&org, since_text.as_deref());
+        let route = self.dialect().search_route(&org, since_text.as_deref(), is_open_only);
         match self.read_pulls(&route, SEARCH_PAGES_MAX, None).await {
             Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Ok(None),
             listed => listed,
@@ -94,6 +110,11 @@ impl Client {
                 Ok(LatestPulls { pulls, incomplete_until })
             }
         }
+    }
+
+    /// The page of a pull request, below that of its repository.
+    pub fn pull_request_url(&self, web_url: &str, number: i64) -> String {
+        format!("{web_url}/{}/{number}", self.dialect().profile().pull_request_path)
     }
 
     /// `None` if it has been deleted.
@@ -185,6 +206,7 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         state: state_of(dialect, fields),
         branch: line(&fields["head"]["ref"]).or_else(|| line(&fields["source_branch"])),
         created_at: time(&fields["created_at"]),
+        title: title_of(fields["title"].as_str().unwrap_or_default()),
         facts: PullRequestFacts {
             is_from_fork: fields["head"]["repo"]["id"] != fields["base"]["repo"]["id"]
                 || fields["source_project_id"] != fields["target_project_id"],

@@ -1,6 +1,6 @@
 //! Decides from a response which requests to hold, and for how long. Pure.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::{HeaderMap, StatusCode, header};
 use jiff::Timestamp;
@@ -12,6 +12,10 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(3601);
 /// A smaller reset value is a number of seconds, as some proxies send it.
 const UNIX_TIME_MIN: u64 = 1_000_000_000;
+/// Work that can wait leaves one in this many requests of the limit, which all of an account's tools share.
+const RESERVE_DIVISOR: u64 = 5;
+/// It stops this much earlier, because a response does not count the other requests in flight.
+const IN_FLIGHT_MAX: u64 = 8;
 
 /// The routes that share a rate limit. GitHub limits each group by itself, and the other forges have only `General`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -32,6 +36,45 @@ impl Allowance {
     }
 }
 
+/// What the responses have said about one [`Allowance`].
+#[derive(Default)]
+pub(super) struct Limit {
+    /// No request is sent before this time.
+    held_until: Option<Instant>,
+    /// Only the reserve is left before this time.
+    reserved_until: Option<Instant>,
+    /// The consecutive holds that a refusal has started.
+    refusals: u32,
+}
+
+impl Limit {
+    /// Records a response that has arrived at `now`. `date` is the forge's time.
+    pub(super) fn observe(&mut self, headers: &HeaderMap, is_refusal: bool, date: Option<Timestamp>, now: Instant) {
+        // A response during a hold is to a request from before it, so it does not show whether the hold was too short.
+        if self.held_until.is_none_or(|until| until <= now) {
+            self.refusals = if is_refusal { self.refusals.saturating_add(1) } else { 0 };
+        }
+
+        let refusals = if is_refusal { self.refusals.max(1) } else { 0 };
+        self.held_until = self.held_until.max(wait(headers, refusals, date).map(|wait| now + wait));
+
+        if let Some(limit) = number(headers, "limit")
+            && let Some(remaining) = number(headers, "remaining")
+        {
+            let reserve = limit / RESERVE_DIVISOR;
+            let is_reached = remaining <= reserve + IN_FLIGHT_MAX.min(reserve);
+            let wait = time_to_reset(headers, date).unwrap_or(DEFAULT_WAIT).min(WAIT_MAX);
+            self.reserved_until = is_reached.then(|| now + wait);
+        }
+    }
+
+    /// `None` if a request may be sent.
+    pub(super) fn remaining_wait(&self, keeps_reserve: bool, now: Instant) -> Option<Duration> {
+        let until = if keeps_reserve { self.held_until.max(self.reserved_until) } else { self.held_until };
+        until?.checked_duration_since(now)
+    }
+}
+
 /// Whether the request was refused because of a rate limit. GitHub uses 403 both for that and for missing permissions.
 pub(super) fn is_refusal(status: StatusCode, headers: &HeaderMap, message: &str) -> bool {
     let names_limit = || ["rate limit", "abuse"].iter().any(|words| message.to_lowercase().contains(words));
@@ -41,17 +84,20 @@ pub(super) fn is_refusal(status: StatusCode, headers: &HeaderMap, message: &str)
 }
 
 /// The wait after a response. `refusals` counts the consecutive ones up to this one, and `now` is the forge's time.
-pub(super) fn wait(headers: &HeaderMap, refusals: u32, now: Option<Timestamp>) -> Option<Duration> {
+fn wait(headers: &HeaderMap, refusals: u32, now: Option<Timestamp>) -> Option<Duration> {
     let now_s = now.map(Timestamp::as_second);
     let requested = headers.get(header::RETRY_AFTER).filter(|_| refusals > 0);
     let requested = requested.and_then(|value| parse_retry_after(value.as_bytes(), now_s.unwrap_or(i64::MAX)));
-    let reset = number(headers, "reset").filter(|_| is_exhausted(headers)).and_then(|reset| {
-        let origin = if reset < UNIX_TIME_MIN { 0 } else { now_s?.unsigned_abs() };
-        // Both times are rounded down.
-        Some(Duration::from_secs(reset.saturating_sub(origin).saturating_add(1)))
-    });
+    let reset = time_to_reset(headers, now).filter(|_| is_exhausted(headers));
     let doubled = refusals.checked_sub(1).map(|repeats| DEFAULT_WAIT.saturating_mul(2_u32.saturating_pow(repeats)));
     requested.max(reset).or(doubled).map(|wait| wait.min(WAIT_MAX))
+}
+
+fn time_to_reset(headers: &HeaderMap, now: Option<Timestamp>) -> Option<Duration> {
+    let reset = number(headers, "reset")?;
+    let origin = if reset < UNIX_TIME_MIN { 0 } else { now?.as_second().unsigned_abs() };
+    // Both times are rounded down.
+    Some(Duration::from_secs(reset.saturating_sub(origin).saturating_add(1)))
 }
 
 fn is_exhausted(headers: &HeaderMap) -> bool {
@@ -67,6 +113,26 @@ fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_refusal_after_the_hold_doubles_it() {
+        let start = Instant::now();
+        let mut limit = Limit::default();
+        for (at_s, is_refusal, expected_s) in [
+            (0, true, Some(60)),
+            (0, true, Some(60)),
+            (1, true, Some(60)),
+            (2, false, Some(59)),
+            (62, true, Some(120)),
+            (62, true, Some(120)),
+            (183, false, None),
+            (184, true, Some(60)),
+        ] {
+            let now = start + Duration::from_secs(at_s);
+            limit.observe(&HeaderMap::new(), is_refusal, None, now);
+            assert_eq!(limit.remaining_wait(false, now).map(|wait| wait.as_secs()), expected_s, "at {at_s} s");
+        }
+    }
 
     #[test]
     fn the_wait_follows_the_headers_or_doubles() {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 use surehook_forge::Client;
 use surehook_outbox::{Database, DatabaseError, error_chain};
@@ -60,6 +60,8 @@ pub(super) struct Reader<'a> {
     done: HashSet<(Uuid, String)>,
     /// Why the check runs of a repository cannot be read.
     notes: HashMap<Uuid, String>,
+    /// The commits that have more results than it has stored.
+    partial: HashSet<String>,
 }
 
 /// The API of a connection. It fails if this process cannot decrypt the token.
@@ -96,12 +98,17 @@ pub(super) async fn read_now(
 
 impl<'a> Reader<'a> {
     pub(super) fn new(database: &'a Database, client: Client, clock: DatabaseClock) -> Self {
-        Self { database, client, clock, done: HashSet::new(), notes: HashMap::new() }
+        Self { database, client, clock, done: HashSet::new(), notes: HashMap::new(), partial: HashSet::new() }
     }
 
     /// Why the check runs of a repository could not be read.
     pub(super) fn note(&self, repository_id: Uuid) -> Option<&str> {
         self.notes.get(&repository_id).map(String::as_str)
+    }
+
+    /// Whether a commit has more results than were stored.
+    pub(super) fn is_partial(&self, sha: &str) -> bool {
+        self.partial.contains(sha)
     }
 
     /// Stores a commit's statuses, unless this run already has.
@@ -171,7 +178,17 @@ impl<'a> Reader<'a> {
         if let Some(reason) = results.unreadable {
             self.notes.insert(source.repository_id, reason);
         }
-        Ok(results.statuses)
+
+        // Scheduled runs must not displace the build of the push.
+        let mut statuses = results.statuses;
+        if statuses.len() > CONTEXTS_MAX as usize {
+            statuses.retain(|status| status.origin.trigger != Some(Trigger::Unrelated));
+        }
+
+        if results.is_partial || statuses.len() > CONTEXTS_MAX as usize {
+            self.partial.insert(sha.to_owned());
+        }
+        Ok(statuses)
     }
 
     async fn store(&self, source: &ForgeSource, sha: &str, mut found: Vec<ForgeStatus>) -> Result<(), DatabaseError> {

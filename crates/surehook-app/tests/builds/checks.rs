@@ -12,14 +12,22 @@ use surehook_testkit::forge::{Dialect, Fault, TokenKind};
 
 use crate::forges::new_site;
 
-const HOUR: SignedDuration = SignedDuration::from_hours(1);
+pub(super) const HOUR: SignedDuration = SignedDuration::from_hours(1);
 
-/// Adds a commit with an old date to a branch, and reports these contexts for it.
-fn commit(site: &ForgeSite, name: &str, branch: &str, message: &str, contexts: &[&str]) -> String {
+/// Adds a commit with an old date to a branch, and reports these contexts for it. The message `Edit FILE` changes
+/// that file.
+pub(super) fn commit(site: &ForgeSite, name: &str, branch: &str, message: &str, contexts: &[&str]) -> String {
     let mock = &site.mock;
     let ref_name = format!("refs/heads/{branch}");
-    let tree = mock.git(name, ["mktree"]);
     let parent = mock.git(name, ["for-each-ref", "--format=%0aparent %(objectname)", ref_name.as_str()]);
+    if let Some(path) = message.strip_prefix("Edit ") {
+        mock.git(name, ["read-tree", parent.strip_prefix("\nparent ").unwrap_or("--empty")]);
+        std::fs::write(mock.path(name).join("new-file"), &parent).unwrap();
+        let blob = mock.git(name, ["hash-object", "-w", "new-file"]);
+        mock.git(name, ["update-index", "--add", "--cacheinfo", "100644", blob.as_str(), path]);
+    }
+    let tree = mock.git(name, ["write-tree"]);
+
     let person = "Ada <ada@example.org> 1700000000 +0000";
     let text = format!("tree {tree}{parent}\nauthor {person}\ncommitter {person}\n\n{message}\n");
     std::fs::write(mock.path(name).join("new-commit"), text).unwrap();
@@ -31,22 +39,22 @@ fn commit(site: &ForgeSite, name: &str, branch: &str, message: &str, contexts: &
     sha
 }
 
-async fn check(site: &ForgeSite, name: &str, mut options: Value) -> Value {
+pub(super) async fn check(site: &ForgeSite, name: &str, mut options: Value) -> Value {
     options["repository"] = "acme/*".into();
     options["url"] = Value::Null;
     site.test.add_endpoint(name, "", options).await;
     check_again(site, name).await
 }
 
-async fn check_again(site: &ForgeSite, name: &str) -> Value {
+pub(super) async fn check_again(site: &ForgeSite, name: &str) -> Value {
     view(Box::pin(builds::check_to_extent(&site.test.app, name, CheckExtent::Complete, &|_| {})).await.unwrap())
 }
 
-fn requested_paths(site: &ForgeSite) -> Vec<String> {
+pub(super) fn requested_paths(site: &ForgeSite) -> Vec<String> {
     site.mock.requests().into_iter().map(|request| request.path).collect()
 }
 
-fn assert_warns(report: &Value, text: &str) {
+pub(super) fn assert_warns(report: &Value, text: &str) {
     assert!(report["warnings"].to_string().contains(text), "{text}: {report}");
 }
 
@@ -140,7 +148,13 @@ async fn every_unbuilt_default_branch_of_200_repositories_is_named() {
     let report = check(&site, "ci", json!({ "expect_status": "*" })).await;
     assert_eq!((&report["checked_repositories"], &report["warnings"]), (&json!(200), &json!([])));
     let rows = serde_json::from_value::<builds::BuildCheck>(report).unwrap().rows();
-    assert_eq!(rows[0], ("no build", Vec::from_iter(unbuilt.iter().map(|name| format!("{name}, main, {head:.7}")))));
+    let (label, lines) = &rows[0];
+    assert_eq!((*label, lines.len()), ("no build", unbuilt.len()));
+    for (line, name) in lines.iter().zip(&unbuilt) {
+        assert!(line.text.starts_with(&format!("{name}, main, {head:.7}, ")), "{line:?}");
+        assert!(line.text.ends_with(" days ago: \"Second\""), "{line:?}");
+        assert_eq!(line.url, Some(format!("{}/{name}/commit/{head}", site.mock.url())));
+    }
 
     let paths = requested_paths(&site);
     assert!(paths.len() < 1000, "{}", paths.len());

@@ -2,3 +2,4 @@
 
 mod checks;
 mod forge_statuses;
+mod old_organizations;

@@ -8,7 +8,6 @@ use gix::ObjectId;
 use jiff::Timestamp;
 use surehook_core::model::builds::UpdateClass;
 use surehook_core::model::builds::sample::BranchCommit;
-use surehook_core::model::endpoints::filter::has_skip_marker;
 use surehook_core::text::text;
 use uuid::Uuid;
 
@@ -101,7 +100,7 @@ pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Opti
         let committed_at = Timestamp::from_second(objects.link(id).ok()?.seconds).unwrap_or_default();
         let bytes = objects.commit(id).ok()?;
         let message = text(object::commit(&bytes)?.message);
-        commits.push(BranchCommit { id: id.to_string(), committed_at, has_skip_marker: has_skip_marker(&message) });
+        commits.push(BranchCommit::new(id.to_string(), committed_at, &message));
     }
     Some((ref_name.strip_prefix("refs/heads/")?.to_owned(), commits))
 }

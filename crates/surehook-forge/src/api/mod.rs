@@ -26,7 +26,7 @@ use self::response::{Content, date_of, reason, request_failed, status_error};
 use self::visibility::CheckRunAccess;
 use super::cache::{Cache, approximate_bytes};
 use super::meter::Meter;
-use super::rate_limit::{self, Allowance};
+use super::rate_limit::{self, Allowance, Limit};
 use super::shorten::{RECEIVED_BYTES_MAX, RELAYED_TEXT_BYTES_MAX, TEXT_BYTES_MAX};
 use super::token::TokenExpiry;
 use super::{Credential, Profile};
@@ -66,6 +66,13 @@ pub(super) struct Page<T> {
     parsed_bytes: usize,
 }
 
+/// The result of [`Api::newest`].
+pub(super) struct Newest<T> {
+    pub(super) items: Vec<T>,
+    /// The list may have older items.
+    pub(super) is_partial: bool,
+}
+
 /// What to do with a page that exceeds a limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnExcess {
@@ -97,6 +104,7 @@ pub(super) struct Api {
     http: Arc<ApiClient>,
     state: Arc<Mutex<State>>,
     meter: Option<Arc<dyn Meter>>,
+    keeps_reserve: bool,
 }
 
 #[derive(Default)]
@@ -107,13 +115,6 @@ struct State {
     date: Option<(Timestamp, Instant)>,
     /// `None` if the forge has no such header, or has retired our version.
     version: Option<VersionHeader>,
-}
-
-#[derive(Default)]
-struct Limit {
-    until: Option<Instant>,
-    /// Consecutive responses that refused a request because of a rate limit.
-    refusals: u32,
 }
 
 impl Api {
@@ -135,12 +136,18 @@ impl Api {
             http: Arc::new(http),
             state: Arc::new(Mutex::new(State { version, ..State::default() })),
             meter: None,
+            keeps_reserve: false,
         }
     }
 
     /// Shares the connections, the cache and the rate limit with `self`.
     pub(super) fn metered(&self, meter: Arc<dyn Meter>) -> Self {
         Self { meter: Some(meter), ..self.clone() }
+    }
+
+    /// Shares everything with `self`.
+    pub(super) fn keeping_reserve(&self) -> Self {
+        Self { keeps_reserve: true, ..self.clone() }
     }
 
     pub(super) fn clock(&self) -> Option<Timestamp> {
@@ -184,7 +191,7 @@ impl Api {
         field: Option<&str>,
         parse: impl Fn(&Value) -> Option<T>,
         id: fn(&T) -> i64,
-    ) -> Result<Vec<T>, ForgeError> {
+    ) -> Result<Newest<T>, ForgeError> {
         let mut items: Vec<T> = Vec::new();
         let mut received_bytes = 0;
         let collect = |page: Page<Vec<Option<T>>>| {
@@ -198,8 +205,9 @@ impl Api {
             let has_enough = received_bytes > RECEIVED_BYTES_MAX || (items.len() == NEWEST_MAX && !is_oldest_first);
             if has_enough { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
-        self.read_pages(route, paging, field, OnExcess::KeepItems, |fields| Some(parse(fields)), collect).await?;
-        Ok(items)
+        let has_ended =
+            self.read_pages(route, paging, field, OnExcess::KeepItems, |fields| Some(parse(fields)), collect).await?;
+        Ok(Newest { is_partial: !has_ended || items.len() == NEWEST_MAX, items })
     }
 
     /// Passes each page to `collect`. Returns whether the list ended, as opposed to `collect` or [`PAGES_MAX`] stopping it.
@@ -358,7 +366,7 @@ impl Api {
         version: Option<VersionHeader>,
     ) -> Result<Response<Content>, ForgeError> {
         let Call { method, route, etag, text_bytes_max } = call;
-        if let Some(wait) = self.remaining_wait(Allowance::of(route)) {
+        if let Some(wait) = self.remaining_wait(Allowance::of(route), self.keeps_reserve) {
             return Err(ForgeError::RateLimited(wait));
         }
         if let Some(meter) = &self.meter {
@@ -399,7 +407,7 @@ impl Api {
             return Ok(response);
         }
         if is_refusal {
-            let wait = self.remaining_wait(allowance).unwrap_or_default();
+            let wait = self.remaining_wait(allowance, false).unwrap_or_default();
             if let Some(meter) = self.meter.as_ref().filter(|_| self.limits_git) {
                 meter.hold(wait).await;
             }
@@ -422,15 +430,11 @@ impl Api {
         if self.credential.app_id().is_none() {
             self.token_expiry.observe(headers, date);
         }
-        let mut state = self.state.lock();
-        let limit = state.limits.entry(allowance).or_default();
-        limit.refusals = if is_refusal { limit.refusals.saturating_add(1) } else { 0 };
-        let until = rate_limit::wait(headers, limit.refusals, date).map(|wait| Instant::now() + wait);
-        limit.until = limit.until.max(until);
+        self.state.lock().limits.entry(allowance).or_default().observe(headers, is_refusal, date, Instant::now());
     }
 
-    fn remaining_wait(&self, allowance: Allowance) -> Option<Duration> {
-        self.state.lock().limits.get(&allowance)?.until?.checked_duration_since(Instant::now())
+    fn remaining_wait(&self, allowance: Allowance, keeps_reserve: bool) -> Option<Duration> {
+        self.state.lock().limits.get(&allowance)?.remaining_wait(keeps_reserve, Instant::now())
     }
 }
 

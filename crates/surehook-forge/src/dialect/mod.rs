@@ -15,7 +15,7 @@ use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeStatus, For
 use self::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use self::pulls::MissedChange;
 use crate::api::{Paging, VersionHeader};
-use crate::{Client, CommitResults, Profile};
+use crate::{ChangeSet, Client, CommitResults, Profile};
 
 /// The body of a webhook. The inner error says why it cannot be built.
 pub(crate) type EventFuture<'a> =
@@ -45,6 +45,8 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
     fn statuses_route(&self, id: i64, full_name: &str, sha: &str) -> String;
     /// Lists the history of an escaped branch or commit, newest first. It has a query.
     fn commits_route(&self, id: i64, full_name: &str, start: &str) -> String;
+    /// Lists the changed files. It has no query.
+    fn files_route(&self, id: i64, full_name: &str, change: ChangeSet<'_>) -> String;
     /// `None` if a required field is missing or invalid.
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository>;
     /// `None` if it is not a report of a build.
@@ -55,9 +57,9 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
         &self,
         _client: &'a Client,
         _commit: ForgeCommit<'a>,
-        statuses: Vec<ForgeStatus>,
+        statuses: CommitResults,
     ) -> ResultsFuture<'a> {
-        Box::pin(std::future::ready(Ok(CommitResults { statuses, unreadable: None })))
+        Box::pin(std::future::ready(Ok(statuses)))
     }
 
     /// `None` if the routes contain the version of the API.
@@ -120,9 +122,8 @@ pub(crate) trait HookDialect {
 
 /// Lists and reads a forge's pull requests. `fields` are those of one, from the API or a webhook. `body` is a webhook's.
 pub(crate) trait PullDialect {
-    /// Lists an organization's pull requests that have changed since a time, or else all open ones. Both arguments are
-    /// escaped.
-    fn search_route(&self, org: &str, since: Option<&str>) -> String;
+    /// Lists an organization's pull requests that have changed since a time, if one is given. Both texts are escaped.
+    fn search_route(&self, org: &str, since: Option<&str>, is_open_only: bool) -> String;
     fn pulls_route(&self, id: i64, full_name: &str) -> String;
     /// The query for [`Self::pulls_route`] that lists the latest change first.
     fn pulls_query(&self, is_open_only: bool) -> String;

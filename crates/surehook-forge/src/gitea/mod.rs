@@ -8,7 +8,7 @@ use surehook_core::model::builds::status::{StatusOrigin, StatusState};
 use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::Paging;
-use super::{Dialect, Profile, line, text, time};
+use super::{ChangeSet, Dialect, Profile, line, text, time};
 
 const PROFILE: Profile = Profile {
     label: "Gitea or Forgejo",
@@ -25,6 +25,7 @@ const PROFILE: Profile = Profile {
     visibility_advice: "the token must not be limited to public ones, and its account must be able to read them",
     results_permission: "The token needs the scope read:repository, and its account must be able to read the code \
         and the pull requests.",
+    pull_request_path: "pulls",
     hooks: hooks::PROFILE,
 };
 
@@ -62,6 +63,13 @@ impl Dialect for Gitea {
 
     fn commits_route(&self, _id: i64, full_name: &str, start: &str) -> String {
         format!("/repos/{full_name}/commits?sha={start}&stat=false&verification=false&files=false")
+    }
+
+    fn files_route(&self, _id: i64, full_name: &str, change: ChangeSet<'_>) -> String {
+        match change {
+            ChangeSet::Commit(sha) => format!("/repos/{full_name}/git/commits/{sha}"),
+            ChangeSet::PullRequest(number) => format!("/repos/{full_name}/pulls/{number}/files"),
+        }
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {

@@ -16,9 +16,10 @@ use crate::github::pull_requests as github;
 const DRAFT_PREFIXES: &[&str] = &["WIP:", "[WIP]"];
 
 impl PullDialect for Gitea {
-    fn search_route(&self, org: &str, since: Option<&str>) -> String {
-        let condition = since.map_or("state=open".to_owned(), |since| format!("state=all&since={since}"));
-        format!("/repos/issues/search?type=pulls&owner={org}&{condition}")
+    fn search_route(&self, org: &str, since: Option<&str>, is_open_only: bool) -> String {
+        let state = if is_open_only { "open" } else { "all" };
+        let since = since.map(|since| format!("&since={since}")).unwrap_or_default();
+        format!("/repos/issues/search?type=pulls&owner={org}&state={state}{since}")
     }
 
     fn pulls_route(&self, _id: i64, full_name: &str) -> String {

@@ -14,7 +14,7 @@ use surehook_core::model::forges::{
 
 use super::api::{Paging, VersionHeader, escaped};
 use super::dialect::{ForgeCommit, ResultsFuture};
-use super::{Client, Dialect, Profile, line, text, time};
+use super::{ChangeSet, Client, CommitResults, Dialect, Profile, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
 
@@ -33,6 +33,7 @@ const PROFILE: Profile = Profile {
     visibility_advice: "a fine-grained token needs this resource owner, all repositories and an owner's approval, and \
         a classic one the scope repo",
     results_permission: "Grant read access to Commit statuses, Actions and Pull requests.",
+    pull_request_path: "pull",
     hooks: hooks::PROFILE,
 };
 
@@ -84,6 +85,13 @@ impl Dialect for Github {
         format!("/repos/{full_name}/commits?sha={start}")
     }
 
+    fn files_route(&self, _id: i64, full_name: &str, change: ChangeSet<'_>) -> String {
+        match change {
+            ChangeSet::Commit(sha) => format!("/repos/{full_name}/commits/{sha}"),
+            ChangeSet::PullRequest(number) => format!("/repos/{full_name}/pulls/{number}/files"),
+        }
+    }
+
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
         let repository = super::repository(url, fields, ["full_name", "clone_url", "html_url", "ssh_url"])?;
         Some(ForgeRepository {
@@ -94,12 +102,7 @@ impl Dialect for Github {
         })
     }
 
-    fn add_runs<'a>(
-        &self,
-        client: &'a Client,
-        commit: ForgeCommit<'a>,
-        statuses: Vec<ForgeStatus>,
-    ) -> ResultsFuture<'a> {
+    fn add_runs<'a>(&self, client: &'a Client, commit: ForgeCommit<'a>, statuses: CommitResults) -> ResultsFuture<'a> {
         Box::pin(runs::add(client, commit, statuses))
     }
 

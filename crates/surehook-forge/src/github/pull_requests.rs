@@ -13,9 +13,10 @@ use crate::dialect::pulls::MissedChange;
 use crate::dialect::{EventFuture, PullDialect};
 
 impl PullDialect for Github {
-    fn search_route(&self, org: &str, since: Option<&str>) -> String {
-        let condition = since.map_or("is:open".to_owned(), |since| format!("updated:%3E%3D{since}"));
-        format!("/search/issues?q=is:pr+org:{org}+{condition}&sort=created&order=asc")
+    fn search_route(&self, org: &str, since: Option<&str>, is_open_only: bool) -> String {
+        let state = if is_open_only { "+is:open" } else { "" };
+        let since = since.map(|since| format!("+updated:%3E%3D{since}")).unwrap_or_default();
+        format!("/search/issues?q=is:pr+org:{org}{state}{since}&sort=created&order=asc")
     }
 
     fn pulls_route(&self, _id: i64, full_name: &str) -> String {

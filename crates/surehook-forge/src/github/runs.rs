@@ -8,7 +8,7 @@ use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Status
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
-use crate::api::visibility;
+use crate::api::{Newest, visibility};
 use crate::dialect::ForgeCommit;
 use crate::{Client, CommitResults, line, text, time};
 
@@ -29,27 +29,34 @@ struct WorkflowRun {
 pub(super) async fn add(
     client: &Client,
     ForgeCommit { full_name, sha, is_private, .. }: ForgeCommit<'_>,
-    mut statuses: Vec<ForgeStatus>,
+    CommitResults { mut statuses, mut unreadable, mut is_partial }: CommitResults,
 ) -> Result<CommitResults, ForgeError> {
     // By default, a suite lists only one of its jobs with the same name.
     let route = format!("/repos/{full_name}/commits/{sha}/check-runs?filter=all");
     let parse = |fields: &Value| check_run(fields, client.clock());
-    let mut unreadable = None;
     let request = Box::pin(client.api.newest(&route, PAGING, Some("check_runs"), parse, |run| run.id));
     match client.api.check_runs.read(is_private, request).await? {
-        Ok(jobs) => statuses.extend(jobs),
+        Ok(jobs) => {
+            statuses.extend(jobs.items);
+            is_partial |= jobs.is_partial;
+        }
         Err(reason) => unreadable = Some(reason),
     }
-    let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
-    let runs = match client.api.newest(&route, PAGING, Some("workflow_runs"), workflow_run, |run| run.suite_id).await {
+
+    let runs = match Box::pin(workflow_runs(client, full_name, sha)).await {
         // The suites and their times then tell the check runs apart.
         Err(ForgeError::NotFound(_)) => Vec::new(),
         Err(ForgeError::Rejected(_)) => {
             unreadable = unreadable.as_deref().map(visibility::without_actions);
             Vec::new()
         }
-        runs => runs?,
+        Err(error) => return Err(error),
+        Ok(runs) => {
+            is_partial |= runs.is_partial;
+            runs.items
+        }
     };
+
     for run in runs {
         let trigger = trigger(&run.event);
         let subject = match trigger {
@@ -72,7 +79,22 @@ pub(super) async fn add(
             statuses.push(status);
         }
     }
-    Ok(CommitResults { statuses, unreadable })
+    Ok(CommitResults { statuses, unreadable, is_partial })
+}
+
+/// The newest runs. Scheduled ones can displace those of the push, which are then requested separately.
+async fn workflow_runs(client: &Client, full_name: &str, sha: &str) -> Result<Newest<WorkflowRun>, ForgeError> {
+    let field = Some("workflow_runs");
+    let route = format!("/repos/{full_name}/actions/runs?head_sha={sha}");
+    let mut runs = client.api.newest(&route, PAGING, field, workflow_run, |run| run.suite_id).await?;
+
+    if runs.is_partial {
+        let route = format!("{route}&event=push");
+        let pushed = client.api.newest(&route, PAGING, field, workflow_run, |run| run.suite_id).await?;
+        runs.items.retain(|run| run.event != "push");
+        runs.items.extend(pushed.items);
+    }
+    Ok(runs)
 }
 
 /// The runs for most other events, such as a schedule or a comment, are attached to the head of the default branch.

@@ -10,7 +10,7 @@ use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
 use super::dialect::{ForgeCommit, ResultsFuture};
-use super::{Client, Dialect, Profile, line, size, text, time};
+use super::{ChangeSet, Client, CommitResults, Dialect, Profile, line, size, text, time};
 
 const PROFILE: Profile = Profile {
     label: "GitLab",
@@ -27,6 +27,7 @@ const PROFILE: Profile = Profile {
     token_scopes: "read_api and read_repository",
     visibility_advice: "the token's account needs the role Reporter",
     results_permission: "The token needs the scope read_api, and its account the role Reporter.",
+    pull_request_path: "-/merge_requests",
     hooks: hooks::PROFILE,
 };
 
@@ -65,6 +66,13 @@ impl Dialect for Gitlab {
 
     fn commits_route(&self, id: i64, _full_name: &str, start: &str) -> String {
         format!("/projects/{id}/repository/commits?ref_name={start}&first_parent=true")
+    }
+
+    fn files_route(&self, id: i64, _full_name: &str, change: ChangeSet<'_>) -> String {
+        match change {
+            ChangeSet::Commit(sha) => format!("/projects/{id}/repository/commits/{sha}/diff"),
+            ChangeSet::PullRequest(number) => format!("/projects/{id}/merge_requests/{number}/diffs"),
+        }
     }
 
     fn repository(&self, url: &ForgeUrl, fields: &Value) -> Option<ForgeRepository> {
@@ -113,12 +121,7 @@ impl Dialect for Gitlab {
         })
     }
 
-    fn add_runs<'a>(
-        &self,
-        client: &'a Client,
-        commit: ForgeCommit<'a>,
-        statuses: Vec<ForgeStatus>,
-    ) -> ResultsFuture<'a> {
+    fn add_runs<'a>(&self, client: &'a Client, commit: ForgeCommit<'a>, statuses: CommitResults) -> ResultsFuture<'a> {
         Box::pin(pipelines::add(client, commit.repository_id, commit.sha, statuses))
     }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
+use crate::api::Newest;
 use crate::{Client, CommitResults, line, time};
 
 const CONTEXT: &str = "pipeline";
@@ -23,15 +24,18 @@ pub(super) async fn add(
     client: &Client,
     id: i64,
     sha: &str,
-    mut statuses: Vec<ForgeStatus>,
+    CommitResults { mut statuses, unreadable, mut is_partial }: CommitResults,
 ) -> Result<CommitResults, ForgeError> {
-    let route = format!("/projects/{id}/pipelines?sha={sha}");
-    let paging = client.dialect().paging();
-    let pipelines = match client.api.newest(&route, paging, None, pipeline, |pipeline| pipeline.status.id).await {
+    let pipelines = match Box::pin(pipelines(client, id, sha)).await {
         // The project has turned GitLab CI off.
         Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Vec::new(),
-        pipelines => pipelines?,
+        Err(error) => return Err(error),
+        Ok(pipelines) => {
+            is_partial |= pipelines.is_partial;
+            pipelines.items
+        }
     };
+
     for Pipeline { mut status, is_blocked } in pipelines {
         for job in statuses.iter_mut().filter(|job| job.origin.suite_id == Some(status.id)) {
             job.origin.trigger = status.origin.trigger;
@@ -42,7 +46,22 @@ pub(super) async fn add(
         }
         statuses.push(status);
     }
-    Ok(CommitResults { statuses, unreadable: None })
+    Ok(CommitResults { statuses, unreadable, is_partial })
+}
+
+/// The newest pipelines. Scheduled ones can displace those of the push, which are then requested separately.
+async fn pipelines(client: &Client, id: i64, sha: &str) -> Result<Newest<Pipeline>, ForgeError> {
+    let paging = client.dialect().paging();
+    let route = format!("/projects/{id}/pipelines?sha={sha}");
+    let mut found = client.api.newest(&route, paging, None, pipeline, |pipeline| pipeline.status.id).await?;
+
+    if found.is_partial {
+        let route = format!("{route}&source=push");
+        let pushed = client.api.newest(&route, paging, None, pipeline, |pipeline| pipeline.status.id).await?;
+        found.items.retain(|known| pushed.items.iter().all(|other| other.status.id != known.status.id));
+        found.items.extend(pushed.items);
+    }
+    Ok(found)
 }
 
 /// `None` for a pipeline that only collects the statuses of another CI server.

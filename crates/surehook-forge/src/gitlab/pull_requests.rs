@@ -19,9 +19,10 @@ const ATTRIBUTES: &str = "id iid title description state source_branch source_pr
     work_in_progress blocking_discussions_resolved";
 
 impl PullDialect for Gitlab {
-    fn search_route(&self, org: &str, since: Option<&str>) -> String {
-        let condition = since.map_or("state=opened".to_owned(), |since| format!("state=all&updated_after={since}"));
-        format!("/groups/{org}/merge_requests?scope=all&{condition}")
+    fn search_route(&self, org: &str, since: Option<&str>, is_open_only: bool) -> String {
+        let state = if is_open_only { "opened" } else { "all" };
+        let since = since.map(|since| format!("&updated_after={since}")).unwrap_or_default();
+        format!("/groups/{org}/merge_requests?scope=all&state={state}{since}")
     }
 
     fn pulls_route(&self, id: i64, _full_name: &str) -> String {

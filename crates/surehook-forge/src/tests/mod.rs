@@ -250,8 +250,9 @@ async fn the_newest_statuses_are_kept_in_either_order() {
             )
         })
         .await;
-        let statuses = gitea_at(&forge).statuses(1, "acme/app", SHA).await.unwrap();
-        let mut ids = Vec::from_iter(statuses.iter().map(|status| status.id));
+        let results = gitea_at(&forge).statuses(1, "acme/app", SHA).await.unwrap();
+        assert!(results.is_partial);
+        let mut ids = Vec::from_iter(results.statuses.iter().map(|status| status.id));
         ids.sort_unstable();
         assert_eq!(ids, Vec::from_iter(231..=1230));
         assert_eq!(forge.requests().len(), if is_oldest_first { 25 } else { 20 });
@@ -340,7 +341,7 @@ async fn statuses_and_check_runs_have_the_four_states() {
             forge.add_status("acme/app", SHA, state, state);
             forge.set_check_run("acme/app", SHA, state, conclusion);
         }
-        let statuses = client.statuses(id, "acme/app", SHA).await.unwrap();
+        let statuses = client.statuses(id, "acme/app", SHA).await.unwrap().statuses;
         let runs = client.results(id, "acme/app", SHA, true).await.unwrap().statuses.split_off(statuses.len());
         assert_eq!(runs.is_empty(), dialect != Dialect::Github);
         for found in [statuses].into_iter().chain((!runs.is_empty()).then_some(runs)) {

@@ -20,9 +20,16 @@ pub struct SampledRepository {
     pub is_outdated: bool,
     /// The latest time at which any of its refs is known to have changed.
     pub active_at: Option<Timestamp>,
+    pub is_archived: bool,
+    /// Its id in the forge.
+    pub upstream_id: Option<i64>,
+    /// The short name, if a forge lists it.
+    pub default_branch: Option<String>,
+    /// The home page of a followed repository.
+    pub web_url: Option<String>,
 }
 
-/// Up to `limit` repositories, the most recently active first, and the number of all.
+/// Up to `limit` repositories, the most recently active first and archived ones last, and the number of all.
 pub async fn repositories(
     database: &Database,
     endpoint: &StoredEndpoint,
@@ -36,7 +43,8 @@ pub async fn repositories(
     for row in &rows {
         total = row.try_get("total")?;
         found.push(read_row!(row => SampledRepository {
-            repository_id, name, connection_id, is_followed, is_paused, is_outdated, active_at,
+            repository_id, name, connection_id, is_followed, is_paused, is_outdated, active_at, is_archived,
+            upstream_id, default_branch, web_url,
         }));
     }
     Ok((found, total))

@@ -27,6 +27,10 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["commit", name, branch] => return json!(forge.commit(name, branch)),
         ["branch", name, branch] => return json!(forge.git(name, ["branch", branch, "main"])),
         ["pull", name, head] => return json!(forge.open_pull(name, head, jiff::SignedDuration::ZERO)),
+        ["pull", name, head, age] => {
+            return json!(forge.open_pull(name, head, seconds(age).try_into().expect("a short duration")));
+        }
+        ["path", name] => return json!(forge.path(name)),
         ["send-hook", event, body] => return json!(forge.send_hook(event, body).await.status),
         ["counts"] => {
             let counts = forge.counts();
@@ -47,6 +51,7 @@ async fn run(forge: &MockForge, command: &[&str]) -> Value {
         ["latency", ms] => forge.set_api_latency(Duration::from_millis(ms.parse().expect("milliseconds"))),
         ["hook", url, secret] => forge.set_hook(url, secret),
         ["pass-time", time] => forge.pass_time(seconds(time)),
+        ["omit-retry-after"] => forge.omit_retry_after(),
         ["throttle", time] => forge.throttle(seconds(time)),
         _ => panic!("unknown command {command:?}"),
     }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::Dialect::{Gitea, Github, Gitlab};
+use super::limits::HOURLY_ALLOWANCE;
 use super::{Fault, Repository, State, apps, bodies, hooks, pulls, repositories};
 use crate::receiver::{MockResponse, Request};
 
@@ -142,7 +143,8 @@ pub(super) fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(
     let throttled_until = state.throttle_end(call.path);
     let mut reply = if throttled_until > now {
         state.counts.refused += 1;
-        let headers = vec![("Retry-After", seconds_until(throttled_until).to_string())];
+        let retry_after = ("Retry-After", seconds_until(throttled_until).to_string());
+        let headers = if state.sends_retry_after { vec![retry_after] } else { Vec::new() };
         Reply { headers, ..Reply::error(refusal, "Secondary rate limit exceeded") }
     } else if state.allowance.0 == 0 {
         state.counts.refused += 1;
@@ -162,11 +164,12 @@ pub(super) fn metered(state: &mut State, call: &Call<'_>, dispatch: impl FnOnce(
         }
         reply
     };
-    let [remaining, reset] = match state.dialect {
-        Github => ["X-RateLimit-Remaining", "X-RateLimit-Reset"],
-        Gitea | Gitlab => ["RateLimit-Remaining", "RateLimit-Reset"],
+    let [limit, remaining, reset] = match state.dialect {
+        Github => ["X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset"],
+        Gitea | Gitlab => ["RateLimit-Limit", "RateLimit-Remaining", "RateLimit-Reset"],
     };
     let reset_at = state.now().as_second().unsigned_abs() + seconds_until(state.allowance.1);
+    reply.headers.push((limit, HOURLY_ALLOWANCE.to_string()));
     reply.headers.extend([(remaining, state.allowance.0.to_string()), (reset, reset_at.to_string())]);
     reply
 }
@@ -200,19 +203,28 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         }
         (Github | Gitea, "GET", &["repos", owner, name, "commits"]) => commits(state, call, by_name(owner, name)?)?,
         (Gitlab, "GET", &["projects", id, "repository", "commits"]) => commits(state, call, by_id(id)?)?,
+        (Github, "GET", &["repos", owner, name, "commits", sha])
+        | (Gitea, "GET", &["repos", owner, name, "git", "commits", sha]) => {
+            let reply = files(state, call, by_name(owner, name)?, sha);
+            Reply { body: json!({ "files": reply.body }), ..reply }
+        }
+        (Gitlab, "GET", &["projects", id, "repository", "commits", sha, "diff"]) => files(state, call, by_id(id)?, sha),
         (Github, "GET", &["repos", owner, name, "commits", sha, "check-runs"]) => {
             let runs = bodies::reports(state, by_name(owner, name)?, sha, true);
             let (total, reply) = (runs.len(), page(state, call, runs, Value::clone));
             Reply { body: json!({ "total_count": total, "check_runs": reply.body }), ..reply }
         }
         (Github, "GET", &["repos", owner, name, "actions", "runs"]) => {
-            let runs = bodies::workflow_runs(by_name(owner, name)?, call.parameter("head_sha")?);
+            let mut runs = bodies::workflow_runs(by_name(owner, name)?, call.parameter("head_sha")?);
+            runs.retain(|run| call.parameter("event").is_none_or(|event| run["event"] == event));
             let reply = page(state, call, runs, Value::clone);
             Reply { body: json!({ "workflow_runs": reply.body }), ..reply }
         }
         (Gitlab, "GET", &["projects", id, "pipelines"]) => {
             let sha = call.parameter("sha")?;
             let pipelines = by_id(id)?.runs.iter().filter(|pipeline| pipeline["sha"] == sha);
+            let pipelines =
+                pipelines.filter(|run| call.parameter("source").is_none_or(|source| run["source"] == source));
             page(state, call, Vec::from_iter(pipelines.cloned()), Value::clone)
         }
         (Github, "GET", &["orgs", org, "hooks"]) if is_organization(state, org) => {
@@ -250,6 +262,14 @@ fn commits(state: &State, call: &Call<'_>, repository: &Repository) -> Option<Re
     Some(page(state, call, listed, Value::clone))
 }
 
+/// The files that a commit changes. A pull request of the mock has only one commit.
+fn files(state: &State, call: &Call<'_>, repository: &Repository, sha: &str) -> Reply {
+    let paths =
+        repositories::git(&repository.path, ["log", "-1", "--ignore-missing", "--format=", "--name-only", sha, "--"]);
+    let field = if state.dialect == Gitlab { "new_path" } else { "filename" };
+    page(state, call, Vec::from_iter(paths.lines()), |path| json!({ field: path }))
+}
+
 fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Reply> {
     let (repository, rest) = match (state.dialect, segments) {
         (Github, ["search", "issues"]) => {
@@ -272,9 +292,13 @@ fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Re
         }
         _ => return None,
     };
-    if let [number] = rest {
+    if let [number, part @ ..] = rest {
         let pull = repository.pulls.iter().find(|pull| pull.number.to_string() == *number)?;
-        return Some(Reply::ok(pulls::details(state, repository, pull)));
+        return match (state.dialect, part) {
+            (_, []) => Some(Reply::ok(pulls::details(state, repository, pull))),
+            (Github | Gitea, ["files"]) | (Gitlab, ["diffs"]) => Some(files(state, call, repository, &pull.head)),
+            _ => None,
+        };
     }
     let has_closed = call.parameter("state") == Some("all");
     let mut found = Vec::from_iter(repository.pulls.iter().filter(|pull| pull.is_open || has_closed));
@@ -282,14 +306,15 @@ fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Re
     Some(page(state, call, found, |pull| pulls::details(state, repository, pull)))
 }
 
-/// The pull requests of an owner that have changed since an escaped time, or else the open ones.
+/// The pull requests of an owner that have changed since an escaped time, if one is given.
 fn search(state: &State, call: &Call<'_>, owner: &str, since: Option<&str>) -> Reply {
     let since = since.map(|text| text.replace("%3A", ":").parse::<Timestamp>().expect("a time"));
+    let is_open_only = call.query.contains("is:open") || call.query.contains("state=open");
     let mut found = Vec::new();
     for repository in visible(state).filter(|repository| name_below(repository, owner).is_some()) {
         let matching = pulls::indexed(state, repository)
             .iter()
-            .filter(|pull| since.map_or(pull.is_open, |since| pull.updated_at >= since));
+            .filter(|pull| (pull.is_open || !is_open_only) && since.is_none_or(|since| pull.updated_at >= since));
         found.extend(matching.map(|pull| pulls::search_result(state, repository, pull)));
     }
     page(state, call, found, Value::clone)

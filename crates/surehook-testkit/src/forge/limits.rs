@@ -30,6 +30,11 @@ impl MockForge {
         self.state.lock().searches_throttled_until = Instant::now() + duration;
     }
 
+    /// Omits `Retry-After` from the secondary limits, as GitHub sometimes does.
+    pub fn omit_retry_after(&self) {
+        self.state.lock().sends_retry_after = false;
+    }
+
     /// Advances the forge's clock, and the windows of its rate limits with it.
     pub fn pass_time(&self, duration: Duration) {
         let earlier = |time: Instant| time.checked_sub(duration).unwrap_or_else(Instant::now);

@@ -118,6 +118,7 @@ struct State {
     /// The requests that remain, and when the allowance is renewed.
     allowance: (u32, Instant),
     throttled_until: Instant,
+    sends_retry_after: bool,
     searches_throttled_until: Instant,
     /// The starts of those in the last minute.
     git_operations: Vec<Timestamp>,
@@ -176,6 +177,7 @@ impl MockForge {
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),
             throttled_until: Instant::now(),
+            sends_retry_after: true,
             searches_throttled_until: Instant::now(),
             git_operations: Vec::new(),
             git_operations_max: GIT_OPERATIONS_MAX,

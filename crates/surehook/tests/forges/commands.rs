@@ -110,6 +110,27 @@ async fn a_long_wait_is_announced_and_can_be_interrupted_or_skipped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_report_precedes_the_fetches_and_a_check_without_one_fails() {
+    let site = Site::new(Dialect::Github).await;
+    site.create("acme/app", &[]);
+    site.mock.fail(Fault::SlowPack);
+    let mut command = site.command("forge add acme {forge} --org acme --check-builds");
+    let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    assert!(lines.any(|line| line.unwrap().starts_with("no CI")));
+    assert_eq!(site.run("forge show acme")["pending"], 1);
+
+    site.mock.recover();
+    assert!(child.wait().unwrap().success());
+    assert_eq!(site.run("forge show acme")["pending"], 0);
+
+    site.mock.fail(Fault::Unavailable);
+    site.assert_fails("endpoint test acme-builds", "The builds were not checked: no repository could be read");
+    site.world.sql.batch_execute("ALTER TABLE commit_statuses RENAME TO unreadable").await.unwrap();
+    site.assert_fails("endpoint test acme-builds", "The builds were not checked");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_flag_and_the_hint_add_the_same_endpoint() {
     let site = Site::new(Dialect::Gitlab).await;
     site.create("acme/team/app", &[]);

@@ -5,24 +5,26 @@
 
 mod passes;
 mod sampler;
+mod selection;
 mod text;
 
 use std::time::{Duration, Instant};
 
-use jiff::SignedDuration;
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::Routing;
 use surehook_core::model::builds::ContextGlob;
 use surehook_core::model::builds::sample::SampleFindings;
 use surehook_core::model::endpoints::filter::BuildRules;
+use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_outbox::Database;
 use surehook_outbox::internal::endpoints::build_deadlines;
-use surehook_store::builds::samples;
+use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
 
-use self::sampler::Gap;
+use self::sampler::{Gap, RepositoryReading};
 use super::expected_pull_requests;
 use super::reader::DatabaseClock;
 use crate::{App, AppError, endpoints, time};
@@ -31,6 +33,8 @@ const BRIEF_TIME_MAX: Duration = Duration::from_secs(8);
 const BRIEF_REPOSITORIES_MAX: i64 = 1000;
 /// The command line waits ten minutes for a response.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(9 * 60);
+/// A rate limit for a minute is awaited, but not one for an hour.
+const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(120);
 
 /// How far a check reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,13 +55,24 @@ pub struct CheckProgress {
 }
 
 /// An expected status, compared with the default branches and open pull requests of the endpoint's repositories.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct BuildCheck {
     pub expect_status: String,
+    /// The start of the check.
+    pub checked_at: Option<Timestamp>,
     /// The number of repositories in the endpoint's scopes.
     pub repositories: i64,
     /// The number of those that were read, at least in part, within the limits of the check.
     pub checked_repositories: i64,
+    /// The number of those that were left out because they are archived.
+    #[serde(default)]
+    pub archived_repositories: i64,
+    /// The number of those that were left out after 90 days without a push or a change of an open pull request.
+    #[serde(default)]
+    pub dormant_repositories: i64,
+    /// The number of the others that were not read in full. Unless it is 0, further heads may lack their builds.
+    #[serde(default)]
+    pub incomplete_repositories: i64,
     /// The check ended before it had tried all default branches and pull requests.
     #[serde(default)]
     pub has_ended_early: bool,
@@ -76,6 +91,7 @@ struct CheckRun<'a> {
     glob: ContextGlob,
     rules: BuildRules,
     within: SignedDuration,
+    expects_only_usual: bool,
     is_installation_paused: bool,
     extent: CheckExtent,
 }
@@ -98,6 +114,7 @@ pub async fn check_to_extent(
     let Some(deadline) = deadlines.into_iter().find(|deadline| deadline.endpoint_id == endpoint.endpoint_id) else {
         return Err(AppError::conflict(format!("Endpoint {} expects no builds.", endpoint.name)));
     };
+
     let filter = Routing::load(&database.session().await?, endpoint.endpoint_id).await?.filter;
     let glob = ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
     let is_installation_paused = installation::is_paused(database).await?;
@@ -107,43 +124,87 @@ pub async fn check_to_extent(
         glob,
         rules: BuildRules { is_in_scope: true, filter, pull_requests: expected_pull_requests(&deadline) },
         within: SignedDuration::from_secs(deadline.within_s.into()),
+        expects_only_usual: deadline.expects_only_usual,
         is_installation_paused,
         extent,
     };
+
     let limit = if extent == CheckExtent::Brief { BRIEF_REPOSITORIES_MAX } else { i64::MAX };
-    let (chosen, repositories) = samples::repositories(database, &endpoint, limit).await?;
-    let mut samples = Vec::new();
-    let mut gaps = Vec::new();
-    let mut checked_repositories = 0;
-    let mut finished_repositories = 0;
-    for reading in Box::pin(passes::read_all(&run, &chosen, on_progress)).await?.into_iter().flatten() {
-        let has_failed = reading.gap.as_ref().is_some_and(Gap::is_failure);
-        checked_repositories += i64::from(!(has_failed && reading.sample.is_unread()));
-        finished_repositories += i64::from(reading.is_final);
-        if let Some(gap) = reading.gap {
-            gaps.push((reading.sample.name.clone(), gap));
-        }
-        samples.push(reading.sample);
-    }
-    let findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
-    let mut warnings = text::gap_warnings(&gaps);
-    let has_ended_early = finished_repositories < repositories;
-    if has_ended_early {
-        warnings.push(text::early_end_warning(extent, &endpoint.name));
-    }
-    warnings.extend(text::setting_warnings(&findings, &deadline));
-    Ok(BuildCheck {
-        expect_status: deadline.context,
+    let (listed, repositories) = samples::repositories(database, &endpoint, limit).await?;
+    let selection = Box::pin(selection::select(&run, listed)).await?;
+    let readings = Box::pin(passes::read_all(&run, &selection, on_progress)).await?;
+
+    let mut check = BuildCheck {
+        expect_status: deadline.context.clone(),
+        checked_at: Some(run.clock.as_of),
         repositories,
-        checked_repositories,
-        has_ended_early,
+        archived_repositories: selection.archived,
+        dormant_repositories: selection.dormant,
         has_path_filter: !run.rules.filter.paths.is_empty(),
-        findings,
-        warnings,
-    })
+        ..BuildCheck::default()
+    };
+    check.add_readings(&run, readings);
+    if check.has_ended_early {
+        check.warnings.push(text::early_end_warning(extent, &endpoint.name));
+    }
+    check.warnings.extend(text::setting_warnings(&check.findings, &deadline));
+    Ok(check)
+}
+
+impl BuildCheck {
+    /// Whether there were repositories to read, and none could be read.
+    pub fn has_read_nothing(&self) -> bool {
+        self.checked_repositories == 0 && self.active_repositories() > 0
+    }
+
+    fn active_repositories(&self) -> i64 {
+        self.repositories - self.archived_repositories - self.dormant_repositories
+    }
+
+    fn add_readings(&mut self, run: &CheckRun<'_>, readings: Vec<RepositoryReading>) {
+        let mut samples = Vec::new();
+        let mut gaps = Vec::new();
+        let mut finished = 0;
+        for reading in readings {
+            if reading.is_dormant {
+                self.dormant_repositories += 1;
+                continue;
+            }
+
+            let has_failed = reading.gap.as_ref().is_some_and(Gap::is_failure);
+            self.checked_repositories += i64::from(!(has_failed && reading.sample.is_unread()));
+            finished += i64::from(reading.is_final);
+            if let Some(gap) = reading.gap {
+                gaps.push((reading.sample.name.clone(), gap));
+            }
+            samples.push(reading.sample);
+        }
+
+        let complete = samples.iter().filter(|sample| !sample.is_incomplete).count() as i64;
+        self.incomplete_repositories = self.active_repositories() - complete;
+        self.has_ended_early = finished < self.active_repositories();
+        self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
+        self.warnings = text::gap_warnings(&gaps);
+    }
 }
 
 impl CheckRun<'_> {
+    /// A repository without a push or a change of an open pull request since this time is dormant.
+    fn active_since(&self) -> Timestamp {
+        self.clock.as_of - DORMANT_AFTER
+    }
+
+    /// Only the repositories of a connection cost requests, so no other is left out.
+    fn lacks_recent_push(&self, repository: &SampledRepository) -> bool {
+        repository.connection_id.is_some() && repository.active_at.is_some_and(|at| at < self.active_since())
+    }
+
+    /// The time until it may try again. `None` if it does not wait for a limit of this length.
+    fn wait_for_rate_limit(&self, length: Duration) -> Option<Duration> {
+        let is_awaited = self.extent != CheckExtent::Brief && length <= RATE_LIMIT_WAIT_MAX;
+        is_awaited.then(|| length + Duration::from_secs(1))
+    }
+
     /// `None` once its time is over.
     fn remaining_time(&self) -> Option<Duration> {
         let time_max = match self.extent {

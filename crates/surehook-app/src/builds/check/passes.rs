@@ -1,7 +1,6 @@
 //! Takes a check through all default branches and then all pull requests, at a pace that the forge accepts.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use surehook_core::model::alerts::problem::Cause;
@@ -13,14 +12,15 @@ use surehook_store::forges::budgets;
 use tokio::sync::Semaphore;
 
 use super::sampler::{self, Gap, RepositoryReading};
+use super::selection::Selection;
 use super::{CheckExtent, CheckProgress, CheckRun};
 
 /// For one check. At 0.3 s for a request, this stays below the 900 requests a minute that GitHub allows.
 const READERS_MAX: usize = 4;
 /// After this many repositories in a row have failed, the forge is assumed to be unavailable.
 const FAILURES_MAX: usize = 8;
-/// A rate limit for a minute is awaited, but not one for an hour.
-const RATE_LIMIT_WAIT_MAX: Duration = Duration::from_secs(120);
+/// How often one read waits for a rate limit. The refusals of the other readers can extend a limit.
+const RATE_LIMIT_WAITS_MAX: usize = 3;
 
 /// Limits the repositories that all checks of this process read at once.
 static ALL_READERS: Semaphore = Semaphore::const_new(6);
@@ -31,32 +31,45 @@ struct Passes<'a> {
     failures_in_a_row: AtomicUsize,
 }
 
-/// Returns one reading for each repository, or `None` if the check has ended before its turn.
+/// Returns one reading for each repository, unless the check has ended before its turn.
 pub(super) async fn read_all(
     run: &CheckRun<'_>,
-    repositories: &[SampledRepository],
+    selection: &Selection,
     on_progress: &(dyn Fn(CheckProgress) + Sync),
-) -> Result<Vec<Option<RepositoryReading>>, DatabaseError> {
-    let passes = &Passes { run, readers: Semaphore::new(READERS_MAX), failures_in_a_row: AtomicUsize::new(0) };
-    let total = repositories.len();
-    let mut readings = Vec::from_iter(repositories.iter().map(|_| None));
-    for subject in ["default branches", "pull requests"] {
-        let counter = &AtomicUsize::new(0);
-        on_progress(CheckProgress { subject, done: 0, total });
-        let mut reads = Vec::new();
-        for (repository, reading) in repositories.iter().zip(&mut readings) {
-            reads.push(async move {
-                passes.advance(repository, reading).await?;
-                on_progress(CheckProgress { subject, done: counter.fetch_add(1, Ordering::Relaxed) + 1, total });
-                Ok::<_, DatabaseError>(())
-            });
-        }
-        try_join_all(reads).await?;
+) -> Result<Vec<RepositoryReading>, DatabaseError> {
+    let passes = Passes { run, readers: Semaphore::new(READERS_MAX), failures_in_a_row: AtomicUsize::new(0) };
+    let mut readings = Vec::new();
+    for repositories in [&selection.active, &selection.possibly_dormant] {
+        readings.extend(passes.read_group(repositories, on_progress).await?);
     }
     Ok(readings)
 }
 
 impl Passes<'_> {
+    async fn read_group(
+        &self,
+        repositories: &[SampledRepository],
+        on_progress: &(dyn Fn(CheckProgress) + Sync),
+    ) -> Result<Vec<RepositoryReading>, DatabaseError> {
+        let total = repositories.len();
+        let mut readings = Vec::from_iter(repositories.iter().map(|_| None));
+        for subject in ["default branches", "pull requests"] {
+            let counter = &AtomicUsize::new(0);
+            on_progress(CheckProgress { subject, done: 0, total });
+
+            let mut reads = Vec::new();
+            for (repository, reading) in repositories.iter().zip(&mut readings) {
+                reads.push(async move {
+                    self.advance(repository, reading).await?;
+                    on_progress(CheckProgress { subject, done: counter.fetch_add(1, Ordering::Relaxed) + 1, total });
+                    Ok::<_, DatabaseError>(())
+                });
+            }
+            try_join_all(reads).await?;
+        }
+        Ok(readings.into_iter().flatten().collect())
+    }
+
     /// Reads the next part of a repository, unless the check ends first.
     async fn advance(
         &self,
@@ -90,15 +103,15 @@ impl Passes<'_> {
         if let Some(account) = account {
             tokio::time::sleep(account.backlog.build_check_wait()).await;
         }
-        let reading = self.read(repository, earlier).await?;
-        match reading.gap {
-            Some(Gap::Failed(ForgeError::RateLimited(wait))) if wait <= RATE_LIMIT_WAIT_MAX => {
-                // The refusals of the other readers can have extended the limit slightly.
-                tokio::time::sleep(wait + Duration::from_secs(1)).await;
-                self.read(repository, earlier).await
-            }
-            _ => Ok(reading),
+
+        let mut reading = self.read(repository, earlier).await?;
+        for _ in 0..RATE_LIMIT_WAITS_MAX {
+            let Some(Gap::Failed(ForgeError::RateLimited(wait))) = reading.gap else { break };
+            let Some(wait) = self.run.wait_for_rate_limit(wait) else { break };
+            tokio::time::sleep(wait).await;
+            reading = self.read(repository, earlier).await?;
         }
+        Ok(reading)
     }
 
     async fn read(

@@ -1,49 +1,54 @@
 //! The words of a check's report, for the command line and the dashboard. Pure.
 
 use surehook_core::message;
-use surehook_core::model::builds::sample::{SampleFindings, UnbuiltHead};
+use surehook_core::model::builds::sample::{SampleFindings, UnbuiltAncestor, UnbuiltHead};
+use surehook_core::model::forges::{DORMANT_AFTER, ForgeError};
 use surehook_core::model::message::{Message, Part, Setting, Warning};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 
 use super::sampler::Gap;
 use super::{BuildCheck, CheckExtent};
-use crate::wording::count;
+use crate::wording::{count, span_words};
 
 const NAMES_MAX: usize = 6;
+
+/// One finding in a report.
+#[derive(Debug)]
+pub struct ReportLine {
+    pub text: String,
+    /// Its page in the forge.
+    pub url: Option<String>,
+}
+
+impl From<String> for ReportLine {
+    fn from(text: String) -> Self {
+        Self { text, url: None }
+    }
+}
 
 impl BuildCheck {
     /// What was read, and the main result.
     pub fn summary(&self) -> String {
-        let all = count(self.repositories, "repository", "repositories");
-        let extent = match self.checked_repositories {
-            _ if self.repositories == 0 => return "The endpoint has no repository whose builds can be checked.".into(),
-            0 => return "No repository's builds could be read, so the expected status is unchecked.".into(),
-            checked if checked < self.repositories => {
-                format!("only {checked} of {all}, the most recently active first")
-            }
-            _ => all,
-        };
-        let SampleFindings { matching_contexts, other_contexts, unbuilt, .. } = &self.findings;
-        let result = if matching_contexts.is_empty() && other_contexts.is_empty() {
-            "Found no status. The CI server must report to a connected forge, or to surehook.".to_owned()
-        } else if self.has_path_filter {
-            "With a filter for paths, the check cannot tell which heads need a build.".to_owned()
-        } else if unbuilt.is_empty() {
-            "Found no head that lacks its usual build.".to_owned()
-        } else {
-            format!("{} usual build.", count(unbuilt.len(), "head lacks its", "heads lack their"))
-        };
-        if self.has_ended_early {
-            return format!("Checked the default branches of {extent}, but not all pull requests.\n{result}");
+        let mut lines = vec![self.describe_extent()];
+        if self.active_repositories() < self.repositories {
+            lines.push(format!(
+                "Left out {}, and {} without a push or pull request for {}. Their next pushes are still watched.",
+                count(self.archived_repositories, "archived repository", "archived repositories"),
+                self.dormant_repositories,
+                span_words(DORMANT_AFTER.as_secs().unsigned_abs())
+            ));
         }
-        format!("Checked the default branches and open pull requests of {extent}.\n{result}")
+        if self.checked_repositories > 0 {
+            lines.push(self.describe_result());
+        }
+        lines.join("\n")
     }
 
     /// The findings, each with a label and at least one line.
-    pub fn rows(&self) -> Vec<(&'static str, Vec<String>)> {
+    pub fn rows(&self) -> Vec<(&'static str, Vec<ReportLine>)> {
         let findings = &self.findings;
-        let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![names(all)] };
-        let heads = |all: &[UnbuiltHead]| Vec::from_iter(all.iter().map(describe));
+        let line = |all: &[String]| if all.is_empty() { Vec::new() } else { vec![ReportLine::from(names(all))] };
+        let heads = |all: &[UnbuiltHead]| Vec::from_iter(all.iter().map(|head| self.describe_head(head)));
         let mut rows = vec![
             ("no build", heads(&findings.unbuilt)),
             ("too recent to tell", heads(&findings.too_recent)),
@@ -53,7 +58,63 @@ impl BuildCheck {
             ("no CI", line(&findings.without_ci)),
         ];
         rows.retain(|(_, lines)| !lines.is_empty());
+
+        if self.incomplete_repositories > 0 {
+            let repositories = count(self.incomplete_repositories, "repository", "repositories");
+            rows.push(("not fully read", vec![format!("{repositories}, where builds may be missing").into()]));
+        }
         rows
+    }
+
+    fn describe_extent(&self) -> String {
+        let active = self.active_repositories();
+        let all = count(active, "repository", "repositories");
+        let extent = match self.checked_repositories {
+            _ if active == 0 => return "The endpoint has no repository whose builds can be checked.".into(),
+            0 => return "No repository's builds could be read, so the expected status is unchecked.".into(),
+            checked if checked < active => format!("only {checked} of {all}, the most recently active first"),
+            _ => all,
+        };
+
+        if self.has_ended_early {
+            return format!("Checked the default branches of {extent}, but not all pull requests.");
+        }
+        format!("Checked the default branches and open pull requests of {extent}.")
+    }
+
+    fn describe_result(&self) -> String {
+        let SampleFindings { matching_contexts, other_contexts, unbuilt, too_recent, .. } = &self.findings;
+        let is_incomplete = self.incomplete_repositories > 0 || self.has_ended_early;
+        if !unbuilt.is_empty() {
+            let caveat = if is_incomplete { " The check is incomplete, so there may be more." } else { "" };
+            format!("{} usual build.{caveat}", count(unbuilt.len(), "head lacks its", "heads lack their"))
+        } else if is_incomplete {
+            "The check is incomplete, so it cannot tell whether every head has its usual build.".to_owned()
+        } else if matching_contexts.is_empty() && other_contexts.is_empty() {
+            "Found no status. The CI server must report to a connected forge, or to surehook.".to_owned()
+        } else if self.has_path_filter {
+            "With a filter for paths, the check cannot tell which heads need a build.".to_owned()
+        } else if !too_recent.is_empty() {
+            format!("{} no build yet.", count(too_recent.len(), "recent head has", "recent heads have"))
+        } else {
+            "Found no head that lacks its usual build.".to_owned()
+        }
+    }
+
+    fn describe_head(&self, head: &UnbuiltHead) -> ReportLine {
+        let UnbuiltHead { repository, branch, commit, title, .. } = head;
+        let place = head.pull_request.map_or_else(|| branch.clone(), |number| format!("pull request {number}"));
+        let mut text = format!("{repository}, {place}, {commit:.7}");
+
+        // An older server gives neither a time nor a title.
+        if let Some((changed_at, now)) = head.changed_at.zip(self.checked_at) {
+            let age = span_words(now.duration_since(changed_at).as_secs().max(0).unsigned_abs());
+            text += &format!(", {age} ago: \"{title}\"");
+        }
+        if let Some(UnbuiltAncestor { commit, title }) = &head.unbuilt_ancestor {
+            text += &format!(", on top of the unbuilt {commit:.7}: \"{title}\"");
+        }
+        ReportLine { text, url: head.url.clone() }
     }
 }
 
@@ -86,6 +147,13 @@ fn explain(gap: &Gap) -> String {
         Gap::NoFiles => "this process cannot read the repository's files. Check again on its server.".to_owned(),
         Gap::Refused { reason, permission } => format!("{reason}. {permission}"),
         Gap::Invisible(reason) => format!("{reason}."),
+        Gap::TooManyResults => {
+            "a commit has more results than are read, so its build may be among the older ones.".to_owned()
+        }
+        Gap::Failed(ForgeError::RateLimited(wait)) => format!(
+            "the check has reached the forge's rate limit, of which it leaves a fifth to other tools. Check again in {}.",
+            span_words(wait.as_secs() + 1)
+        ),
         Gap::Failed(error) => format!("{error}. Check the connection with: surehook forge list"),
     }
 }
@@ -129,13 +197,6 @@ fn change(deadline: &BuildDeadline, setting: Setting, value: &str) -> Message {
     )
 }
 
-fn describe(UnbuiltHead { repository, pull_request, branch, commit }: &UnbuiltHead) -> String {
-    match pull_request {
-        Some(number) => format!("{repository}, pull request {number}, {commit:.7}"),
-        None => format!("{repository}, {branch}, {commit:.7}"),
-    }
-}
-
 fn names(all: &[String]) -> String {
     let mut shown = Vec::from_iter(all.iter().take(NAMES_MAX).cloned());
     if all.len() > NAMES_MAX {
@@ -146,8 +207,6 @@ fn names(all: &[String]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use surehook_core::model::forges::ForgeError;
-
     use super::*;
 
     #[test]

@@ -6,12 +6,14 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde::Serialize;
 use surehook_app::AppError;
 use surehook_app::builds::{BuildCheck, CheckProgress};
+use surehook_app::wording::shell_quote;
 
 use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::output::{Out, cell, properties, warn};
 
 const REDRAW_EVERY: Duration = Duration::from_millis(200);
+const CELL_CHARS_MAX: usize = 500;
 
 /// Prints a command's result, and a brief check of `endpoint` if one is given. A failed check is only a warning.
 pub(super) async fn print_with_check<T: Serialize>(
@@ -21,18 +23,47 @@ pub(super) async fn print_with_check<T: Serialize>(
     text: &str,
     out: Out,
 ) -> Result<(), CliError> {
-    print(endpoint.map(|name| Box::pin(client.check_builds(name))), result, text, out).await
+    let check = print(endpoint.map(|name| Box::pin(client.check_builds(name))), result, text, out).await?;
+    warn_of_failure(check);
+    Ok(())
 }
 
 /// Like [`print_with_check`], but the check runs to the end.
-pub(in crate::cli) async fn print_with_complete_check<T: Serialize>(
+pub(super) async fn print_with_complete_check<T: Serialize>(
     client: Client<'_>,
     endpoint: Option<&str>,
     result: &T,
     text: &str,
     out: Out,
 ) -> Result<(), CliError> {
-    print(endpoint.map(|name| Box::pin(check_with_progress(client, name))), result, text, out).await
+    let check = print(endpoint.map(|name| Box::pin(check_with_progress(client, name))), result, text, out).await?;
+    warn_of_failure(check);
+    Ok(())
+}
+
+/// Like [`print_with_complete_check`], for a command whose purpose is the check. It fails if nothing was checked.
+pub(in crate::cli) async fn print_with_required_check<T: Serialize>(
+    client: Client<'_>,
+    endpoint: &str,
+    result: &T,
+    text: &str,
+    out: Out,
+) -> Result<(), CliError> {
+    let reason = match print(Some(Box::pin(check_with_progress(client, endpoint))), result, text, out).await? {
+        Some(Err(error)) => error.to_string(),
+        Some(Ok(check)) if check.has_read_nothing() => "no repository could be read.".to_owned(),
+        Some(Ok(_)) | None => return Ok(()),
+    };
+    Err(CliError::new(
+        format!("The builds were not checked: {reason}"),
+        format!("Correct the cause, and run: surehook endpoint test {}", shell_quote(endpoint)),
+    ))
+}
+
+fn warn_of_failure(check: Option<Result<BuildCheck, AppError>>) {
+    if let Some(Err(error)) = check {
+        warn(&format!("The expected status was not checked: {error}"));
+    }
 }
 
 /// The bar appears only on a terminal. A server reports no progress, so it then remains a spinner.
@@ -50,12 +81,13 @@ async fn check_with_progress(client: Client<'_>, name: &str) -> Result<BuildChec
     client.check_all_builds(name, &show).await
 }
 
+/// Returns the outcome of the check, if there is one.
 async fn print<T: Serialize>(
     run_check: Option<impl Future<Output = Result<BuildCheck, AppError>>>,
     result: &T,
     text: &str,
     out: Out,
-) -> Result<(), CliError> {
+) -> Result<Option<Result<BuildCheck, AppError>>, CliError> {
     #[derive(Serialize)]
     struct Checked<'a, T> {
         #[serde(flatten)]
@@ -67,27 +99,29 @@ async fn print<T: Serialize>(
     if !out.is_json() {
         out.verbatim(result, || text.to_owned())?;
     }
-    let mut check = None;
-    if let Some(run_check) = run_check {
-        match run_check.await {
-            Ok(found) => check = Some(found),
-            Err(error) => warn(&format!("The expected status was not checked: {error}")),
-        }
-    }
+
+    let outcome = match run_check {
+        Some(run_check) => Some(run_check.await),
+        None => None,
+    };
+
+    let check = outcome.as_ref().and_then(|outcome| outcome.as_ref().ok());
     if out.is_json() || check.is_some() {
-        let checked = Checked { result, build_check: check.as_ref() };
-        out.verbatim(&checked, || check.as_ref().map(describe).unwrap_or_default())?;
+        out.verbatim(&Checked { result, build_check: check }, || check.map(describe).unwrap_or_default())?;
     }
     for warning in check.iter().flat_map(|check| &check.warnings) {
         warn(&warning.to_string());
     }
-    Ok(())
+    Ok(outcome)
 }
 
 fn describe(check: &BuildCheck) -> String {
     let mut rows = Vec::new();
     for (label, lines) in check.rows() {
-        rows.extend(lines.iter().map(|line| (label, cell(line, 500))));
+        for line in lines {
+            let link = line.url.map(|url| format!(" {}", cell(&url, CELL_CHARS_MAX))).unwrap_or_default();
+            rows.push((label, cell(&line.text, CELL_CHARS_MAX) + &link));
+        }
     }
     format!("\n{}\n\n{}", check.summary(), properties(&rows)).trim_end().to_owned()
 }

@@ -17,7 +17,7 @@ use secrecy::ExposeSecret as _;
 use surehook_app::endpoints::{DEFAULT_PAUSE_REASON, EndpointPatch, EndpointQuery};
 use surehook_core::manual;
 
-pub(super) use self::check::print_with_complete_check;
+pub(super) use self::check::print_with_required_check;
 pub(super) use self::options::OptionArgs;
 pub use self::probe::TestArgs;
 pub(super) use self::secret::SecretSource;

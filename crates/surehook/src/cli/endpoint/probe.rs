@@ -5,7 +5,7 @@ use surehook_app::endpoints::probe::{TestAttempt, TestSubject};
 use surehook_app::views::mask::Mask;
 use uuid::Uuid;
 
-use super::check::print_with_complete_check;
+use super::check::{print_with_complete_check, print_with_required_check};
 use crate::cli::CliError;
 use crate::cli::client::Client;
 use crate::cli::output::{Out, warn};
@@ -37,7 +37,7 @@ pub(super) async fn run(client: Client<'_>, args: TestArgs, mask: Mask, out: Out
     let asks_to_send = args.ping || args.latest || args.event.is_some();
     if !asks_to_send && expecting.is_some_and(|record| record.url.is_empty()) {
         let text = format!("Endpoint {} has no URL, so nothing was sent.", args.name);
-        return print_with_complete_check(client, checked, &serde_json::Map::new(), &text, out).await;
+        return print_with_required_check(client, &args.name, &serde_json::Map::new(), &text, out).await;
     }
     let report = client.test_endpoint(&args.name, subject).await?;
     let masked = report.clone().masked(mask);

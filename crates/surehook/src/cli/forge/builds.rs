@@ -7,7 +7,7 @@ use surehook_app::{ErrorCode, WithWarnings};
 use super::fetches::{UnprintedChange, WaitArgs};
 use super::text;
 use crate::cli::client::Client;
-use crate::cli::endpoint::print_with_complete_check;
+use crate::cli::endpoint::print_with_required_check;
 use crate::cli::output::{Out, warn};
 use crate::cli::{CliError, suggestions};
 
@@ -21,7 +21,8 @@ pub(super) async fn watch_and_check(
     let request = alert_only::request(name, *kind, org);
     let endpoint = request.name.clone();
     let mut change = UnprintedChange { saved, out, text: text::added, is_interrupted: true };
-    // Before the wait, so that an interrupted command leaves the builds watched.
+
+    // Before the check, so that an interrupted command leaves the builds watched.
     match client.create_endpoint(request).await {
         Ok(created) => {
             change.text = text::added_with_endpoint;
@@ -36,14 +37,36 @@ pub(super) async fn watch_and_check(
         }
         Err(error) => return Err(error.into()),
     }
-    wait.wait_for_change(client, &mut change.saved).await;
-    for warning in change.saved.warnings.drain(..) {
-        warn(&warning.to_string());
+
+    // JSON is one document, which programs expect to describe the connection after the wait.
+    if out.is_json() {
+        wait.wait_for_change(client, &mut change.saved).await;
     }
+    print_warnings(&mut change.saved);
+
     // Text is printed before the check, but JSON after it.
     change.is_interrupted = out.is_json();
     let text = suggestions::complete(&(change.text)(&change.saved.value));
-    let printed = print_with_complete_check(client, Some(&endpoint), &change.saved.value, &text, out).await;
+    let printed = print_with_required_check(client, &endpoint, &change.saved.value, &text, out).await;
     change.is_interrupted = false;
-    printed
+    printed?;
+
+    if !out.is_json() {
+        // A running server has been fetching during the check.
+        if let Ok(current) = client.show_forge(&change.saved.value.forge.name).await {
+            change.saved.value.forge = current;
+        }
+        if change.saved.value.forge.pending > 0 {
+            eprintln!("\nThe check has ended. The server fetches the repositories even if you interrupt this command.");
+        }
+        wait.wait_for_change(client, &mut change.saved).await;
+        print_warnings(&mut change.saved);
+    }
+    Ok(())
+}
+
+fn print_warnings(saved: &mut WithWarnings<SavedForge>) {
+    for warning in saved.warnings.drain(..) {
+        warn(&warning.to_string());
+    }
 }

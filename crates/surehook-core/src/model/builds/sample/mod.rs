@@ -1,6 +1,11 @@
 //! Compares an expected status with a sample of existing heads. The result is only shown: it never pages or rescues.
+//!
+//! Suppose that `main` has, newest first, a change of README.md, a change of code, and a built commit. The built commit
+//! is a precedent for code, but not for documentation. So the alert's verdict excuses the head, and its parent makes
+//! `main` a finding. Without that parent, `main` would be none.
 
 mod contexts;
+mod heads;
 #[cfg(test)]
 mod tests;
 
@@ -12,33 +17,12 @@ use utoipa::ToSchema;
 
 use self::contexts::glob_for;
 pub(super) use self::contexts::is_auxiliary;
-use super::precedent::{BuildCause, Precedents};
+pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, UsualBuilds, is_conclusive, title_of};
 use super::status::Trigger;
-use super::{ContextGlob, Report, UpdateClass};
+use super::{ContextGlob, Report};
 
 /// The most contexts in the findings. Whoever can report statuses chooses them.
 const CONTEXTS_MAX: usize = 100;
-/// After this many heads that only another CI server has built, older ones are unlikely to differ.
-const FOREIGN_BUILDS_MAX: usize = 2;
-
-/// A commit of a branch.
-#[derive(Clone, Debug)]
-pub struct BranchCommit {
-    pub id: String,
-    pub committed_at: Timestamp,
-    pub has_skip_marker: bool,
-}
-
-/// A present or former head of the default branch or of a pull request.
-#[derive(Clone, Debug)]
-pub struct SampledHead {
-    pub branch: String,
-    pub pull_request: Option<i64>,
-    pub commit: String,
-    /// When its first status is due. `None` if it needs no build, and only shows what the CI server usually does.
-    pub due_at: Option<Timestamp>,
-    pub reports: Vec<Report>,
-}
 
 /// What the heads of one repository show. It does not keep their statuses, of which there can be thousands.
 #[derive(Clone, Debug, Default)]
@@ -46,17 +30,17 @@ pub struct RepositorySample {
     pub name: String,
     /// Some of its results could not be read.
     pub is_incomplete: bool,
+    has_statuses: bool,
     contexts: BTreeSet<String>,
-    precedents: Precedents,
+    usual: UsualBuilds,
     awaited: Vec<AwaitedHead>,
 }
 
 #[derive(Clone, Debug)]
 struct AwaitedHead {
-    head: UnbuiltHead,
-    class: UpdateClass,
     due_at: Timestamp,
-    contexts: BTreeSet<String>,
+    /// The head, and for the default branch its first parents. Each has its contexts in place of its statuses.
+    commits: Vec<(SampledHead, BTreeSet<String>)>,
 }
 
 /// What existing heads show about an expected status.
@@ -87,53 +71,46 @@ pub struct UnbuiltHead {
     pub pull_request: Option<i64>,
     pub branch: String,
     pub commit: String,
+    /// Of the pull request or the commit.
+    #[serde(default)]
+    pub title: String,
+    /// The time of the commit, or of the pull request's last change.
+    pub changed_at: Option<Timestamp>,
+    /// Its page in the forge.
+    pub url: Option<String>,
+    /// If the head itself needs no build, the commit beneath it that lacks one.
+    pub unbuilt_ancestor: Option<UnbuiltAncestor>,
 }
 
-impl SampledHead {
-    /// Whether a CI server has reported a matching status.
-    pub fn is_built(&self, glob: &ContextGlob) -> bool {
-        contexts_of(&self.reports).iter().any(|context| glob.matches(context) && !is_auxiliary(context))
-    }
-
-    fn cause(&self) -> BuildCause {
-        let class = match self.pull_request {
-            Some(_) => UpdateClass::PullRequest,
-            None => UpdateClass::SpecialBranch(self.branch.clone()),
-        };
-        BuildCause { class, name: self.branch.clone(), from: None, until: Timestamp::MAX, is_documentation: false }
-    }
-}
-
-/// Whether these heads of one class show what is usual, so that no older one has to be read.
-pub fn is_conclusive(heads: &[SampledHead], glob: &ContextGlob) -> bool {
-    let has_any_build = |head: &&SampledHead| contexts_of(&head.reports).iter().any(|context| !is_auxiliary(context));
-    heads.iter().any(|head| head.is_built(glob)) || heads.iter().filter(has_any_build).count() >= FOREIGN_BUILDS_MAX
+/// A commit without its usual build, beneath commits that need none.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct UnbuiltAncestor {
+    pub commit: String,
+    pub title: String,
 }
 
 impl RepositorySample {
-    /// `others` are statuses of any of its commits, such as those of tags.
-    pub fn new(name: &str, heads: &[SampledHead], others: &[Report]) -> Self {
-        let mut sample = Self { name: name.to_owned(), contexts: contexts_of(others), ..Self::default() };
-        for head in heads {
-            let causes = heads.iter().filter(|other| other.commit == head.commit).map(SampledHead::cause);
-            sample.precedents.learn(&head.reports, &Vec::from_iter(causes));
-            let contexts = contexts_of(&head.reports);
-            sample.contexts.extend(contexts.iter().cloned());
+    /// `others` are statuses of any of its commits, such as those of tags. `known` is what the alert has learned.
+    pub fn new(name: &str, heads: &[SampledHead], others: &[Report], known: &UsualBuilds) -> Self {
+        let mut contexts = contexts_of(others);
+        contexts.extend(heads.iter().flat_map(|head| contexts_of(&head.reports)));
+
+        let summarize =
+            |head: &SampledHead| (SampledHead { reports: Vec::new(), ..head.clone() }, contexts_of(&head.reports));
+        let mut awaited = Vec::new();
+        for (index, head) in heads.iter().enumerate() {
             let Some(due_at) = head.due_at else { continue };
-            let unbuilt = UnbuiltHead {
-                repository: name.to_owned(),
-                pull_request: head.pull_request,
-                branch: head.branch.clone(),
-                commit: head.commit.clone(),
-            };
-            sample.awaited.push(AwaitedHead { head: unbuilt, class: head.cause().class, due_at, contexts });
+            let chain = heads[index..].iter().take_while(|other| other.pull_request == head.pull_request);
+            awaited.push(AwaitedHead { due_at, commits: chain.map(summarize).collect() });
         }
-        sample
+
+        let has_statuses = heads.iter().any(|head| !head.reports.is_empty());
+        Self { name: name.to_owned(), is_incomplete: false, has_statuses, contexts, usual: known.with(heads), awaited }
     }
 
-    /// Whether reading it has failed before any head showed a build.
+    /// Whether reading it has failed before any head showed a status.
     pub fn is_unread(&self) -> bool {
-        self.is_incomplete && self.precedents.0.is_empty()
+        self.is_incomplete && !self.has_statuses
     }
 }
 
@@ -181,14 +158,39 @@ impl SampleFindings {
                 self.with_other_ci.push(sample.name.clone());
             }
         }
-        let mut usual = sample.precedents.clone();
-        usual.0.retain(|(_, context)| builds.contains(context));
+
+        let usual = sample.usual.of_contexts(|context| builds.contains(context));
         for awaited in &sample.awaited {
-            if usual.has(&awaited.class) && !has_build(&awaited.contexts) {
+            let unbuilt = awaited.commits.iter().take_while(|(_, contexts)| !has_build(contexts));
+            let unbuilt = Vec::from_iter(unbuilt.map(|(commit, _)| commit));
+            if let Some(head) = UnbuiltHead::among(&sample.name, &unbuilt, &usual) {
                 let list = if awaited.due_at <= now { &mut self.unbuilt } else { &mut self.too_recent };
-                list.push(awaited.head.clone());
+                list.push(head);
             }
         }
+    }
+}
+
+impl UnbuiltHead {
+    /// `unbuilt` has a head and its parents since the last build. The first that is not excused decides.
+    fn among(repository: &str, unbuilt: &[&SampledHead], usual: &UsualBuilds) -> Option<Self> {
+        let head = unbuilt.first()?;
+        let deciding = unbuilt.iter().find(|commit| usual.judge(commit) != HeadVerdict::Excused)?;
+        if usual.judge(deciding) != HeadVerdict::Missing {
+            return None;
+        }
+
+        let ancestor = UnbuiltAncestor { commit: deciding.commit.clone(), title: deciding.title.clone() };
+        Some(Self {
+            repository: repository.to_owned(),
+            pull_request: head.pull_request,
+            branch: head.branch.clone(),
+            commit: head.commit.clone(),
+            title: head.title.clone(),
+            changed_at: Some(head.changed_at),
+            url: head.url.clone(),
+            unbuilt_ancestor: (ancestor.commit != head.commit).then_some(ancestor),
+        })
     }
 }
 

@@ -20,13 +20,15 @@ fn report(context: &str) -> Report {
 }
 
 /// Each head is a kind and its contexts. `main` and `pull` are due, `new` is not yet, and the others need no build.
+/// A colon adds a changed file, a skip marker, or that its results are partial.
 fn sample(heads: &str) -> RepositorySample {
     let mut sampled = Vec::new();
     for (index, head) in heads.split("; ").enumerate() {
         let (kind, contexts) = head.split_once(' ').unwrap_or((head, ""));
+        let (kind, detail) = kind.split_once(':').unwrap_or((kind, ""));
         sampled.push(SampledHead {
             branch: "main".into(),
-            pull_request: matches!(kind, "pull" | "closed").then_some(1),
+            pull_request: matches!(kind, "pull" | "closed").then_some(index as i64),
             commit: index.to_string(),
             due_at: match kind {
                 "main" | "pull" => Some(NOW),
@@ -34,9 +36,13 @@ fn sample(heads: &str) -> RepositorySample {
                 _ => None,
             },
             reports: contexts.split_whitespace().map(report).collect(),
+            paths: detail.contains('.').then(|| vec![detail.to_owned()]),
+            has_skip_marker: detail == "skip",
+            is_partial: detail == "partial",
+            ..SampledHead::default()
         });
     }
-    RepositorySample::new("app", &sampled, &[])
+    RepositorySample::new("app", &sampled, &[], &UsualBuilds::default())
 }
 
 fn findings(samples: &[RepositorySample], glob: &str) -> SampleFindings {
@@ -64,6 +70,28 @@ fn a_head_is_unbuilt_only_if_its_kind_is_usually_built() {
     ] {
         let found = findings(&[sample(heads)], glob);
         assert_eq!((found.unbuilt.len(), found.suggested_glob.as_deref()), (unbuilt, suggestion), "{glob}: {heads}");
+    }
+}
+
+#[test]
+fn the_first_commit_that_the_alert_does_not_excuse_decides() {
+    for (heads, expected) in [
+        ("main:README.md; parent ci", None),
+        ("main:README.md; parent:docs/a.png; parent ci", None),
+        ("main:README.md; parent:a.rs; parent ci", Some("1")),
+        ("main:README.md; parent; parent ci", Some("1")),
+        ("main:a.rs; parent:README.md; parent ci", Some("0")),
+        ("main:README.md; parent ci; parent:a.rs", None),
+        ("main:README.md; parent:a.md ci; parent ci", Some("0")),
+        ("main:README.md; parent:a.md ci; parent:a.rs", None),
+        ("main:skip; parent:a.rs; parent ci", None),
+        ("main:partial; parent ci", None),
+        ("main:README.md; parent:partial; parent ci", None),
+        ("pull:README.md; closed; closed ci", None),
+    ] {
+        let head = findings(&[sample(heads)], "*").unbuilt.pop();
+        let deciding = head.map(|head| head.unbuilt_ancestor.map_or(head.commit, |ancestor| ancestor.commit));
+        assert_eq!(deciding.as_deref(), expected, "{heads}");
     }
 }
 

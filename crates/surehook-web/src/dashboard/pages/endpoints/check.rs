@@ -30,7 +30,14 @@ pub(super) async fn report(app: &App, endpoint: &EndpointRecord) -> Markup {
         dl.facts {
             @for (label, lines) in check.rows() {
                 dt { (ui::label(label)) }
-                dd data-key=(label) { @for line in &lines { div { (line) } } }
+                dd data-key=(label) {
+                    @for line in &lines {
+                        div {
+                            @if let Some(url) = &line.url { a href=(url) rel="noreferrer" { (line.text) } }
+                            @else { (line.text) }
+                        }
+                    }
+                }
             }
         }
         (ui::warnings(&ui::spelled(&check.warnings)))

@@ -1,0 +1,160 @@
+//! The heads that a check reads, and the alert's verdict about each.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{contexts_of, is_auxiliary};
+use crate::model::builds::precedent::{BuildCause, Precedents};
+use crate::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
+use crate::model::builds::{ContextGlob, Ending, Report, SkipRequest, UpdateClass, is_only_documentation};
+use crate::model::endpoints::filter::has_skip_marker;
+
+/// After this many heads that only another CI server has built, older ones are unlikely to differ.
+const FOREIGN_BUILDS_MAX: usize = 2;
+const TITLE_CHARS_MAX: usize = 100;
+
+/// A commit of a branch.
+#[derive(Clone, Debug)]
+pub struct BranchCommit {
+    pub id: String,
+    pub title: String,
+    pub committed_at: Timestamp,
+    pub has_skip_marker: bool,
+}
+
+/// A present or former head of the default branch or of a pull request. In a list, each commit of the default branch is
+/// followed by its first parent.
+#[derive(Clone, Debug, Default)]
+pub struct SampledHead {
+    pub branch: String,
+    pub pull_request: Option<i64>,
+    pub commit: String,
+    pub title: String,
+    pub changed_at: Timestamp,
+    pub url: Option<String>,
+    pub has_skip_marker: bool,
+    /// The files that it changes. `None` if they are unknown.
+    pub paths: Option<Vec<String>>,
+    /// When its first status is due. `None` if it cannot be a finding, and only shows what the CI server usually does.
+    pub due_at: Option<Timestamp>,
+    pub reports: Vec<Report>,
+    /// It has more results than `reports`.
+    pub is_partial: bool,
+}
+
+/// What is known about the builds of one repository.
+#[derive(Clone, Debug, Default)]
+pub struct UsualBuilds {
+    pub precedents: Precedents,
+}
+
+/// What the lack of a commit's build means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeadVerdict {
+    Missing,
+    /// It needs no build, but its parent may.
+    Excused,
+    /// Nothing is known against it or its parents: its results are partial, or its skip marker may cover them all.
+    Unproven,
+}
+
+impl BranchCommit {
+    pub fn new(id: String, committed_at: Timestamp, message: &str) -> Self {
+        Self { id, title: title_of(message), committed_at, has_skip_marker: has_skip_marker(message) }
+    }
+}
+
+impl SampledHead {
+    /// Whether a CI server has reported a matching status.
+    pub fn is_built(&self, glob: &ContextGlob) -> bool {
+        contexts_of(&self.reports).iter().any(|context| glob.matches(context) && !is_auxiliary(context))
+    }
+
+    pub fn is_documentation(&self) -> bool {
+        is_only_documentation(self.paths.iter().flatten())
+    }
+
+    fn class(&self) -> UpdateClass {
+        match self.pull_request {
+            Some(_) => UpdateClass::PullRequest,
+            None => UpdateClass::of(&format!("refs/heads/{}", self.branch), Some(&self.branch)),
+        }
+    }
+
+    /// `next` follows it in the list. The statuses of a parent show that its child was pushed alone.
+    fn cause(&self, next: Option<&Self>) -> BuildCause {
+        let is_pushed_alone = next.is_some_and(|parent| parent.pull_request.is_none() && !parent.reports.is_empty());
+        BuildCause {
+            class: self.class(),
+            name: self.branch.clone(),
+            from: None,
+            until: Timestamp::MAX,
+            is_documentation: is_pushed_alone && self.is_documentation(),
+        }
+    }
+}
+
+impl UsualBuilds {
+    /// Adds the precedents that these heads prove.
+    pub fn with(&self, heads: &[SampledHead]) -> Self {
+        let mut usual = self.clone();
+        for head in heads {
+            let same = heads.iter().enumerate().filter(|(_, other)| other.commit == head.commit);
+            let causes = Vec::from_iter(same.map(|(index, other)| other.cause(heads.get(index + 1))));
+            usual.precedents.learn(&head.reports, &causes);
+        }
+        usual
+    }
+
+    /// Keeps the precedents of some contexts, which are in lowercase.
+    pub fn of_contexts(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let mut usual = self.clone();
+        usual.precedents.0.retain(|(_, context)| is_kept(context));
+        usual
+    }
+
+    /// Whether a head lacks a context that its class usually has. Otherwise no glob can make it a finding.
+    pub fn expect_more_of(&self, head: &SampledHead) -> bool {
+        let own = BTreeSet::from_iter(contexts_of(&head.reports).iter().map(|context| context.to_lowercase()));
+        self.of_contexts(|context| !own.contains(context)).precedents.has(&head.class())
+    }
+
+    /// What the alert would decide if this head were pushed alone, and its build never started.
+    pub fn judge(&self, head: &SampledHead) -> HeadVerdict {
+        if head.is_partial {
+            return HeadVerdict::Unproven;
+        }
+
+        let class = if head.is_documentation() { head.class().documentation() } else { head.class() };
+        let build = OverdueBuild {
+            start: BuildStart::Unreported,
+            skip: if head.has_skip_marker { SkipRequest::Whole } else { SkipRequest::None },
+            precedent: if self.precedents.has(&class) { Precedent::Found } else { Precedent::Absent },
+            is_only_sender: false,
+            has_doubtful_build: false,
+            rescue: None,
+            // A check waits for no further facts.
+            age: SignedDuration::MAX,
+            within_s: 0,
+        };
+
+        match build.decide() {
+            Verdict::Miss(_) | Verdict::Rescue => HeadVerdict::Missing,
+            Verdict::Dismiss(Ending::SkipRequested) | Verdict::Wait => HeadVerdict::Unproven,
+            Verdict::Dismiss(_) => HeadVerdict::Excused,
+        }
+    }
+}
+
+/// Whether these heads of one class show what is usual, so that no older one has to be read.
+pub fn is_conclusive(heads: &[SampledHead], glob: &ContextGlob) -> bool {
+    let has_any_build = |head: &&SampledHead| contexts_of(&head.reports).iter().any(|context| !is_auxiliary(context));
+    heads.iter().any(|head| head.is_built(glob)) || heads.iter().filter(has_any_build).count() >= FOREIGN_BUILDS_MAX
+}
+
+/// The start of a text's first line, without control characters.
+pub fn title_of(text: &str) -> String {
+    let line = text.trim().lines().next().unwrap_or_default();
+    format!("{line:.TITLE_CHARS_MAX$}").replace(char::is_control, " ")
+}
