@@ -1,84 +1,222 @@
 #!/usr/bin/env python3
-"""Measures the check of existing builds, against a mock GitHub that takes 0.3 s for each request to its API.
+"""Measures the quick start's command on an organization with a past, and then the server's first hour.
 
-Of 200 private repositories with ten commits each, a tenth have no CI, a fifth have an open pull request, and four have
-an unbuilt default branch. Their first fetches take about five minutes, and are not measured. The server keeps running,
-and its own requests count too.
+The mock GitHub allows 5,000 requests an hour, takes 0.3 s for each, and accepts a fine-grained token. Of its 1,000 private
+repositories, 150 are active, 300 are archived and the others are dormant. One takes ten minutes to clone.
 
-Prints a Markdown table. Fails if an unbuilt branch is not named, or if the check needs two minutes or 1,000 requests
-with the quick start's fine-grained token.
+- Of the active ones, a tenth have no CI, and a fifth have open pull requests. Of every 30, one has each of these: a lost
+  build of main, of a pull request, and of code beneath a change of README.md; and a change of README.md alone.
+- No other repository has a build of its head. A tenth of the dormant ones have an abandoned pull request.
+- After the report, a dormant repository gets a push that is never built, and every minute an active one gets a built push.
+
+The counts include the server's requests. Prints two Markdown tables, and fails unless the report names exactly the lost
+heads within two minutes and 1,200 requests, only the unbuilt push is missing, the server uses at most 150 MB, and a fifth
+of the limit is left.
 """
 
 import argparse
+import itertools
 import os
+import re
+import shutil
 import subprocess
 import sys
 import time
+from dataclasses import dataclass, field
 from pathlib import Path
 
-from follow import serve
-from forge import Mock
-from push import Servers, header, row
+from follow import Api, serve
+from forge import HOURLY_ALLOWANCE, Mock
+from push import ENVIRONMENT, Servers, header, row, run
 
 LATENCY_MS = 300
+SLOW_CLONE_S = 600
+DAY_S = 86_400
+PUSH_EVERY_S = 60
 SECONDS_MAX = 120
-REQUESTS_MAX = 1000
+REQUESTS_MAX = 1200
+MEMORY_MB_MAX = 150
+# It gets the push that is never built.
+WOKEN = "acme/dormant-001"
 
 
-def create_organization(mock: Mock, count: int) -> list[str]:
-    """Returns the repositories whose default branch lacks its build."""
-    mock("create", "other/template")
-    *_, parent, head = (mock("commit", "other/template", "main") for _ in range(10))
-    proposed = mock("commit", "other/template", "topic")
-    names = [f"acme/app-{number:03}" for number in range(count)]
-    unbuilt = names[9::50]
-    for number, name in enumerate(names):
-        mock("fork", "other/template", name)
-        if number % 10 != 0:
-            mock("status", name, parent if name in unbuilt else head, "ci/test", "success")
+@dataclass
+class Organization:
+    """Every repository is a copy of one history: ten commits of code on main, and three branches on top of it."""
+
+    mock: Mock
+    template: Path
+    commits: dict[str, str] = field(default_factory=dict)
+    # As the report names them.
+    lost: list[str] = field(default_factory=list)
+    healthy: list[str] = field(default_factory=list)
+
+    def create_template(self) -> None:
+        changes = [("main", "app.py")] * 10 + [("readme", "README.md"), ("built", "a.py"), ("lost", "b.py")]
+        stream = ""
+        for number, (branch, path) in enumerate(changes):
+            stream += f"commit refs/heads/{branch}\ncommitter Ada <ada@example.org> {1_700_000_000 + number} +0000\n"
+            stream += f"data <<END\nEdit {path}\nEND\n"
+            if branch != "main":
+                stream += "from refs/heads/main\n"
+            stream += f"M 644 inline {path}\ndata <<END\n{number}\nEND\n"
+
+        run("git", "init", "--bare", "--template=", "--initial-branch=main", self.template)
+        run("git", "-C", self.template, "-c", "fastimport.unpackLimit=0", "fast-import", stdin=stream)
+        for name in ("main~", "main", "readme", "built", "lost"):
+            self.commits[name] = run("git", "-C", self.template, "rev-parse", name)
+
+    def add(self, name: str, age_days: int, built: str | None, head: str = "main") -> None:
+        self.mock("create", name)
+        self.mock("age", name, str(age_days * DAY_S))
+        path = Path(self.mock("path", name))
+        shutil.copytree(self.template, path, dirs_exist_ok=True)
+        (path / "refs/heads/main").write_text(self.commits[head])
+        if built:
+            self.mock("status", name, self.commits[built], "ci/test", "success")
+
+    def add_active(self, number: int) -> None:
+        name = f"acme/app-{number:03}"
+        age_days = 1 + number % 80
+        match number % 30:
+            case 0 | 10 | 20:
+                self.add(name, age_days, built=None)
+            case 2:
+                self.add(name, age_days, built="main~")
+                self.lost.append(f"{name}, main")
+            case 3:
+                self.add(name, age_days, built="main~", head="readme")
+                self.lost.append(f"{name}, main")
+            case 4:
+                self.add(name, age_days, built="main", head="readme")
+            case _:
+                self.add(name, age_days, built="main")
+                self.healthy.append(name)
+
         if number % 5 == 1:
-            mock("pull", name, proposed)
-            mock("status", name, proposed, "ci/test", "success")
-    return unbuilt
+            self.mock("pull", name, self.commits["built"], str(DAY_S))
+            self.mock("status", name, self.commits["built"], "ci/test", "success")
+        if number % 30 == 1:
+            pull = self.mock("pull", name, self.commits["lost"], str(2 * DAY_S))
+            self.lost.append(f"{name}, pull request {pull}")
+
+    def create(self, count: int) -> None:
+        self.create_template()
+        active = count * 15 // 100
+        archived = count * 30 // 100
+
+        for number in range(archived):
+            name = f"acme/archived-{number:03}"
+            self.add(name, age_days=1 + number, built="main~")
+            self.mock("archive", name)
+
+        for number in range(count - active - archived):
+            name = f"acme/dormant-{number:03}"
+            self.add(name, age_days=100 + number, built="main~" if number % 2 else None)
+            if number % 10 == 0:
+                self.mock("pull", name, self.commits["lost"], str(100 * DAY_S))
+
+        for number in range(active):
+            self.add_active(number)
+        self.mock("pack-delay", "acme/app-002", str(SLOW_CLONE_S))
 
 
-def measure(mock: Mock, server: Servers, count: int) -> None:
-    unbuilt = create_organization(mock, count)
+def read_report(mock: Mock, server: Servers) -> str:
+    """Runs the quick start's command, and ends it once it has printed its findings."""
     (server.root / "token").write_text(mock.access["token"])
-    address = ["--kind=github", f"--url={mock.access['url']}", "--org=acme"]
-    server.surehook("forge", "add", "acme", *address, f"--token-file={server.root}/token", "--no-wait")
-    while server.surehook("forge", "show", "acme")["pending"]:
-        time.sleep(5)
-    mock("latency", str(LATENCY_MS))
-    expectation = ["--expect-status=*", "--expect-builds=usual", "--expect-within=1s"]
-    server.surehook("endpoint", "add", "ci", "--repo=acme/*", "--format=github", *expectation)
+    command = [str(server.binary), f"--data={server.root}/data", "forge", "add", "acme", "--check-builds"]
+    command += ["--kind=github", f"--url={mock.access['url']}", "--org=acme", f"--token-file={server.root}/token"]
 
-    header("Token", "Repositories read", "Unbuilt branches named", "Time", "Requests")
-    for token in ("fine-grained", "classic"):
-        mock("token-kind", token)
-        before, start = mock("counts")["api"], time.monotonic()
-        check = server.surehook("endpoint", "test", "ci")["build_check"]
-        seconds, requests = time.monotonic() - start, mock("counts")["api"] - before
-        named = [head["repository"] for head in check["findings"]["unbuilt"]]
-        row(token, check["checked_repositories"], f"{len(named)} of {len(unbuilt)}", f"{seconds:.0f} s", requests)
-        if named != unbuilt:
-            sys.exit(f"the check named {named} instead of {unbuilt}")
-        if token == "fine-grained" and (seconds >= SECONDS_MAX or requests >= REQUESTS_MAX):
-            sys.exit("the check is too slow, or makes too many requests")
+    report = ""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT) as process:
+        assert process.stdout
+        for line in process.stdout:
+            report += line
+            if line.startswith("matching contexts"):
+                process.terminate()
+                return report
+    sys.exit(f"the command printed no report:\n{report}")
+
+
+def measure_report(organization: Organization, server: Servers) -> list[str]:
+    """Returns the goals that were missed."""
+    start = time.monotonic()
+    report = read_report(organization.mock, server)
+    seconds = time.monotonic() - start
+    requests = organization.mock("counts")["api"]
+    print(report[report.index("Checked") :], file=sys.stderr)
+
+    named = set(re.findall(r"^(?:no build|too recent to tell) +([^,]+, [^,]+),", report, re.MULTILINE))
+    lost = set(organization.lost)
+    header("Lost heads named", "Other heads named", "Time to the report", "API requests")
+    row(f"{len(named & lost)} of {len(lost)}", len(named - lost), f"{seconds:.0f} s", f"{requests:,}")
+
+    goals = {
+        "exactly the lost heads": named == lost,
+        "the time to the report": seconds <= SECONDS_MAX,
+        "the requests of the report": requests <= REQUESTS_MAX,
+    }
+    return [goal for goal, is_met in goals.items() if not is_met]
+
+
+def measure_server(organization: Organization, server: Servers, start: float, minutes: float) -> list[str]:
+    """Makes pushes until `minutes` after `start`. Returns the goals that were missed."""
+    mock = organization.mock
+    mock("commit", WOKEN, "main")
+    for name in itertools.cycle(organization.healthy):
+        remaining_s = start + minutes * 60 - time.monotonic()
+        if remaining_s <= 0:
+            break
+        mock("status", name, mock("commit", name, "main"), "ci/test", "success")
+        time.sleep(min(PUSH_EVERY_S, remaining_s))
+
+    left = HOURLY_ALLOWANCE - mock("counts")["charged"]
+    memory_mb = server.peak_memory_mb()
+    forge = server.surehook("forge", "show", "acme")
+    fetched = f"{forge['repositories'] - forge['pending']:,} of {forge['repositories']:,}"
+    missing = [build["repository"] for build in Api(server).items("builds") if build["state"] == "missing"]
+    header("After", "Fetched", "Hourly limit left", "Peak memory of the server", "Missing builds")
+    row(f"{minutes:g} min", fetched, f"{left:,} of {HOURLY_ALLOWANCE:,}", f"{memory_mb} MB", ", ".join(missing))
+
+    goals = {
+        "a fifth of the limit": left >= HOURLY_ALLOWANCE / 5,
+        "the memory": memory_mb <= MEMORY_MB_MAX,
+        "exactly the unbuilt push": missing == [WOKEN],
+    }
+    return [goal for goal, is_met in goals.items() if not is_met]
+
+
+def measure(mock: Mock, server: Servers, minutes: float, is_smoke: bool) -> list[str]:
+    organization = Organization(mock, server.root / "template.git")
+    organization.create(40 if is_smoke else 1000)
+    mock("token-kind", "fine-grained")
+    mock("latency", str(LATENCY_MS))
+
+    start = time.monotonic()
+    missed = measure_report(organization, server)
+
+    if is_smoke:
+        server.surehook("endpoint", "set", "acme-builds", "--expect-within=5s")
+        minutes = 2
+    return missed + measure_server(organization, server, start, minutes)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     binary = os.environ.get("SUREHOOK_BINARY", "target/dist/surehook")
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
+    parser.add_argument("--minutes", type=float, default=60, help="the whole run; the unbuilt push needs about 14")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()
+
     program = arguments.binary.absolute().with_name("surehook-mock-forge")
     with (
         subprocess.Popen([program, "github"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process,
         serve(arguments.binary.absolute()) as server,
     ):
-        measure(Mock(process), server, 10 if arguments.smoke else 200)
+        missed = measure(Mock(process), server, arguments.minutes, arguments.smoke)
+    if missed:
+        sys.exit(f"missed: {'; '.join(missed)}")
 
 
 if __name__ == "__main__":
