@@ -66,7 +66,6 @@ def test_each_mode_is_chosen_first_and_checked_on_a_phone(new_page, surehook, fo
     connect(page, forge)
     for mode in MODES:
         add_endpoint(page, mode, receiver_url)
-        see(page, "Use ci/* in “Expected status”")
         expect(page.locator('[data-key="too recent to tell"]')).to_contain_text("acme/app, main")
         expect(page.locator('[data-key="no CI"]')).to_have_text("acme/handbook")
         assert ("whsec_" in page.content()) == (mode != "never")
@@ -82,6 +81,11 @@ def test_each_mode_is_chosen_first_and_checked_on_a_phone(new_page, surehook, fo
         if mode != "always":
             surehook("endpoint", "remove", "ci")
     check_page(page)
+
+    follow(page, "Edit")
+    fill(page, "Expected status", "200")
+    press(page, "Save changes")
+    see(page, "Use ci/* in “Expected status”")
 
     follow(page, "Edit")
     fill(page, "Expected status", "ci/*")

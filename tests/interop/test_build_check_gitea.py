@@ -1,4 +1,4 @@
-"""On a real Gitea with 15 repositories, the quick start's command names the unbuilt heads and the right glob."""
+"""On a real Gitea with 15 repositories, the quick start's command names the unbuilt heads."""
 
 import os
 import re
@@ -96,4 +96,4 @@ def test_one_command_names_the_unbuilt_heads(tmp_path, monkeypatch):
             # The label depends on how long ago the set-up has pushed.
             assert re.findall(r'(?:no build|too recent to tell)  .* ago: "(.*?)".* (http.*)', report) == expected
             assert re.findall(r"no CI +(.*)", report) == [", ".join(WITHOUT_CI)]
-            assert "endpoint set acme-builds --expect-status 'ci/*'" in report
+            assert "--expect-status" not in report, "the alert ignores the preview"

@@ -7,7 +7,7 @@ use surehook_core::model::forges::ForgeError;
 
 use crate::api::escaped;
 use crate::dialect::fields::commit;
-use crate::{Client, time};
+use crate::{Client, text, time};
 
 /// The response of GitHub and Gitea for a repository without commits.
 const EMPTY_REPOSITORY: Cause = Cause::Http(409);
@@ -48,9 +48,10 @@ impl Client {
 fn listed_commit(fields: &Value) -> Option<ListedCommit> {
     let id = commit(&fields["sha"]).or_else(|| commit(&fields["id"]))?;
     let committed_at = time(&fields["commit"]["committer"]["date"]).or(time(&fields["committed_date"]))?;
+    let committer = text(&fields["commit"]["committer"]["name"]).or_else(|| text(&fields["committer_name"]));
     let message = fields["commit"]["message"].as_str().or(fields["message"].as_str()).unwrap_or_default();
     Some(ListedCommit {
-        commit: BranchCommit::new(id, committed_at, message),
+        commit: BranchCommit::new(id, committer.unwrap_or_default(), committed_at, message),
         first_parent: commit(&fields["parents"][0]["sha"]).or_else(|| commit(&fields["parent_ids"][0])),
     })
 }

@@ -37,6 +37,8 @@ pub struct ListedPull {
     pub facts: PullRequestFacts,
     /// One short line.
     pub title: String,
+    /// The login. On GitLab it is the full name, which is closest to what a webhook gives.
+    pub author: Option<String>,
 }
 
 /// One page of a repository's open and closed pull requests.
@@ -207,6 +209,7 @@ fn listed_pull(dialect: &dyn Dialect, fields: &Value) -> Option<ListedPull> {
         branch: line(&fields["head"]["ref"]).or_else(|| line(&fields["source_branch"])),
         created_at: time(&fields["created_at"]),
         title: title_of(fields["title"].as_str().unwrap_or_default()),
+        author: line(&fields["user"]["login"]).or_else(|| line(&fields["author"]["name"])),
         facts: PullRequestFacts {
             is_from_fork: fields["head"]["repo"]["id"] != fields["base"]["repo"]["id"]
                 || fields["source_project_id"] != fields["target_project_id"],

@@ -89,7 +89,7 @@ async fn a_dormant_repository_that_gets_a_push_is_watched() {
 }
 
 #[tokio::test]
-async fn documentation_is_excused_unless_it_is_usually_built_or_hides_code() {
+async fn a_head_has_the_excuses_that_its_push_would_have() {
     let sources = [(Dialect::Gitea, true), (Dialect::Gitea, false), (Dialect::Github, false), (Dialect::Gitlab, false)];
     for (dialect, is_cloned) in sources {
         let site = new_site(dialect).await;
@@ -117,6 +117,13 @@ async fn documentation_is_excused_unless_it_is_usually_built_or_hides_code() {
         assert_eq!(named(&report), ["code", "manual", "readme#1"], "{report}");
         assert_eq!(report["findings"]["unbuilt"][0]["unbuilt_ancestor"]["title"], "Edit main.rs");
         assert_eq!(report["findings"]["unbuilt"][2]["title"], "Add a feature");
+
+        let learned = "
+            INSERT INTO build_excuses
+            SELECT endpoint_id, repository_id, 'default_branch', 'main', 'Ada', 'main.rs', 2, false, now()
+              FROM endpoints, repositories";
+        site.test.execute(learned).await;
+        assert_eq!(named(&check_again(&site, "ci").await), ["manual", "readme#1"]);
 
         let report = check(&site, "all", json!({ "expect_status": "*" })).await;
         assert_eq!(named(&report), ["code", "manual", "readme", "readme#1", "readme#2"]);

@@ -99,8 +99,8 @@ pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Opti
     for id in ids {
         let committed_at = Timestamp::from_second(objects.link(id).ok()?.seconds).unwrap_or_default();
         let bytes = objects.commit(id).ok()?;
-        let message = text(object::commit(&bytes)?.message);
-        commits.push(BranchCommit::new(id.to_string(), committed_at, &message));
+        let object::Commit { committer, message, .. } = object::commit(&bytes)?;
+        commits.push(BranchCommit::new(id.to_string(), text(committer.name), committed_at, &text(message)));
     }
     Some((ref_name.strip_prefix("refs/heads/")?.to_owned(), commits))
 }

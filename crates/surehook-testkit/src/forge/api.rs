@@ -244,19 +244,21 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
 
 fn commits(state: &State, call: &Call<'_>, repository: &Repository) -> Option<Reply> {
     let start = call.parameter(if state.dialect == Gitlab { "ref_name" } else { "sha" })?;
-    let log = repositories::git(&repository.path, ["log", "--ignore-missing", "--format=%H|%P|%cI|%s", start, "--"]);
+    let log =
+        repositories::git(&repository.path, ["log", "--ignore-missing", "--format=%H|%P|%cI|%cn|%s", start, "--"]);
     if log.is_empty() && state.dialect != Gitlab {
         return Some(Reply::error(409, "Git Repository is empty."));
     }
     let mut listed = Vec::new();
     for line in log.lines() {
-        let [id, parents, date, message] = Vec::from_iter(line.splitn(4, '|'))[..] else { return None };
+        let [id, parents, date, name, message] = Vec::from_iter(line.splitn(5, '|'))[..] else { return None };
         let parents = Vec::from_iter(parents.split_whitespace());
         listed.push(if state.dialect == Gitlab {
-            json!({ "id": id, "parent_ids": parents, "committed_date": date, "message": message })
+            json!({ "id": id, "parent_ids": parents, "committed_date": date, "committer_name": name, "message": message })
         } else {
             let parents = Vec::from_iter(parents.iter().map(|parent| json!({ "sha": parent })));
-            json!({ "sha": id, "parents": parents, "commit": { "committer": { "date": date }, "message": message } })
+            let commit = json!({ "committer": { "date": date, "name": name }, "message": message });
+json!({ "sha": id, "parents": parents, "commit": commit })
         });
     }
     Some(page(state, call, listed, Value::clone))

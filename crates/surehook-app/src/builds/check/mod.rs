@@ -23,6 +23,7 @@ use surehook_outbox::internal::endpoints::build_deadlines;
 use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
+use uuid::Uuid;
 
 use self::sampler::{Gap, RepositoryReading};
 use super::expected_pull_requests;
@@ -87,6 +88,7 @@ pub struct BuildCheck {
 /// What the reads of one check share.
 struct CheckRun<'a> {
     database: &'a Database,
+    endpoint_id: Uuid,
     clock: DatabaseClock,
     glob: ContextGlob,
     rules: BuildRules,
@@ -120,6 +122,7 @@ pub async fn check_to_extent(
     let is_installation_paused = installation::is_paused(database).await?;
     let run = CheckRun {
         database,
+        endpoint_id: endpoint.endpoint_id,
         clock: DatabaseClock { started: Instant::now(), as_of: time::now(app).await? },
         glob,
         rules: BuildRules { is_in_scope: true, filter, pull_requests: expected_pull_requests(&deadline) },
@@ -183,8 +186,14 @@ impl BuildCheck {
         let complete = samples.iter().filter(|sample| !sample.is_incomplete).count() as i64;
         self.incomplete_repositories = self.active_repositories() - complete;
         self.has_ended_early = finished < self.active_repositories();
-        self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
         self.warnings = text::gap_warnings(&gaps);
+
+        self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
+        // With these settings, the alert itself ignores previews and bots.
+        if run.expects_only_usual && self.expect_status == "*" {
+            self.findings.masking_contexts.clear();
+            self.findings.suggested_glob = None;
+        }
     }
 }
 

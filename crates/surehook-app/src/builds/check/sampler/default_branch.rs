@@ -59,6 +59,7 @@ impl Sampler<'_> {
             url: self.repository.web_url.as_ref().map(|url| format!("{url}/commit/{}", commit.id)),
             commit: commit.id,
             title: commit.title,
+            person: commit.committer,
             changed_at: commit.committed_at,
             has_skip_marker: commit.has_skip_marker,
             ..SampledHead::default()

@@ -15,7 +15,7 @@ use surehook_forge::Client;
 use surehook_outbox::DatabaseError;
 use surehook_store::builds::samples::SampledRepository;
 use surehook_store::builds::status_reads::{self, ForgeSource};
-use surehook_store::builds::{facts, precedents, statuses};
+use surehook_store::builds::{excuses, facts, precedents, statuses};
 
 use super::CheckRun;
 use crate::builds::reader::{ReadError, Reader, client_of};
@@ -85,7 +85,11 @@ pub(super) async fn read(
     repository: &SampledRepository,
     earlier: Option<&RepositoryReading>,
 ) -> Result<RepositoryReading, DatabaseError> {
-    let known = UsualBuilds { precedents: precedents::of_repository(run.database, repository.repository_id).await? };
+    let precedents = precedents::of_repository(run.database, repository.repository_id).await?;
+    let excuses =
+        excuses::of_repository(&run.database.session().await?, run.endpoint_id, repository.repository_id).await?;
+    let known = UsualBuilds { precedents, excuses };
+
     let mut sampler = Sampler {
         run,
         repository,

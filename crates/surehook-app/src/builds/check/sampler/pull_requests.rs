@@ -72,6 +72,7 @@ impl Sampler<'_> {
             pull_request: Some(pull.number),
             commit: commit.into(),
             title: pull.title.clone(),
+            person: pull.author.clone().unwrap_or_default(),
             changed_at: pull.updated_at,
             url: self.repository.web_url.as_ref().map(|url| client.pull_request_url(url, pull.number)),
             ..SampledHead::default()

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{contexts_of, is_auxiliary};
+use crate::model::builds::excuses::Excuses;
+use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::precedent::{BuildCause, Precedents};
 use crate::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
 use crate::model::builds::{ContextGlob, Ending, Report, SkipRequest, UpdateClass, is_only_documentation};
@@ -19,6 +21,7 @@ const TITLE_CHARS_MAX: usize = 100;
 pub struct BranchCommit {
     pub id: String,
     pub title: String,
+    pub committer: String,
     pub committed_at: Timestamp,
     pub has_skip_marker: bool,
 }
@@ -31,6 +34,8 @@ pub struct SampledHead {
     pub pull_request: Option<i64>,
     pub commit: String,
     pub title: String,
+    /// The name of the committer, or the account of a pull request's author.
+    pub person: String,
     pub changed_at: Timestamp,
     pub url: Option<String>,
     pub has_skip_marker: bool,
@@ -47,6 +52,7 @@ pub struct SampledHead {
 #[derive(Clone, Debug, Default)]
 pub struct UsualBuilds {
     pub precedents: Precedents,
+    pub excuses: Excuses,
 }
 
 /// What the lack of a commit's build means.
@@ -60,8 +66,8 @@ pub enum HeadVerdict {
 }
 
 impl BranchCommit {
-    pub fn new(id: String, committed_at: Timestamp, message: &str) -> Self {
-        Self { id, title: title_of(message), committed_at, has_skip_marker: has_skip_marker(message) }
+    pub fn new(id: String, committer: String, committed_at: Timestamp, message: &str) -> Self {
+        Self { id, title: title_of(message), committer, committed_at, has_skip_marker: has_skip_marker(message) }
     }
 }
 
@@ -79,6 +85,14 @@ impl SampledHead {
         match self.pull_request {
             Some(_) => UpdateClass::PullRequest,
             None => UpdateClass::of(&format!("refs/heads/{}", self.branch), Some(&self.branch)),
+        }
+    }
+
+    fn keys(&self) -> UpdateKeys {
+        match (self.pull_request, self.paths.as_deref()) {
+            (Some(_), paths) => UpdateKeys::of_pull_request(Some(&self.person), paths),
+            (None, Some(paths)) => UpdateKeys::of_change(self.class(), &self.person, paths),
+            (None, None) => UpdateKeys::unknown(self.class()),
         }
     }
 
@@ -130,7 +144,7 @@ impl UsualBuilds {
         let build = OverdueBuild {
             start: BuildStart::Unreported,
             skip: if head.has_skip_marker { SkipRequest::Whole } else { SkipRequest::None },
-            precedent: if self.precedents.has(&class) { Precedent::Found } else { Precedent::Absent },
+            precedent: Precedent::of(&self.precedents, &class, &self.excuses, &head.keys()),
             is_only_sender: false,
             has_doubtful_build: false,
             rescue: None,

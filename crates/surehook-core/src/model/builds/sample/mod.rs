@@ -104,8 +104,10 @@ impl RepositorySample {
             awaited.push(AwaitedHead { due_at, commits: chain.map(summarize).collect() });
         }
 
+        // A check holds the samples of all repositories, so only those that need them keep what is usual.
+        let usual = if awaited.is_empty() { UsualBuilds::default() } else { known.with(heads) };
         let has_statuses = heads.iter().any(|head| !head.reports.is_empty());
-        Self { name: name.to_owned(), is_incomplete: false, has_statuses, contexts, usual: known.with(heads), awaited }
+        Self { name: name.to_owned(), is_incomplete: false, has_statuses, contexts, usual, awaited }
     }
 
     /// Whether reading it has failed before any head showed a status.
