@@ -1,7 +1,8 @@
 //! Searches for precedents, for the endpoints that expect only usual builds.
 //!
 //! A *survey* runs when an update without a precedent arrives, and again when it reports. It reads the statuses of a few
-//! existing heads of the same class, each only once, and stores what they and the update's own statuses prove.
+//! existing heads of the same class, each only once, and stores what they and the update's own statuses prove. It waits
+//! while only a fifth of the forge's rate limit is left.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -86,7 +87,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let source = status_reads::source(database, due.repository_id).await?;
     let mut listed = LatestPulls::default();
     if let Some(source) = &source {
-        let client = client_of(database, source.connection_id).await?;
+        let client = client_of(database, source.connection_id).await?.keeping_reserve();
         listed = client.latest_pull_requests(source.upstream_id, &source.name).await?;
     }
     let survey = Survey { database, due, deadline, source, refs, listed };
@@ -117,7 +118,7 @@ impl Survey<'_> {
     /// Returns false if the forge fails, or the budget for extra reads is spent.
     async fn read_statuses(&self, commits: &BTreeSet<&str>) -> Result<bool, ReadError> {
         let Some(source) = &self.source else { return Ok(true) };
-        let client = client_of(self.database, source.connection_id).await?;
+        let client = client_of(self.database, source.connection_id).await?.keeping_reserve();
         for commit in commits {
             if status_reads::request_first(self.database, source.repository_id, commit).await?
                 && read_now(self.database, client.clone(), source, commit, Duration::ZERO).await? == ExtraRead::Failed

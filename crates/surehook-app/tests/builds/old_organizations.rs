@@ -160,6 +160,24 @@ async fn scheduled_runs_do_not_hide_the_build_of_a_head() {
 }
 
 #[tokio::test]
+async fn a_survey_waits_while_only_a_fifth_of_the_rate_limit_is_left() {
+    let site = new_site(Dialect::Github).await;
+    create(&site, "acme/app", DAY, &[]);
+    site.connect(json!({})).await;
+    check_usual(&site).await;
+    let _worker = site.test.start_worker();
+    let mut deadlines = site.test.start_deadline_check().await;
+    site.push("acme/app").await;
+
+    for (remaining, expected) in [(1000, "expected"), (5000, "missing")] {
+        site.mock.set_allowance(remaining, Duration::from_secs(3000));
+        site.sync().await;
+        site.test.execute("UPDATE expected_builds SET survey_due_at = now()").await;
+        assert_eq!(deadlines.states_after(2).await, expected);
+    }
+}
+
+#[tokio::test]
 async fn the_check_leaves_a_fifth_of_the_rate_limit() {
     for dialect in Dialect::ALL {
         let site = new_site(dialect).await;

@@ -63,7 +63,7 @@ fn a_head_is_unbuilt_only_if_its_kind_is_usually_built() {
         ("*", "pull; closed ci/test", 1, None),
         ("*", "main lint; parent lint test", 0, None),
         ("*", "main Vercel; parent Vercel ci/test", 1, Some("ci/*")),
-        ("*", "main ci/preview ci/test lint", 0, Some("{ci/test,lint}")),
+        ("*", "main app/preview app/test lint", 0, Some("{app/test,lint}")),
         ("vercel", "main ci/test; parent Vercel ci/test", 1, None),
         ("200", "main; parent ci/test deploy/netlify", 1, Some("ci/*")),
         ("200", "main", 0, None),
