@@ -126,7 +126,7 @@ async fn the_report_precedes_the_fetches_and_a_check_without_one_fails() {
 
     site.mock.fail(Fault::Unavailable);
     site.assert_fails("endpoint test acme-builds", "The builds were not checked: no repository could be read");
-    site.world.sql.batch_execute("ALTER TABLE commit_statuses RENAME TO unreadable").await.unwrap();
+    site.world.sql.batch_execute("ALTER TABLE forge_identities DROP default_branch").await.unwrap();
     site.assert_fails("endpoint test acme-builds", "The builds were not checked");
 }
 

@@ -77,6 +77,9 @@ pub struct BuildCheck {
     /// The check ended before it had tried all default branches and pull requests.
     #[serde(default)]
     pub has_ended_early: bool,
+    /// No repository was checked, because requests to a forge have failed.
+    #[serde(default)]
+    pub has_failed: bool,
     /// No head is then listed as unbuilt, because a head does not show which files its push has changed.
     pub has_path_filter: bool,
     pub findings: SampleFindings,
@@ -155,11 +158,6 @@ pub async fn check_to_extent(
 }
 
 impl BuildCheck {
-    /// Whether there were repositories to read, and none could be read.
-    pub fn has_read_nothing(&self) -> bool {
-        self.checked_repositories == 0 && self.active_repositories() > 0
-    }
-
     fn active_repositories(&self) -> i64 {
         self.repositories - self.archived_repositories - self.dormant_repositories
     }
@@ -186,6 +184,8 @@ impl BuildCheck {
         let complete = samples.iter().filter(|sample| !sample.is_incomplete).count() as i64;
         self.incomplete_repositories = self.active_repositories() - complete;
         self.has_ended_early = finished < self.active_repositories();
+        let has_forge_error = gaps.iter().any(|(_, gap)| matches!(gap, Gap::Failed(_) | Gap::Refused { .. }));
+        self.has_failed = has_forge_error && self.checked_repositories == 0;
         self.warnings = text::gap_warnings(&gaps);
 
         self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);

@@ -41,7 +41,7 @@ pub(super) async fn print_with_complete_check<T: Serialize>(
     Ok(())
 }
 
-/// Like [`print_with_complete_check`], for a command whose purpose is the check. It fails if nothing was checked.
+/// Like [`print_with_complete_check`], for a command whose purpose is the check. It fails if the check does.
 pub(in crate::cli) async fn print_with_required_check<T: Serialize>(
     client: Client<'_>,
     endpoint: &str,
@@ -51,7 +51,7 @@ pub(in crate::cli) async fn print_with_required_check<T: Serialize>(
 ) -> Result<(), CliError> {
     let reason = match print(Some(Box::pin(check_with_progress(client, endpoint))), result, text, out).await? {
         Some(Err(error)) => error.to_string(),
-        Some(Ok(check)) if check.has_read_nothing() => "no repository could be read.".to_owned(),
+        Some(Ok(check)) if check.has_failed => "no repository could be read.".to_owned(),
         Some(Ok(_)) | None => return Ok(()),
     };
     Err(CliError::new(
