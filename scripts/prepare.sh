@@ -2,6 +2,8 @@
 # As root with apt-get, it installs missing packages. Otherwise it prints the command that does.
 
 postgres_at_least=15
+# A caller that has a binary sets this to false, and then needs neither Cargo nor a compiler.
+will_build=true
 
 say() {
     printf '%s: %s\n' "${0##*/}" "$*" >&2
@@ -46,7 +48,7 @@ postgres_bin() {
 # Prints the missing prerequisites, as arguments for packages_of.
 missing_parts() {
     have git || echo git
-    have cc || have gcc || have clang || echo compiler
+    [ "$will_build" = false ] || have cc || have gcc || have clang || echo compiler
     postgres_bin >/dev/null || echo postgresql
 }
 
@@ -116,7 +118,7 @@ find_cargo() {
 prepare() {
     require_linux
     # Cargo is never installed here: it belongs to the user, not to the system.
-    find_cargo || exit 1
+    [ "$will_build" = false ] || find_cargo || exit 1
     parts=$(missing_parts)
     # Word splitting is intended here too.
     # shellcheck disable=SC2046,SC2086
@@ -131,13 +133,15 @@ prepare() {
         exit 1
     fi
     PATH="$PATH:$(postgres_bin)"
+    export PATH
+    [ "$will_build" = true ] || return 0
+
     # A read-only checkout is built in the user's cache directory.
     if [ -z "${CARGO_TARGET_DIR:-}" ] && [ ! -w "$root/target" ] && { [ -e "$root/target" ] || [ ! -w "$root" ]; }; then
         CARGO_TARGET_DIR="${XDG_CACHE_HOME:-$HOME/.cache}/surehook/target"
         export CARGO_TARGET_DIR
         say "the checkout is not writable; building in $CARGO_TARGET_DIR"
     fi
-    export PATH
 }
 
 # Prints cargo's target directory. Call it from the checkout.
