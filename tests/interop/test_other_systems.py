@@ -2,10 +2,12 @@
 
 import os
 import re
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from harness import gitea
 from harness.directories import public_directory
 from harness.history import Clone
 from harness.processes import environment, installed, run, wait_for
@@ -22,6 +24,8 @@ defaultRefFormat = reftable
 [safe]
 bareRepository = explicit
 """
+# Without this, Gitea 1.25 cannot create a repository with those defaults.
+GITEA_SETTINGS = "[git.config]\nsafe.bareRepository = all\n"
 
 
 def replace_program(path: Path, script: str, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -33,6 +37,14 @@ def replace_program(path: Path, script: str, monkeypatch: pytest.MonkeyPatch) ->
 def failure_of(*command: str | Path) -> str:
     """The messages of a command that must exit with 1."""
     return run(["sh", "-c", '"$@" 2>&1', "sh", *command], status=1)
+
+
+def run_advice(command: str) -> None:
+    """Runs a command that switches to a repository's owner. Only root needs to, and sudo would find the system's git."""
+    as_owner, arguments = command.split("git --git-dir")
+    if os.geteuid() != 0:
+        as_owner = ""
+    run(["sh", "-c", f"{as_owner}{shutil.which('git')} --git-dir{arguments}"])
 
 
 @pytest.fixture
@@ -82,7 +94,7 @@ def test_a_new_repository_can_be_followed_hosted_and_converted_as_advised(git_3_
         import_command = ["repo", "import", str(imported), "--name", "imported"]
         refusal = failure_of(*surehook.command, *import_command)
         [advice] = re.findall(r"Convert it first: (.*)", refusal)
-        run(["sh", "-c", advice], cwd=git_3_home)
+        run_advice(advice)
         surehook(*import_command)
         surehook("repo", "follow", upstream.as_uri(), "--name", "followed")
         surehook("repo", "create", "hosted", "--object-format", "sha256")
@@ -98,6 +110,53 @@ def test_a_new_repository_can_be_followed_hosted_and_converted_as_advised(git_3_
     commit = clone.git("rev-parse", "HEAD")
     received = {each.payload["repository"]["name"]: each.payload["after"] for each in requests}
     assert received == {"followed": commit, "hosted": commit, "imported": commit}
+
+
+@pytest.mark.git_defaults
+@pytest.mark.usefixtures("git_3_home")
+def test_gitea_accepts_pushes_after_the_advised_conversion(tmp_path: Path) -> None:
+    """If root runs this test, Gitea has another account."""
+    with (
+        gitea.start(tmp_path / "gitea.log", extra_settings=GITEA_SETTINGS) as forge,
+        start(tmp_path / "surehook.log") as surehook,
+    ):
+        forge.post("user/repos", {"name": "app", "object_format_name": "sha256"})
+        clone = Clone(tmp_path / "clone")
+        clone.commit("Add a file", "file")
+        clone.git("push", forge.remote("app"), "main")
+
+        watch = [*surehook.command, "repo", "watch", forge.repositories]
+        refusal = run(["sh", "-c", '"$@" 2>&1', "sh", *watch])
+        [advice] = re.findall(r"as its owner: (.*=files)", refusal)
+        run_advice(advice)
+        run(watch)
+
+        clone.commit("Change the file", "file")
+        clone.git("push", forge.remote("app"), "main")
+        commit = clone.git("rev-parse", "HEAD")
+        wait_for("the event", lambda: commit in str(surehook("event", "list")))
+
+
+@pytest.mark.git_defaults
+@pytest.mark.usefixtures("git_3_home")
+def test_the_documented_setting_keeps_gitea_from_using_reftable(tmp_path: Path) -> None:
+    guide = (ROOT / "docs/guides/watch.md").read_text()
+    [(setting, section)] = re.findall(r"`(init\.defaultRefFormat.*?)`.*`(\[.*?\])`", guide)
+
+    with gitea.start(tmp_path / "gitea.log", extra_settings=f"{GITEA_SETTINGS}{section}\n{setting}\n") as forge:
+        forge.post("user/repos", {"name": "app"})
+        bare = forge.repositories / "team/app.git"
+        assert run(["git", "--git-dir", bare, "rev-parse", "--show-ref-format"]) == "files"
+
+
+@pytest.mark.readme
+def test_an_existing_binary_runs_without_build_tools(tmp_path: Path) -> None:
+    for name in ("dirname", "git", "sed", "uname", "postgres", "initdb"):
+        if program := shutil.which(name):
+            (tmp_path / name).symlink_to(program)
+
+    env = environment(PATH=str(tmp_path), HOME=str(tmp_path), SUREHOOK_BINARY=os.environ["SUREHOOK_BINARY"])
+    assert "surehook serve" in run([ROOT / "run", "help"], env=env)
 
 
 @pytest.mark.readme

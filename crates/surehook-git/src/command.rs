@@ -262,9 +262,18 @@ impl Git {
 
     /// Runs `git config` on the repository's own file.
     async fn config(&self, repository: &Path, arguments: &[&str]) -> Result<Vec<u8>, GitError> {
+        let file = repository.join("config");
+        let before = Owner::of(&file);
+
         let mut command = self.command(Some(repository), &[]);
-        command.arg("config").arg(joined("--file=", &repository.join("config"))).args(arguments).stdin(Stdio::null());
-        Self::finish("config", command).await
+        command.arg("config").arg(joined("--file=", &file)).args(arguments).stdin(Stdio::null());
+        let output = Self::finish("config", command).await?;
+
+        // Git replaces the file, and those who cannot read the new one cannot push.
+        if let Ok(before) = before {
+            crate::sharing::share_with_group(&file, before.group);
+        }
+        Ok(output)
     }
 
     /// Starts a service. Dropping the handle kills a fetch, but not a push.

@@ -15,7 +15,8 @@ use super::hooks::{self, IMPORT_MARK, POST_RECEIVE};
 use super::hosted::ID_KEY;
 use super::network_disk;
 use super::scope::{RefScope, SCOPE_KEY};
-use crate::owner::{Owner, Relation};
+use crate::owner::{Owner, Relation, git_command, quoted};
+use crate::sharing::SharedRepository;
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
 const LOG_ALWAYS: &str = "always";
@@ -40,7 +41,7 @@ pub enum ImportedError {
         reason: String,
     },
     /// Its ref format has no reflog files.
-    #[error("{0} uses the `reftable` ref format, which is not supported; run {fix}", fix = migrate_refs_command(.0))]
+    #[error("{0} uses the `reftable` ref format, which is not supported; convert it as its owner: {fix}", fix = migrate_refs_command(.0))]
     RefStorage(PathBuf),
     /// It is on a network file system.
     #[error("{path} is on a network file system ({kind}), where changes by other machines can go undetected")]
@@ -163,6 +164,7 @@ impl ImportedRepository {
         let path = &self.path;
         let logs = git.config_value(path, LOG_KEY).await?;
         if !logs.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
+            self.prepare_reflogs()?;
             // The marker comes first, so that `release` can undo an interrupted import.
             git.set_config_value(path, LOG_ADDED_KEY, "true").await?;
             git.add_config_value(path, LOG_KEY, LOG_ALWAYS).await?;
@@ -183,6 +185,7 @@ impl ImportedRepository {
             }
         }
         if !open(path).map(|repository| logs_branches(&repository))? {
+            self.prepare_reflogs()?;
             git.set_config_value(path, BRANCH_LOGS_ADDED_KEY, "true").await?;
             git.add_config_value(path, LOG_KEY, "true").await?;
         }
@@ -280,6 +283,13 @@ impl ImportedRepository {
         Ok(())
     }
 
+    /// Keeps the reflogs that are about to be enabled from rejecting another account's push.
+    fn prepare_reflogs(&self) -> Result<(), ImportedError> {
+        let Some(shared) = SharedRepository::detect(&self.path) else { return Ok(()) };
+        let prepare = || self.owner.act(|| shared.prepare_reflogs());
+        surehook_core::blocking::in_place(prepare).map_err(failed("enabling reflogs in", &self.path))
+    }
+
     async fn create_hooks_directory(&self) -> Result<(), ImportedError> {
         let directory = self.path.join("hooks");
         if !directory.exists() {
@@ -329,15 +339,14 @@ fn hook_line_for(id: Uuid, notify_command: &NotifyCommand) -> String {
     format!("{program} ring --socket {socket} {id} </dev/null >/dev/null 2>&1 || true")
 }
 
-/// Quotes a path as one shell word.
-fn quoted(path: &Path) -> String {
-    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
-}
-
 /// The shell command that converts a repository to the `files` ref format.
 pub fn migrate_refs_command(git_dir: &Path) -> String {
-    // With `safe.bareRepository=explicit`, git refuses a bare repository that is only its working directory.
-    format!("git --git-dir={} refs migrate --ref-format=files", quoted(git_dir))
+    git_command(git_dir, "refs migrate --ref-format=files")
+}
+
+/// The shell command that makes a repository unknown to every installation.
+pub fn unset_id_command(git_dir: &Path) -> String {
+    git_command(git_dir, &format!("config --unset {ID_KEY}"))
 }
 
 fn open(path: &Path) -> Result<gix::Repository, ImportedError> {

@@ -30,6 +30,7 @@ pub mod push_response;
 pub mod ref_lock;
 pub mod remote;
 pub mod scope;
+pub mod sharing;
 mod spawn;
 pub mod stale;
 pub mod stderr;

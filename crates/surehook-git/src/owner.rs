@@ -57,14 +57,34 @@ impl Owner {
 
     /// The account's name, or its id if it has none.
     pub fn name(self) -> String {
-        let known = std::fs::read("/etc/passwd").unwrap_or_default();
-        let known = String::from_utf8_lossy(&known);
-        let named = known.lines().find_map(|line| {
-            let mut fields = line.split(':');
-            let name = fields.next()?;
-            (fields.nth(1)?.parse() == Ok(self.user)).then(|| name.to_owned())
-        });
-        named.unwrap_or_else(|| format!("user {}", self.user))
+        self.account().map_or_else(|| format!("user {}", self.user), |account| account.name)
+    }
+
+    fn account(self) -> Option<Entry> {
+        read_entries("/etc/passwd").into_iter().find(|entry| entry.id == self.user)
+    }
+
+    /// Whether the group has the user's name and no other member. Many systems give such users the umask 002.
+    pub(crate) fn has_private_group(self) -> bool {
+        let Some(Entry { name, .. }) = self.account() else { return false };
+        let Some(group) = read_entries("/etc/group").into_iter().find(|entry| entry.id == self.group) else {
+            return false;
+        };
+
+        let lists_others = group.membership.split(',').any(|member| !member.is_empty() && member != name);
+        let is_other_member = |account: &Entry| account.id != self.user && account.membership.parse() == Ok(self.group);
+        group.name == name && !lists_others && !read_entries("/etc/passwd").iter().any(is_other_member)
+    }
+
+    /// The words with which root runs a shell command as this account. They do not depend on this process's account,
+    /// because anybody may read a message.
+    pub(crate) fn command_prefix(self) -> String {
+        match self.account().filter(|account| account.membership.parse() == Ok(self.group)) {
+            _ if self.user == 0 && self.group == 0 => String::new(),
+            Some(Entry { name, .. }) if Path::new("/usr/bin/sudo").exists() => format!("sudo -u {name} "),
+            // Unlike sudo, this accepts any group, and an id without an account, as in a container's volume.
+            _ => format!("setpriv --reuid={} --regid={} --clear-groups ", self.user, self.group),
+        }
     }
 
     /// Runs blocking work as the owner. Fails with `PermissionDenied` unless this process is the owner or root.
@@ -104,6 +124,35 @@ impl Owner {
         rustix::thread::set_thread_res_uid(user, user, user)?;
         Ok(())
     }
+}
+
+/// A shell command that runs git as the owner of a repository. Use it for all advice that writes there: root would
+/// leave files that the owner cannot change.
+pub fn git_command(git_dir: &Path, arguments: &str) -> String {
+    let as_owner = Owner::of(git_dir).map(Owner::command_prefix).unwrap_or_default();
+    // With `safe.bareRepository=explicit`, git refuses a bare repository that is only its working directory.
+    format!("{as_owner}git --git-dir={} {arguments}", quoted(git_dir))
+}
+
+/// Quotes a path as one shell word.
+pub(crate) fn quoted(path: &Path) -> String {
+    format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"))
+}
+
+/// A line of `/etc/passwd` or `/etc/group`.
+struct Entry {
+    name: String,
+    id: u32,
+    /// The id of an account's primary group, or the names of a group's other members.
+    membership: String,
+}
+
+fn read_entries(path: &str) -> Vec<Entry> {
+    let parse = |line: &str| {
+        let [name, _, id, membership, ..] = Vec::from_iter(line.split(':'))[..] else { return None };
+        Some(Entry { name: name.to_owned(), id: id.parse().ok()?, membership: membership.to_owned() })
+    };
+    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).lines().filter_map(parse).collect()
 }
 
 /// If this process is root, gives root's files in `path` to the owner of its parent directory, so that a server running

@@ -1,18 +1,15 @@
 //! Classifies the errors of repository operations and adds a hint to each.
 
-use std::path::Path;
-
 use surehook_capture::repository::hosted::{HostingError, LifecycleError};
 use surehook_capture::repository::imported::ImportError;
 use surehook_core::message;
 use surehook_core::model::message::{Message, Part, Setting};
 use surehook_git::head::SetHeadError;
-use surehook_git::imported::{ImportedError, migrate_refs_command};
+use surehook_git::imported::{ImportedError, migrate_refs_command, unset_id_command};
 use surehook_outbox::error_chain;
 
 use crate::AppError;
 use crate::ErrorKind::{self, Conflict, Forbidden, Invalid, Unavailable};
-use crate::wording::shell_quote;
 
 const USE_ITS_SERVER: &str =
     "Run this on its server, with that server's --data. List the storages with: surehook doctor";
@@ -127,8 +124,4 @@ fn classify_disk_error(error: &ImportedError) -> (ErrorKind, String) {
         }
         ImportedError::Io { .. } => (Invalid, "Check the path and its permissions.".into()),
     }
-}
-
-fn unset_id_command(git_dir: &Path) -> String {
-    format!("git config --file {} --unset surehook.repositoryId", shell_quote(git_dir.join("config")))
 }

@@ -58,7 +58,9 @@ pub fn open(git_dir: &Path, repository_id: Uuid) -> Result<gix::Repository, Stri
         })?;
     if let Some(other) = repository.config_snapshot().string("extensions.refStorage").filter(|kind| *kind != "files") {
         let command = surehook_git::imported::migrate_refs_command(git_dir);
-        return Err(format!("{shown} uses the {other} ref format, which is not supported; run {command}"));
+        return Err(format!(
+            "{shown} uses the {other} ref format, which is not supported; convert it as its owner: {command}"
+        ));
     }
     if !git_dir.join("refs").is_dir() {
         return Err(format!("{shown} has no refs directory"));

@@ -8,7 +8,7 @@ pub mod records;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
@@ -65,7 +65,11 @@ pub fn install_recording(git_dir: &Path) -> io::Result<()> {
     let directory = records::directory(git_dir);
     match fs::create_dir(&directory) {
         // Everyone who can update refs must be able to write a record.
-        Ok(()) => fs::set_permissions(&directory, fs::metadata(git_dir.join("refs"))?.permissions())?,
+        Ok(()) => {
+            let refs = fs::metadata(git_dir.join("refs"))?;
+            crate::sharing::share_with_group(&directory, refs.gid());
+            fs::set_permissions(&directory, refs.permissions())?;
+        }
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         Err(error) => return Err(error),
     }

@@ -1,5 +1,6 @@
 //! Imported repositories, written to over SSH, through gitolite and directly on disk.
 
+mod accounts;
 mod commands;
 mod hook_socket;
 mod kills;

@@ -13,7 +13,7 @@ use crate::AppError;
 use crate::wording::{count, span_words};
 
 const PENDING_AGE_MAX_S: i64 = 600;
-const START_SERVER: &str = "Start a worker or a server: surehook serve";
+pub(super) const START_SERVER: &str = "Start a worker or a server: surehook serve";
 
 pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let mut findings = evaluate(health);

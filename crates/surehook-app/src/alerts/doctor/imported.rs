@@ -5,12 +5,13 @@ use std::path::{Path, PathBuf};
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::command::{Git, GitSettings};
 use surehook_git::imported::{has_notify_hook, keeps_logs};
+use surehook_git::owner::git_command;
+use surehook_git::sharing::SharedRepository;
 use surehook_store::repositories::Repository;
 
 use super::Finding;
 use super::storage::on_disk;
 use crate::AppError;
-use crate::wording::shell_quote;
 
 /// Directory entries inspected per repository.
 const ENTRIES_MAX: usize = 100_000;
@@ -44,7 +45,10 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
         let found = "git does not log every change of a ref, so consecutive pushes may be merged into one event";
         add(
             problem(Kind::ReflogsOff, found),
-            format!("Run: git --git-dir={} config core.logAllRefUpdates always", shell_quote(git_dir)),
+            format!(
+                "Turn them on as its owner: {}",
+                git_command(git_dir, "config --replace-all core.logAllRefUpdates always")
+            ),
         );
     }
     let directory = git_dir.to_owned();
@@ -55,6 +59,13 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
         findings.push(Finding::warn("imported", found, advice));
     }
     Ok(findings)
+}
+
+/// Warns if the reflogs of an imported or watched repository can make Git reject a push. Blocking.
+pub(super) fn exclusive_reflogs(name: &str, git_dir: &Path) -> Option<Finding> {
+    let shared = SharedRepository::detect(git_dir).filter(SharedRepository::may_reject_pushes)?;
+    let found = format!("{name}: several accounts can push, but Git rejects those who cannot write its reflogs");
+    Some(Finding::warn("reflogs", found, format!("As root, run: {}", shared.repair_command())))
 }
 
 /// The refs, reflogs and directories that this user cannot read.

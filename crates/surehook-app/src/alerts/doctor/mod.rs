@@ -3,6 +3,7 @@
 
 mod alerts;
 mod builds;
+mod copies;
 mod database;
 mod deliveries;
 mod disks;
@@ -116,7 +117,7 @@ impl Check {
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,
-            Self::Storage => storage::check(app).await,
+            Self::Storage => storage::check(app, purpose).await,
             Self::Forges => forges::check(app).await,
             Self::Relay => relay::check(&app.database).await,
             Self::Remotes => remotes::check(app).await,
@@ -213,6 +214,10 @@ async fn check_installation(app: &App, deadline: Instant) -> Vec<Finding> {
         Ok(Ok(())) => {}
         Ok(Err(error)) => findings.push(Finding::of_error("database", error)),
         Err(_) => late.push("alerts"),
+    }
+
+    if health.workers == 0 {
+        copies::guard_starts(&app.database, deadline + alerts_timeout(), &mut findings).await;
     }
     findings.extend(explain_late(&late));
     findings

@@ -12,16 +12,16 @@ use surehook_outbox::Database;
 use surehook_store::repositories::lookup::{self, Storage};
 use surehook_store::repositories::{self, Origin, watches};
 
-use super::{Finding, Level, imported, locks};
+use super::{Finding, Level, Purpose, imported, locks};
 use crate::installation::disk_access::StorageAccess;
 use crate::wording::count;
 use crate::{App, AppError};
 
-pub(super) async fn check(app: &App) -> Result<Vec<Finding>, AppError> {
+pub(super) async fn check(app: &App, purpose: Purpose) -> Result<Vec<Finding>, AppError> {
     let database = &app.database;
     let mut findings = Vec::from_iter(check_data_directory(app).await);
     for storage in lookup::storages(database).await? {
-        findings.extend(check_storage(database, &storage, is_local(app, &storage)).await?);
+        findings.extend(check_storage(database, &storage, is_local(app, &storage), purpose).await?);
     }
     Ok(findings)
 }
@@ -40,7 +40,12 @@ async fn check_data_directory(app: &App) -> Option<Finding> {
     Some(Finding { result, ..Finding::of_error("data directory", error) })
 }
 
-async fn check_storage(database: &Database, storage: &Storage, is_here: bool) -> Result<Vec<Finding>, AppError> {
+async fn check_storage(
+    database: &Database,
+    storage: &Storage,
+    is_here: bool,
+    purpose: Purpose,
+) -> Result<Vec<Finding>, AppError> {
     let root = Path::new(OsStr::from_bytes(&storage.root));
     let contents = count(storage.repositories, "repository", "repositories");
     let found = format!("{} on {} holds {contents}", root.display(), storage.node);
@@ -68,12 +73,16 @@ async fn check_storage(database: &Database, storage: &Storage, is_here: bool) ->
     }
     for repository in repositories::list_of_storage(database, storage.storage_id).await? {
         let git_dir = repository.git_dir(root);
-        if repository.origin == Origin::Imported
-            && repository.state.is_followed()
-            && !watched.contains(&repository.repository_id)
-        {
+        let is_external = repository.origin == Origin::Imported && repository.state.is_followed();
+        if is_external && !watched.contains(&repository.repository_id) {
             findings.extend(imported::check(&repository, &git_dir).await?);
         }
+        if is_external && purpose == Purpose::Report {
+            let name = repository.name.clone();
+            let path = git_dir.clone();
+            findings.extend(on_disk(&git_dir, move || imported::exclusive_reflogs(&name, &path)).await?);
+        }
+
         let path = git_dir.clone();
         findings.extend(on_disk(&path, move || locks::check(&repository, &git_dir)).await?);
     }

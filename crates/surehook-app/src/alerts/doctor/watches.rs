@@ -6,6 +6,7 @@ use std::path::Path;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::hooks;
 use surehook_git::imported::logs_branches;
+use surehook_git::owner::git_command;
 use surehook_store::repositories::watches::{Member, Watch};
 
 use super::{Finding, Level};
@@ -50,7 +51,7 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
         }
     }
     findings.extend(affected.into_iter().map(|(defect, (example, number))| {
-        let (found, advice) = defect.describe(&command);
+        let (found, advice) = defect.describe(&command, example);
         let subject = count(number, "repository", "repositories");
         let details = format!("in {subject}, including {}, {found}", example.display());
         let kind = if defect == Defect::NoReflogs { Kind::ReflogsOff } else { Kind::HookMissing };
@@ -72,14 +73,14 @@ fn defects(git_dir: &Path) -> Vec<Defect> {
 
 impl Defect {
     /// The problem and its fix.
-    fn describe(&self, watch_command: &str) -> (String, String) {
+    fn describe(&self, watch_command: &str, example: &Path) -> (String, String) {
         let effect = "so webhooks may lack the pusher or push options";
         match self {
             Self::MissingHook(name) => (
                 format!("surehook's {name} hook is missing, {effect}"),
                 format!(
-                    "If another {name} hook exists, create hooks/{name}.d and make that hook run the files in it.\n\
-                     Run: {watch_command}"
+                    "If another {name} hook exists, create hooks/{name}.d as the repository's owner, and make that \
+                     hook run the files in it.\nRun: {watch_command}"
                 ),
             ),
             Self::MissingInGitolite(name) => (
@@ -95,7 +96,10 @@ impl Defect {
             ),
             Self::NoReflogs => (
                 "reflogs are off, so consecutive pushes may be merged into one event".into(),
-                "In each, run: git --git-dir=. config --replace-all core.logAllRefUpdates true".into(),
+                format!(
+                    "Turn them on in each, as its owner: {}",
+                    git_command(example, "config --replace-all core.logAllRefUpdates true")
+                ),
             ),
         }
     }

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use surehook_git::command::{Git, GitSettings};
-use surehook_git::imported::{ImportedError, ImportedRepository};
+use surehook_git::imported::{ImportedError, ImportedRepository, unset_id_command};
 use surehook_git::name::NameError;
 use surehook_outbox::DatabaseError;
 use surehook_store::endpoints::scopes;
@@ -49,8 +49,8 @@ pub(super) enum AdoptError {
     Name(#[from] NameError),
     #[error("another repository has the name {0} or this path; rename or detach it, or watch with --prefix")]
     Taken(String),
-    #[error("another surehook installation watches it; detach it there, or unset surehook.repositoryId in its config")]
-    Foreign,
+    #[error("another surehook installation watches it; detach it there, or run: {}", unset_id_command(.0))]
+    Foreign(PathBuf),
     #[error("it may be a copy of {0}, which is unreachable; mount that volume, or detach that repository")]
     Ambiguous(PathBuf),
     #[error("an import or detach was interrupted; run: surehook repo detach {0}")]
@@ -173,8 +173,10 @@ impl Discovery<'_> {
         };
         match repositories::find_by_id(self.database, id).await? {
             None if found.watching_storage()? == Some(new.storage_id) => Ok(Identity::New(id, inherited)),
-            None => Err(AdoptError::Foreign),
-            Some(row) if row.storage_id != new.storage_id && row.state.is_followed() => Err(AdoptError::Foreign),
+            None => Err(AdoptError::Foreign(found.path.clone())),
+            Some(row) if row.storage_id != new.storage_id && row.state.is_followed() => {
+                Err(AdoptError::Foreign(found.path.clone()))
+            }
             Some(row) if matches!(row.state, RepositoryState::Creating | RepositoryState::Deleting) => {
                 Err(AdoptError::Interrupted(row.name))
             }

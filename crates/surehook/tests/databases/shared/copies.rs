@@ -86,6 +86,16 @@ async fn refresh(world: &World, dump: &str) {
     postgres::load(&world.database_url, dump);
 }
 
+/// The commands that `doctor` advises because no worker is running, in order.
+fn advised_commands(world: &World) -> Vec<String> {
+    let output = world.command(&world.database_url, &["doctor", "--json"]).output().unwrap();
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    let finding = findings.find(|finding| finding["found"].as_str().unwrap().ends_with("is running")).unwrap();
+    let steps = finding["advice"].as_str().unwrap().lines();
+    steps.filter_map(|step| Some(step.split_once(": surehook ")?.1.to_owned())).collect()
+}
+
 async fn until_logged(world: &World, words: &str, times: usize) {
     eventually(DEADLINE, async || (world.log().matches(words).count() >= times).then_some(())).await;
 }
@@ -103,7 +113,11 @@ async fn a_running_worker_sends_from_its_own_backup_but_not_from_a_refresh() {
 
     refresh(&staging, &dump).await;
     until_logged(&staging, "the database was replaced", 1).await;
+    staging.until("the worker's halt", "SELECT (count(*) = 0)::integer::bigint FROM hooks.outbox_workers").await;
+    assert_eq!(advised_commands(&staging), ["restore --paused", "restore --resume", "serve"]);
     staging.run(&["restore", "--paused"]);
+    assert_eq!(advised_commands(&staging), ["restore --resume"]);
+    drop(staging.worker());
     assert!(receiver.requests().is_empty());
     staging.run(&["restore", "--resume"]);
     assert_eq!(payloads(&receiver.wait_for(1).await), [1]);
