@@ -20,6 +20,7 @@
 
 pub mod alert_only;
 pub mod backfill;
+pub(crate) mod context_glob;
 mod credentials;
 mod errors;
 mod flag_names;

@@ -21,7 +21,7 @@ use utoipa::ToSchema;
 
 use super::patch::EndpointPatch;
 use super::read::{EndpointDetail, detail};
-use super::{find, owned, pagers, sending};
+use super::{context_glob, find, owned, pagers, sending};
 use crate::jobs::{self, DEFAULT_RATE, StartedJob};
 use crate::time::TimeSpec;
 use crate::wording::count;
@@ -80,6 +80,7 @@ async fn insert(app: &App, request: &CreateEndpoint) -> Result<SavedEndpoint, Ap
     let endpoint = endpoints::add(&transaction, &request.name, format.as_str(), change).await?;
     let mut warnings = configure::save(&transaction, &endpoint, &routing).await?;
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(context_glob::warning(&endpoint));
     warnings.extend(owned::ci_warning(&endpoint));
     warnings.extend(sending::format_warning(&transaction, &endpoint).await?);
     warnings.extend(sending::pull_request_warning(&endpoint));
@@ -155,6 +156,7 @@ async fn apply(app: &App, stored: StoredEndpoint, settings: &EndpointPatch) -> R
         warnings.extend(owned::lost_alerts_warning(&endpoint));
     }
     warnings.extend(owned::wide_scope_warning(&endpoint));
+    warnings.extend(context_glob::warning(&endpoint));
     if is_repaired && !configure::is_for_alerts(&endpoint) {
         warnings.push(format!(
             "No pushes were sent while the settings were invalid. Backfill that period, such as: surehook endpoint backfill {name} --since 7d"

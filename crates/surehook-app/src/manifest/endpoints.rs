@@ -19,6 +19,7 @@ use super::plan::{Plan, Step};
 use super::scopes::{ALLOW_MISSING, DELETED_SUFFIX, is_in};
 use super::values::{HEADER_PREFIX, Values, at_key, members, missing, request, take};
 use super::{Action, Kind, ResourceChange, renames, warning_text};
+use crate::endpoints::context_glob;
 use crate::endpoints::mismatches::{glob_aggregates, missing_branches};
 use crate::endpoints::{self, CreateEndpoint, EndpointPatch};
 use crate::{App, AppError};
@@ -292,7 +293,8 @@ async fn mismatch_warnings(
     // The plan may add the connection that a forge's events need.
     let is_for_forge = matches!(Format::parse(&endpoint.format), Some(Format::Forge(_)));
     let event_types = if is_for_forge { None } else { event_type_warning(&session, &endpoint).await? };
-    Ok(found.into_iter().map(Warning::from).chain(event_types.map(Warning::from)).collect())
+    let expected_status = context_glob::warning(&endpoint);
+    Ok(found.into_iter().map(Warning::from).chain(event_types.map(Warning::from)).chain(expected_status).collect())
 }
 
 /// The line endings of a multi-line string are always read as LF.

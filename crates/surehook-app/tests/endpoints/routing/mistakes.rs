@@ -161,3 +161,22 @@ async fn saving_warns_about_lost_headers_and_alerts() {
     site.set("ci", json!({ "expect_status": "*" })).await;
     assert!(warnings(&show_endpoint(&site.app, "ci").await).concat().contains("missing builds open no alert"));
 }
+
+#[tokio::test]
+async fn an_expected_status_that_is_a_result_or_a_list_is_saved_with_a_warning() {
+    let site = Site::new().await;
+    let cases = [
+        ("success", Some("use '*'")),
+        ("200", Some("use '*'")),
+        ("2xx,302", Some("use '*'")),
+        ("lint, test", Some("use '{lint,test}'")),
+        ("{lint,test}", None),
+        ("test (linux, 3.12)", None),
+        ("ci/success", None),
+    ];
+    for (number, (glob, advice)) in cases.into_iter().enumerate() {
+        let text = site.add(&format!("ci-{number}"), json!({ "expect_status": glob })).await;
+        assert_eq!(text.contains("--expect-status takes a glob of contexts"), advice.is_some(), "{glob}: {text}");
+        assert!(text.contains(advice.unwrap_or_default()), "{glob}: {text}");
+    }
+}
