@@ -12,9 +12,11 @@ use surehook_capture::repository::hosted::TRASH_DAYS;
 use crate::cli::output::{Row, cell, properties, when, when_or};
 
 pub(super) fn created(details: &RepositoryDetails) -> String {
-    let RepositorySummary { name, repository_id, .. } = &details.summary;
+    let RepositorySummary { name, repository_id, object_format, .. } = &details.summary;
+    let other_format = if object_format == "sha256" { "sha1" } else { "sha256" };
     format!(
         "Created repository {name} ({repository_id}).\nPush to: {}\n\
+         It accepts only {object_format} commits. For {other_format}, create it with --object-format {other_format}.\n\
          Create a token for it with: surehook token create --push {name}",
         details.clone_url
     )
