@@ -3188,6 +3188,7 @@ END $function$;
 --  67. crates/surehook-store/migrations/m0156_queue_pages.sql
 --  68. crates/surehook-store/migrations/m0164_build_excuses.sql
 --  69. crates/surehook-store/migrations/m0170_listed_facts.sql
+--  70. crates/surehook-store/migrations/m0173_page_deliveries.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3265,6 +3266,8 @@ CREATE TABLE alert_pages (
     opened_at timestamp with time zone NOT NULL,
     -- When its resolve was enqueued. NULL while it is open.
     resolved_at timestamp with time zone,
+    -- The delivery that its first steps name, if any.
+    delivery_id uuid,
     CONSTRAINT alert_pages_pkey PRIMARY KEY (page_id),
     CONSTRAINT alert_pages_alert_id_fkey FOREIGN KEY (alert_id) REFERENCES alerts(alert_id) ON DELETE CASCADE,
     CONSTRAINT alert_pages_check CHECK (resolved_at >= opened_at),

@@ -43,6 +43,10 @@ def push_over_tls(exposed, repository, directory):
     clone.git("-c", f"http.sslCAInfo={exposed.cert}", "push", repository.remote.replace("http:", "https:"), "main")
 
 
+def findings_about(surehook, endpoint):
+    return [each for each in surehook("doctor")["findings"] if f"endpoint {endpoint} " in each["found"]]
+
+
 def test_a_renewed_certificate_is_served_once_its_key_matches(exposed, tmp_path):
     port, (cert, key) = exposed.surehook.port, certificate(tmp_path, "second")
     assert exposed.surehook("repo", "create", "tls")["clone_url"] == f"https://127.0.0.1:{port}/tls.git"
@@ -87,8 +91,13 @@ def test_the_proxy_gets_only_checked_addresses_and_is_never_bypassed(exposed, tm
         assert f"proxy http://127.0.0.1:{proxy.port}/ refused" in error and "HTTP 403" in error and not received
         [delivery] = surehook("delivery", "list", "--endpoint=proxied")
         assert "outbound.proxy" in run([*surehook.command, "delivery", "explain", delivery["delivery_id"]])
+        [finding] = findings_about(surehook, "proxied")
+        assert "outbound proxy" in finding["found"] and "allows CONNECT" in finding["advice"]
+        assert "Correct the receiver" not in finding["advice"]
+
         proxy.target = port
         repository.assert_published(1)
+        assert findings_about(surehook, "proxied") == []
     assert {destination for destination, _ in proxy.requests} <= {f"127.0.0.1:{port}", f"[::1]:{port}"}
     assert proxy.requests[-1][1] == "Basic " + base64.b64encode(b"bot:hunter@2").decode()
     assert received[0].headers["host"] == f"localhost:{port}" and "proxy-authorization" not in received[0].headers

@@ -46,6 +46,10 @@ pub async fn add(client: &impl Sql, problems: &mut [Problem], pending_max: Durat
         if let Some((label, group)) = example(problem.kind, pending, dead) {
             problem.details += &format!("; {label} is {}", latest_delivery(group));
         }
+        // The text so far would blame a receiver that was never contacted.
+        if problem.advice_facts().cause == Cause::Proxy {
+            problem.details += &format!("; cause: {}", Cause::Proxy.describe().unwrap_or_default());
+        }
     }
     Ok(())
 }

@@ -6,10 +6,6 @@ use std::fmt::Display;
 
 use jiff::Timestamp;
 
-/// The advice after a failure of the outbound proxy.
-pub(crate) const PROXY_FIX: &str = "Check the address and credentials in outbound.proxy, and that the proxy allows CONNECT \
-    to the receiver's host and port. To bypass the proxy, add the host to outbound.no_proxy.";
-
 /// "1 delivery", "2 deliveries".
 pub fn count<N: Display + PartialEq + From<u8>>(number: N, one: &str, many: &str) -> String {
     format!("{number} {}", if number == N::from(1) { one } else { many })

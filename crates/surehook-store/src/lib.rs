@@ -95,6 +95,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0156_queue_pages",
     "m0164_build_excuses",
     "m0170_listed_facts",
+    "m0173_page_deliveries",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

@@ -53,6 +53,7 @@ pub(super) fn message(
     let listed = |names: BTreeSet<&str>| Vec::from_iter(names.into_iter().take(MEMBERS_MAX).map(str::to_owned));
     PageMessage {
         cause: lead.member.cause,
+        delivery_id: lead.member.delivery_id,
         members: listed(members),
         subjects: listed(subjects),
         ..PageMessage::new(alert, number)

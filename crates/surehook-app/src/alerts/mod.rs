@@ -16,7 +16,7 @@ pub mod overview;
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::kind_names;
-use surehook_store::alerts;
+use surehook_store::alerts::{self, StoredAlert};
 use utoipa::ToSchema;
 
 use super::time::{self, TimeSpec};
@@ -42,7 +42,8 @@ pub async fn list(app: &App, query: AlertQuery, page: PageRequest) -> Result<Pag
     let now = time::now(app).await?;
     let range = time::range(app, query.since, query.until).await?;
     let found = alerts::page(&app.database.session().await?, query.all, range, after, page.rows_to_read()).await?;
-    let page = page.page(found, |alert| (alert.opened_at, alert.kind.clone(), alert.subject.clone()));
+    let page =
+        page.page(found, |StoredAlert { alert, .. }| (alert.opened_at, alert.kind.clone(), alert.subject.clone()));
     Ok(page.map(|alert| view(alert, now)))
 }
 

@@ -133,7 +133,7 @@ fn without_alerts(mut problems: Vec<Problem>, open: &[AlertView]) -> Vec<Problem
         cause: same[0].kind.cause().into(),
         details: same[0].details.clone(),
         count: same.len(),
-        what_to_do: same[0].kind.advice_for(&same[0].name, &same[0].details),
+        what_to_do: same[0].advice(),
     };
     problems.chunk_by(|one, other| one.kind == other.kind).map(view).collect()
 }

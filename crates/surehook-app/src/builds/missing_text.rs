@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::alerts::problem::DELIVERY_LABEL;
 use surehook_core::model::builds::ContextGlob;
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::pushes::payload::PushEvent;
@@ -14,9 +13,10 @@ use surehook_outbox::model::target::NATIVE;
 use surehook_outbox::store::operate;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::missing::Misses;
+use uuid::Uuid;
 
 use super::statuses::plain;
-use super::{former_name, without_ci};
+use super::{built_elsewhere, former_name, without_ci};
 use crate::AppError;
 use crate::diagnosis::attempts::has_delivered;
 use crate::views::mask::{HIDDEN, Mask};
@@ -34,24 +34,27 @@ const SECRET_CHARS_MIN: usize = 16;
 /// The word after one that contains any of these may be a credential.
 const SECRET_LABELS: [&str; 6] = ["token", "secret", "password", "key", "bearer", "basic"];
 
-/// `misses` is not empty.
+/// Returns the text, and the delivery that it names. `misses` is not empty, and has the newest first.
 pub(crate) async fn describe(
     database: &Database,
     deadline: &BuildDeadline,
     misses: &[&Misses],
-) -> Result<String, AppError> {
+) -> Result<(String, Option<Uuid>), AppError> {
+    let mut delivery_id = None;
     let mut report = format!("a build is missing at endpoint {}", deadline.name);
-    if let Some(newest) = misses.iter().max_by_key(|group| group.newest_delivered_at) {
+    if let Some(newest) = misses.first() {
         let builds = expected::of_event(database, newest.newest_event_id).await?;
         if let Some(build) = builds.iter().find(|build| build.endpoint_id == deadline.endpoint_id) {
             let total = misses.iter().map(|group| group.builds).sum();
             let sentences = explain_missing_build(database, deadline, build, true).await?;
             let heading = heading(database, build).await?;
             report = format!("{}. {}", unreported(deadline, build, &heading, total), sentences.join(". "));
+            delivery_id = Some(build.delivery_id);
         }
     }
+
     let repositories = BTreeSet::from_iter(misses.iter().map(|group| group.repository.as_str()));
-    Ok(with_repositories(&deadline.name, &Vec::from_iter(repositories), &report))
+    Ok((with_repositories(&deadline.name, &Vec::from_iter(repositories), &report), delivery_id))
 }
 
 /// Puts as many names before the report as fit into a message. The report itself names one repository.
@@ -98,7 +101,7 @@ fn unreported(deadline: &BuildDeadline, build: &ExpectedBuild, heading: &str, to
     };
     format!(
         "the build of {} ({origin}) {outcome}. Commit {:.12} got no {awaited}{matching} within {} at endpoint {} \
-         {DELIVERY_LABEL}{}){heading}{others}",
+         (delivery {}){heading}{others}",
         build.repository,
         push.commit_sha,
         span_words(limit_s.unsigned_abs().into()),
@@ -151,6 +154,7 @@ pub(crate) async fn explain_missing_build(
     }
     if is_for_admin {
         sentences.extend(without_ci::advice(database, build).await?);
+        sentences.extend(Box::pin(built_elsewhere::advice(database, deadline, build)).await?);
     }
     let mut causes = likely_causes(database, deadline, build).await?;
     if build.interruptions > 0 {

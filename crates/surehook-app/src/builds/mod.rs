@@ -8,10 +8,11 @@
 //!   `declines`. `overdue` carries out the verdict on a late build.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `check/` compares them with an endpoint's settings.
-//! - `view` has a build's current state. `missing_text` and `without_ci` explain a missing one.
+//! - `view` has a build's current state. `missing_text`, `built_elsewhere` and `without_ci` explain a missing one.
 //!
 //! This file dismisses missing builds. [`crate::pushes`] lists builds with their results.
 
+mod built_elsewhere;
 mod check;
 mod checker;
 mod declines;

@@ -234,7 +234,6 @@ impl<'a> BuildFacts<'a> {
         view.link = view.status.as_ref().and_then(|status| status.link_from(self.home_pages.get(&push.repository_id)));
         if view.state == BuildState::Dismissed {
             match self.endings.get(&key).copied() {
-                Some(Ending::AwaitsApproval) => view = BuildView { state: BuildState::Running, due_at: None, ..view },
                 Some(ending @ (Ending::Declined | Ending::SkipRequested)) => view.state = BuildState::Excused(ending),
                 Some(ending) if ending.is_unconfirmed() => view.state = BuildState::Excused(ending),
                 _ => {}

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_capture::payload::subject::subject_of;
+use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::operate::{
     self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
@@ -116,7 +117,13 @@ async fn of_pending(app: &App, facts: &Explanation, blocker: Option<&Blocker>) -
         let rejected = facts.head_strikes;
         diagnosis.notes.push(format!("It becomes a dead letter after {limit} rejected attempts ({rejected} so far)."));
     }
+
     diagnosis.suggest_fixes(app, facts).await?;
+    let is_not_found = diagnosis.cause.as_ref().is_some_and(|cause| cause.status_code == Some(404));
+    if is_not_found && app.actor.is_admin && facts.endpoint_state != EndpointState::Removed {
+        diagnosis.notes.extend(unhandled_event_steps(&facts.delivery.endpoint_name));
+    }
+
     diagnosis.waiting = Waiting::new(facts, blocker, workers::count_alive(&app.database).await?);
     diagnosis.actions.extend(diagnosis.waiting.iter().flat_map(|waiting| waiting.actions(facts)));
     Ok(diagnosis)

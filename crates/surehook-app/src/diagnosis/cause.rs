@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::Cause as Code;
+use surehook_core::model::alerts::problem::advice::PROXY_FIX;
 use surehook_outbox::internal::Failure;
 use url::Url;
 use utoipa::ToSchema;
 
 use super::Action;
 use crate::views::mask::{HIDDEN, Mask};
-use crate::wording::PROXY_FIX;
 
 /// The reason why an attempt failed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]

@@ -8,6 +8,7 @@ use surehook_capture::routing::configure::is_for_alerts;
 use surehook_capture::routing::preview;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::Cause;
+use surehook_core::model::alerts::problem::advice::PROXY_FIX;
 use surehook_outbox::Database;
 use surehook_outbox::http::{Exchange, Sender};
 use surehook_outbox::internal::bodies::find_event;
@@ -23,7 +24,6 @@ use uuid::Uuid;
 
 use super::{accept_redirect_advice, find, paused_notice, standard_form_advice};
 use crate::views::mask::Mask;
-use crate::wording::PROXY_FIX;
 use crate::{App, AppError};
 
 /// How many of an endpoint's newest events are searched for one that passes its filters.

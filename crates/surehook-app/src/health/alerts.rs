@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_core::model::alerts::problem::Kind;
-use surehook_core::model::alerts::{Alert, runbook};
-use surehook_store::alerts;
+use surehook_core::model::alerts::runbook;
+use surehook_store::alerts::{self, StoredAlert};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
@@ -37,20 +37,18 @@ pub struct AlertView {
 
 /// The open alerts about one subject, including those that add `:` and a part of it.
 pub(crate) async fn open_for(app: &App, subject: &str) -> Result<Vec<AlertView>, AppError> {
-    let open = alerts::list_open(&app.database).await?;
+    let open = alerts::list_open_except(&app.database, &[]).await?;
     let now = time::now(app).await?;
-    let is_about = |alert: &Alert| alert.subject.split(':').next() == Some(subject);
+    let is_about = |stored: &StoredAlert| stored.alert.subject.split(':').next() == Some(subject);
     Ok(open.into_iter().filter(is_about).map(|alert| view(alert, now)).collect())
 }
 
-pub(crate) fn view(alert: Alert, as_of: Timestamp) -> AlertView {
+pub(crate) fn view(StoredAlert { alert, facts }: StoredAlert, as_of: Timestamp) -> AlertView {
     let entry = runbook::Entry::of(&alert.kind, &alert.name);
     AlertView {
         severity: entry.as_ref().map(|entry| entry.severity.as_str().to_owned()),
         runbook: entry.is_some().then(|| runbook::link_to("", &alert.kind)),
-        what_to_do: Kind::parse(&alert.kind)
-            .map(|kind| kind.advice_for(&alert.name, &alert.details))
-            .unwrap_or_default(),
+        what_to_do: Kind::parse(&alert.kind).map(|kind| kind.advice_for(&alert.name, facts)).unwrap_or_default(),
         alert_id: alert.alert_id,
         kind: alert.kind,
         subject: alert.subject,

@@ -72,6 +72,8 @@ impl Site {
         assert_eq!([&alert["state"], &alert["kind"], &alert["name"]], ["open", "build_missing", "ci"]);
         assert_eq!(alert["repositories"], json!(repositories));
         assert!(repositories.iter().all(|name| alert["details"].as_str().unwrap().contains(name)), "{alert}");
+        let (_, delivery) = alert["what_to_do"][2].as_str().unwrap().split_once("build dismiss ").unwrap();
+        assert!(alert["details"].as_str().unwrap().contains(delivery), "{alert}");
         alert
     }
 
@@ -79,6 +81,7 @@ impl Site {
         let [alert] = <[Value; 1]>::try_from(self.messages().await).unwrap();
         assert_eq!(alert["state"], "resolved");
         assert_eq!(alert["dedup_key"], opened["dedup_key"]);
+        assert_eq!(alert["what_to_do"], opened["what_to_do"]);
     }
 
     async fn assert_silent(&self) {

@@ -1,5 +1,6 @@
 //! Alerts are opened, sent and resolved.
 
+mod advice;
 mod builds;
 mod causes;
 mod conditions;

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use surehook_core::model::alerts::problem::page::PageMessage;
-use surehook_core::model::alerts::problem::{Cause, Kind};
+use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind};
 use surehook_core::model::alerts::runbook::{self, Severity};
 use surehook_core::model::alerts::{ALERT_EVENT, Alert, AlertKind};
 
@@ -39,7 +39,8 @@ pub fn render(message: &PageMessage, origin: &Origin) -> RenderedAlert {
     let entry = runbook::Entry::of(&alert.kind, &alert.name);
     let severity = entry.as_ref().map_or(Severity::Error, |entry| entry.severity).as_str();
     let runbook = entry.is_some().then(|| runbook::link_to(runbook_url, &alert.kind));
-    let advice = Kind::parse(&alert.kind).map(|kind| kind.advice_for(&alert.name, &alert.details)).unwrap_or_default();
+    let facts = AdviceFacts { cause: message.cause, delivery_id: message.delivery_id };
+    let advice = Kind::parse(&alert.kind).map(|kind| kind.advice_for(&alert.name, facts)).unwrap_or_default();
     let mut native = json!({
         "event_type": ALERT_EVENT,
         "alert_id": alert.alert_id,

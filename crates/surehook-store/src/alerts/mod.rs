@@ -19,10 +19,10 @@ pub mod scopes;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use surehook_core::model::alerts::problem::{Kind, Listing, MEMBERS_MAX, Member, Problem};
+use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, MEMBERS_MAX, Member, Problem};
 pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
 use surehook_outbox::internal::read_row;
-use surehook_outbox::internal::sql::{RunStatement as _, statement};
+use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
 use uuid::Uuid;
 
@@ -37,11 +37,30 @@ pub enum AlertChange {
     Unchanged,
 }
 
+/// An alert, with the facts for its first steps. [`Alert`] is released, so it cannot gain fields.
+#[derive(Clone, Debug)]
+pub struct StoredAlert {
+    pub alert: Alert,
+    pub facts: AdviceFacts,
+}
+
 /// The columns of `alerts` that [`read_alert`] needs.
 pub(super) const ALERT_COLUMNS: &str = "alert_id, kind, subject, name, details, opened_at, resolved_at";
 
 pub(super) fn read_alert(row: &tokio_postgres::Row) -> Result<Alert, DatabaseError> {
     Ok(read_row!(row => Alert { alert_id, kind, subject, name, details, opened_at, resolved_at }))
+}
+
+/// The columns of `alerts` that [`read_stored`] needs.
+const STORED_COLUMNS: &str = fragment!("{ALERT_COLUMNS}, cause, members ->> 0 AS first_member", ALERT_COLUMNS);
+
+fn read_stored(row: &tokio_postgres::Row) -> Result<StoredAlert, DatabaseError> {
+    let cause: Option<&str> = row.try_get("cause")?;
+    let member_json: Option<&str> = row.try_get("first_member")?;
+
+    let member: Option<Member> = member_json.and_then(|json| serde_json::from_str(json).ok());
+    let facts = AdviceFacts::new(cause.map(Cause::parse).unwrap_or_default(), member.as_ref());
+    Ok(StoredAlert { alert: read_alert(row)?, facts })
 }
 
 /// Opens an alert, or updates the details of the open one. Idempotent.
@@ -129,21 +148,22 @@ pub async fn clear(client: &impl Sql, kind: Kind, subject: &str) -> Result<Alert
 
 /// The open alerts, oldest first.
 pub async fn list_open(database: &Database) -> Result<Vec<Alert>, DatabaseError> {
-    list_open_except(database, &[]).await
+    let open = list_open_except(database, &[]).await?;
+    Ok(open.into_iter().map(|stored| stored.alert).collect())
 }
 
 /// Like [`list_open`], without the alerts that these health checks opened.
-pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<Alert>, DatabaseError> {
+pub async fn list_open_except(database: &Database, sources: &[&str]) -> Result<Vec<StoredAlert>, DatabaseError> {
     statement!(
         LIST_OPEN_ALERTS = "
-        SELECT {ALERT_COLUMNS}
+        SELECT {STORED_COLUMNS}
           FROM alerts
          WHERE resolved_at IS NULL AND coalesce(source, '') <> ALL ($1)
          ORDER BY opened_at, kind, subject
          LIMIT 1000",
-        ALERT_COLUMNS
+        STORED_COLUMNS
     );
-    database.session().await?.fetch_all(&LIST_OPEN_ALERTS, &[&sources]).await?.iter().map(read_alert).collect()
+    database.session().await?.fetch_all(&LIST_OPEN_ALERTS, &[&sources]).await?.iter().map(read_stored).collect()
 }
 
 /// Open and resolved alerts, newest first.
@@ -174,18 +194,22 @@ pub async fn count_open(client: &impl Sql) -> Result<Vec<(&'static str, i64)>, D
 }
 
 /// The alert with this id or with a page that has it, or else the oldest open alert of this kind.
-pub async fn find(client: &impl Sql, id: Option<Uuid>, kind: Option<&str>) -> Result<Option<Alert>, DatabaseError> {
+pub async fn find(
+    client: &impl Sql,
+    id: Option<Uuid>,
+    kind: Option<&str>,
+) -> Result<Option<StoredAlert>, DatabaseError> {
     statement!(
         FIND_ALERT = "
-        SELECT {ALERT_COLUMNS}
+        SELECT {STORED_COLUMNS}
           FROM alerts
          WHERE alert_id = coalesce((SELECT alert_id FROM alert_pages WHERE page_id = $1), $1)
             OR (kind = $2 AND resolved_at IS NULL)
          ORDER BY opened_at, subject
          LIMIT 1",
-        ALERT_COLUMNS
+        STORED_COLUMNS
     );
-    client.fetch_optional(&FIND_ALERT, &[&id, &kind]).await?.as_ref().map(read_alert).transpose()
+    client.fetch_optional(&FIND_ALERT, &[&id, &kind]).await?.as_ref().map(read_stored).transpose()
 }
 
 /// A page of open alerts, oldest first, or of all alerts, newest first. `after` is the opening time, kind and subject of
@@ -196,32 +220,32 @@ pub async fn page(
     (since, until): (Option<Timestamp>, Option<Timestamp>),
     after: Option<(Timestamp, String, String)>,
     limit: i64,
-) -> Result<Vec<Alert>, DatabaseError> {
+) -> Result<Vec<StoredAlert>, DatabaseError> {
     statement!(
         PAGE_ALL_ALERTS = "
-        SELECT {ALERT_COLUMNS}
+        SELECT {STORED_COLUMNS}
           FROM alerts
          WHERE ($1::timestamptz IS NULL OR opened_at < $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
          ORDER BY opened_at DESC, kind, subject
          LIMIT $4",
-        ALERT_COLUMNS
+        STORED_COLUMNS
     );
     statement!(
         PAGE_OPEN_ALERTS = "
-        SELECT {ALERT_COLUMNS}
+        SELECT {STORED_COLUMNS}
           FROM alerts
          WHERE resolved_at IS NULL
            AND ($1::timestamptz IS NULL OR opened_at > $1 OR (opened_at = $1 AND (kind, subject) > ($2, $3)))
            AND opened_at >= coalesce($5::timestamptz, '-infinity') AND opened_at < coalesce($6::timestamptz, 'infinity')
          ORDER BY opened_at, kind, subject
          LIMIT $4",
-        ALERT_COLUMNS
+        STORED_COLUMNS
     );
     let statement = if include_resolved { &PAGE_ALL_ALERTS } else { &PAGE_OPEN_ALERTS };
     let (opened_at, kind, subject) = after.map(|(at, kind, subject)| (Some(at), kind, subject)).unwrap_or_default();
     let rows = client.fetch_all(statement, &[&opened_at, &kind, &subject, &limit, &since, &until]).await?;
-    rows.iter().map(read_alert).collect()
+    rows.iter().map(read_stored).collect()
 }
 
 /// Like [`monitor::problems`], but planned once per connection. PostgreSQL would plan the first six calls, which takes

@@ -25,7 +25,7 @@ pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<V
     statement!(
         LIST_RECENT_PAGES = "
         SELECT page_id AS alert_id, alert_id AS source_id, kind, subject, name, details, opened_at, resolved_at, number,
-               dedup_key, cause, scope, members, subjects, named::text AS named, failed_at
+               dedup_key, cause, scope, members, subjects, named::text AS named, failed_at, delivery_id
           FROM alert_pages
          WHERE coalesce(resolved_at, 'infinity') > now() - $1 * interval '1 second'
          ORDER BY opened_at, number"
@@ -128,10 +128,10 @@ pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
     statement!(
         INSERT_PAGE = "
         INSERT INTO alert_pages (page_id, alert_id, kind, subject, number, dedup_key, name, details, cause, scope,
-                                 members, subjects, named, failed_at, opened_at)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15)"
+                                 members, subjects, named, failed_at, opened_at, delivery_id)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13::text::jsonb, $14, $15, $16)"
     );
-    let PageMessage { alert, dedup_key, cause, members, subjects } = &page.message;
+    let PageMessage { alert, dedup_key, cause, delivery_id, members, subjects } = &page.message;
     let cause = cause.to_string();
     let named = named_json(page);
     let params: Params<'_> = &[
@@ -150,6 +150,7 @@ pub async fn insert(transaction: &impl Sql, page: &Page) -> Result<(), DatabaseE
         &named,
         &page.failed_at,
         &alert.opened_at,
+        delivery_id,
     ];
     transaction.run(&INSERT_PAGE, params).await?;
     raise_number(transaction, alert, page.number).await
@@ -177,6 +178,7 @@ fn read_page(row: &Row) -> Result<Option<Page>, DatabaseError> {
         alert,
         dedup_key: row.try_get("dedup_key")?,
         cause: Cause::parse(row.try_get("cause")?),
+        delivery_id: row.try_get("delivery_id")?,
         members: row.try_get("members")?,
         subjects: row.try_get("subjects")?,
     };

@@ -2,13 +2,15 @@
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
-use surehook_test_app::ForgeSite;
+use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::{Dialect, TokenKind};
 use surehook_testkit::receiver::Receiver;
 
 use super::deadlines::assert_status;
-use super::forge_results::{APP, prepare, push};
+use super::forge_results::{APP, deliver, prepare, push};
+use crate::problems::{assert_cleared, assert_reported};
 
 /// Adds a run, or replaces the one with its id.
 fn set_run(site: &ForgeSite, mut run: Value) {
@@ -57,12 +59,47 @@ async fn a_workflow_run_says_what_started_it_and_why_it_waits() {
         assert_eq!(check.states_after(2).await, "missing finished dismissed missing");
         assert_status(test, &broken, Failure, "ci failed Workflow 3: startup_failure").await;
         assert_status(test, &protected, Pending, "ci running Workflow 5: waiting for approval").await;
+        assert_eq!(test.builds(json!({})).await[1]["outcome"]["own_result"], "unconfirmed");
 
         run(5, "protected", "push", "in_progress", None);
         assert_eq!(check.states_after(2).await, "missing finished running missing");
         run(5, "protected", "push", "completed", Some("success"));
         assert_eq!(check.states_after(2).await, "missing finished finished missing");
     }
+}
+
+#[tokio::test]
+async fn the_alert_about_a_merge_from_the_queue_names_the_setting_that_ends_it() {
+    let receiver = Receiver::accepting().await;
+    let (site, _) = prepare(Dialect::Github, &receiver, json!({ "send": "never" })).await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let merge_built_commit = async |id: i64, branch: &str, event: &str| {
+        let sha = site.mock.commit(APP, "main");
+        let run = json!({
+            "id": id, "name": "CI", "workflow_id": 1, "check_suite_id": id, "event": event,
+            "head_sha": sha, "head_branch": branch, "status": "completed", "conclusion": "success",
+        });
+        set_run(&site, run);
+        deliver(&site).await;
+    };
+    let command = "surehook endpoint set ci --expect-build-per commit";
+
+    // The setting does not excuse an ordinary fast-forward.
+    merge_built_commit(1, "topic", "push").await;
+    assert_eq!(check.states_after(2).await, "missing");
+    let alert = assert_reported(test, "build_missing").await.to_string();
+    assert!(!alert.contains(command), "{alert}");
+
+    merge_built_commit(2, "gh-readonly-queue/main/pr-1", "merge_group").await;
+    assert_eq!(check.states_after(2).await, "missing missing");
+    let alert = assert_reported(test, "build_missing").await.to_string();
+    assert!(alert.contains(command), "{alert}");
+
+    endpoints::update(&test.app, "ci", request(json!({ "expect_build_per": "commit" }))).await.unwrap();
+    assert_eq!(check.states_after(0).await, "finished finished");
+    assert_cleared(test, "build_missing").await;
 }
 
 #[tokio::test]

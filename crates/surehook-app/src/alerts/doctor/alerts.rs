@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use jiff::Timestamp;
 use surehook_core::manual;
 use surehook_core::model::alerts::problem::{Kind, Problem};
-use surehook_store::alerts::{self, Alert};
+use surehook_store::alerts::{self, StoredAlert};
 
 use super::Finding;
 use crate::wording::span_words;
@@ -26,13 +26,12 @@ pub(super) async fn add(
     Ok(())
 }
 
-fn evaluate(alert: Alert, now: Timestamp) -> Finding {
+fn evaluate(StoredAlert { alert, facts }: StoredAlert, now: Timestamp) -> Finding {
     let age = span_words((now.as_second() - alert.opened_at.as_second()).max(0).unsigned_abs());
     let found = format!("{} (for {age})", alert.details);
     let Some(kind) = Kind::parse(&alert.kind) else {
         return Finding::fail("alert", found, "See: surehook alert list");
     };
-    let advice =
-        format!("{}\nMore: {}", kind.advice_for(&alert.name, &alert.details).join("\n"), manual::runbook(kind.name()));
+    let advice = format!("{}\nMore: {}", kind.advice_for(&alert.name, facts).join("\n"), manual::runbook(kind.name()));
     Finding::problem(Problem::new(kind, alert.subject, alert.name, found)).with_advice(advice)
 }

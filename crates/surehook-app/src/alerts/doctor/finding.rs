@@ -82,9 +82,9 @@ impl Finding {
 
     /// A problem, with the result and the advice of its kind. The server's health loop opens its alert.
     pub(super) fn problem(problem: Problem) -> Self {
-        let Problem { kind, name, details, is_tentative, .. } = &problem;
+        let Problem { kind, details, is_tentative, .. } = &problem;
         let result = if *is_tentative { Level::Warn } else { level(*kind) };
-        let finding = Self::new(check_name(*kind), result, details, Some(kind.advice_for(name, details).join("\n")));
+        let finding = Self::new(check_name(*kind), result, details, Some(problem.advice().join("\n")));
         Self { kind: Some(kind.name().into()), problem: Some(problem), ..finding }
     }
 

@@ -55,17 +55,19 @@ async fn problem(
 ) -> Result<Problem, AppError> {
     let mut members = Vec::new();
     for (position, group) in misses.iter().enumerate() {
-        let details = if misses.len() == 1 {
-            None
-        } else if position < described {
-            Some(describe(database, deadline, &[group]).await?)
+        let (details, delivery_id) = if position < described {
+            describe(database, deadline, &[group]).await?
         } else {
             let builds = count(group.builds, "missing build", "missing builds");
-            Some(format!("endpoint {} has {builds} in {}", deadline.name, group.repository))
+            (format!("endpoint {} has {builds} in {}", deadline.name, group.repository), None)
         };
-        members.push(Member { details, ..member(deadline, group) });
+        members.push(Member { details: Some(details), delivery_id, ..member(deadline, group) });
     }
-    let details = describe(database, deadline, &Vec::from_iter(misses)).await?;
+
+    let details = match &mut members[..] {
+        [only] => only.details.take().unwrap_or_default(),
+        _ => describe(database, deadline, &Vec::from_iter(misses)).await?.0,
+    };
     Ok(Problem::new(Kind::BuildMissing, deadline.endpoint_id, &deadline.name, details).with_members(members))
 }
 

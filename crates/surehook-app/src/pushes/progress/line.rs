@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use surehook_capture::routing::explain::Absence;
+use surehook_core::model::builds::Ending;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
 use surehook_outbox::store::audience::EndpointMatch;
@@ -41,6 +42,7 @@ pub struct EndpointProgress {
     #[serde(default)]
     pub is_queued: bool,
     /// The state is `delivered` or `not_sent`. No build has reported, and surehook cannot tell whether one is needed.
+    /// With the state `running`, the build still waits for an approval after its deadline.
     #[serde(default)]
     pub is_unconfirmed: bool,
     /// While the state is `waiting` or `running`, the earlier builds of the endpoint's host that have no result.
@@ -137,7 +139,8 @@ impl EndpointProgress {
     pub(crate) fn result(&self) -> ProgressResult {
         use ProgressState as State;
         match self.state {
-            _ if self.is_unconfirmed => ProgressResult::NotSent,
+            // A script that waits for the result must not continue without a build that can still be approved.
+            _ if self.is_unconfirmed && self.state != State::Running => ProgressResult::NotSent,
             State::Filtered | State::NotSent => ProgressResult::NotSent,
             State::Delivered | State::Passed => ProgressResult::Success,
             State::Undelivered | State::Failed | State::Superseded | State::Missing => ProgressResult::Failure,
@@ -248,6 +251,7 @@ impl EndpointProgress {
             BuildState::Superseded | BuildState::Ended(_) => {
                 (ProgressState::Superseded, format!("no result; {reason}"))
             }
+            BuildState::Excused(Ending::AwaitsApproval) => (ProgressState::Running, reason.clone()),
             BuildState::Excused(_) => (self.state, format!("{webhook}; no build; {reason}")),
             BuildState::Running if build.status.is_some() && build.builds_ahead > 0 => {
                 let ahead = count(build.builds_ahead, "earlier build has", "earlier builds have");
@@ -301,7 +305,10 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         text
     };
     match (build.state, &build.status) {
-        (BuildState::Passed | BuildState::Failed | BuildState::Running, Some(status)) => reported(status),
+        (
+            BuildState::Passed | BuildState::Failed | BuildState::Running | BuildState::Excused(Ending::AwaitsApproval),
+            Some(status),
+        ) => reported(status),
         (BuildState::Superseded, Some(status)) => format!("the CI built {:.7}, which replaced this commit", status.sha),
         (BuildState::Excused(ending) | BuildState::Ended(ending), _) => ending.describe().to_owned(),
         (BuildState::Missing | BuildState::Dismissed, Some(status)) => {

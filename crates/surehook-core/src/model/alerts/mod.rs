@@ -1,7 +1,7 @@
 //! Problems, and the alerts that record them.
 //!
 //! A check finds a `problem`, which has a kind, a cause and members. `problem/kinds` lists every kind. This file has
-//! the stored alert, `problem/page` what a person receives, and `runbook` the first steps for each kind.
+//! the stored alert, `problem/page` what a person receives, and `problem/advice` and `runbook` the first steps.
 //!
 //! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The outbox's
 //! `error` and `store/error_code`, Git's `stderr` and the forges' `api` classify their failures.

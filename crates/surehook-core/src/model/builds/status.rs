@@ -43,14 +43,10 @@ impl CommitStatus {
         self.state == StatusState::Pending && (text.contains("approval") || text.contains("on hold"))
     }
 
-    /// A status has no state for this, so CI servers end the description with the word. A count of tests is no such report.
+    /// A status has no state for this, so CI servers say it in the description.
     pub fn is_cancelled(&self) -> bool {
-        let text = self.description.as_deref().unwrap_or_default().to_ascii_lowercase();
-        let last_word = text.trim_end_matches('.').rsplit(' ').next();
         matches!(self.state, StatusState::Failure | StatusState::Error)
-            && matches!(last_word, Some("cancelled" | "canceled"))
-            && !text.contains("fail")
-            && !text.contains([',', ':'])
+            && self.description.as_deref().is_some_and(describes_cancellation)
     }
 
     /// Like [`Self::link`], but a path without a host, as Gitea Actions reports it, leads to the repository's forge.
@@ -67,6 +63,24 @@ impl CommitStatus {
         let is_web = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
         self.target_url.as_deref().filter(|url| url.split_once("://").is_some_and(|(scheme, _)| is_web(scheme)))
     }
+}
+
+/// Whether the text says that the build was cancelled, and at most by whom or when. A count of tests and an error
+/// message can have the same words.
+fn describes_cancellation(description: &str) -> bool {
+    let text = description.to_ascii_lowercase();
+    let words = Vec::from_iter(text.trim_end_matches(['.', '!']).split_whitespace());
+    let Some(position) = words.iter().position(|word| matches!(*word, "cancelled" | "canceled" | "aborted")) else {
+        return false;
+    };
+
+    let is_first_clause = !words[..position].iter().any(|word| word.contains([',', ':']));
+    let is_duration = |word: &str| word.trim_start_matches('(').starts_with(|first: char| first.is_ascii_digit());
+    let ends_clause = match words[position + 1..] {
+        [] | ["by", ..] => true,
+        ["after" | "in", next, ..] | [next, ..] => is_duration(next),
+    };
+    is_first_clause && ends_clause && !text.contains("fail")
 }
 
 /// What a forge says about the build behind a status. The default is a plain status, which has only its context.
@@ -159,10 +173,27 @@ mod tests {
 
     #[test]
     fn a_failure_is_not_taken_for_a_cancellation() {
-        for text in ["Has been cancelled", "cancelled", "Pipeline was canceled."] {
+        for text in [
+            "Has been cancelled",
+            "cancelled",
+            "Pipeline was canceled.",
+            "The build of this commit was aborted",
+            "Build #7 canceled by admin",
+            "Build #7 canceled (1 minute, 3 seconds)",
+            "Cancelled after 3s",
+        ] {
             assert!(failure(text).is_cancelled(), "{text}");
         }
-        for text in ["", "2 errors, 1 cancelled", "Failed and cancelled", "test_cancelled", "rpc: context canceled"] {
+        for text in [
+            "",
+            "2 errors, 1 cancelled",
+            "Failed and cancelled",
+            "test_cancelled",
+            "rpc: context canceled",
+            "Aborted (core dumped)",
+            "Aborted due to warnings",
+            "1 aborted test",
+        ] {
             assert!(!failure(text).is_cancelled(), "{text}");
         }
         let jobs = [failure("Failing after 3s"), CommitStatus { status_id: 2, ..failure("cancelled") }];

@@ -1,5 +1,6 @@
 //! The problems that surehook detects. [`Kind`] is the one list behind `doctor`, alerts, the dashboard and the metrics.
 
+pub mod advice;
 mod cause;
 mod codes;
 mod kinds;
@@ -11,12 +12,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+pub use self::advice::AdviceFacts;
 pub use self::cause::Cause;
 pub use self::kinds::Kind;
 pub use self::local::LocalProblems;
-
-/// Precedes a delivery's id in the details of a problem. An alert stores only that text, so its steps take the id from there.
-pub const DELIVERY_LABEL: &str = "(delivery ";
 
 /// The subject of the database's problems. All processes use it, so that they share one page.
 pub const DATABASE_SUBJECT: &str = "database";
@@ -99,6 +98,9 @@ pub struct Member {
     pub is_tentative: bool,
     /// Replaces the details of the problem in a page about this member.
     pub details: Option<String>,
+    /// The delivery that the first steps name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delivery_id: Option<Uuid>,
 }
 
 impl Member {
@@ -215,19 +217,6 @@ impl Problem {
 impl Kind {
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|kind| kind.name() == name)
-    }
-
-    /// The first steps to take, for the subject called `name`.
-    pub fn advice(self, name: &str) -> Vec<String> {
-        self.remedy().iter().map(|line| line.replace("{name}", name)).collect()
-    }
-
-    /// Like [`Self::advice`], with the id of the delivery that `details` names after [`DELIVERY_LABEL`].
-    pub fn advice_for(self, name: &str, details: &str) -> Vec<String> {
-        let labeled = details.split_once(DELIVERY_LABEL).and_then(|(_, rest)| rest.split_once(')'));
-        let delivery_id = labeled.and_then(|(id, _)| uuid::Uuid::parse_str(id).ok());
-        let Some(id) = delivery_id.map(|id| id.to_string()) else { return self.advice(name) };
-        self.remedy().iter().map(|line| line.replace("DELIVERY", &id).replace("{name}", name)).collect()
     }
 
     /// The severity's name, or `notice` for a kind that opens no alert.

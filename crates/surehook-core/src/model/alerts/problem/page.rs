@@ -19,6 +19,8 @@ pub struct PageMessage {
     pub alert: Alert,
     pub dedup_key: String,
     pub cause: Cause,
+    /// The delivery that the first steps name.
+    pub delivery_id: Option<Uuid>,
     /// The names of the members.
     pub members: Vec<String>,
     /// The names of the subjects whose problems it reports.
@@ -29,7 +31,14 @@ impl PageMessage {
     /// The message of the page with this number, without a cause or names.
     pub fn new(alert: Alert, number: i32) -> Self {
         let dedup_key = dedup_key(&alert.kind, &alert.subject, number);
-        Self { alert, dedup_key, cause: Cause::Unspecified, members: Vec::new(), subjects: Vec::new() }
+        Self {
+            alert,
+            dedup_key,
+            cause: Cause::Unspecified,
+            delivery_id: None,
+            members: Vec::new(),
+            subjects: Vec::new(),
+        }
     }
 }
 

@@ -1,0 +1,33 @@
+//! The advice for a missing build whose commit was built for another ref, as by GitHub's merge queue.
+
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::builds::expected::ExpectedBuild;
+use surehook_store::builds::facts;
+
+use super::seen_by;
+
+/// A sentence without a final period, with the command that makes the other build count.
+/// `None` if the build would still be missing after that command.
+pub(super) async fn advice(
+    database: &Database,
+    deadline: &BuildDeadline,
+    build: &ExpectedBuild,
+) -> Result<Option<String>, DatabaseError> {
+    if deadline.shares_builds || build.expectation.started_at.is_some() {
+        return Ok(None);
+    }
+
+    let per_commit = BuildDeadline { shares_builds: true, ..deadline.clone() };
+    let reports = facts::own_reports(database, &[&build.push]).await?;
+    let reports = seen_by(database, reports, &per_commit).await?;
+    if reports.coverage(&build.push).status.is_none() {
+        return Ok(None);
+    }
+
+    Ok(Some(format!(
+        "If the CI builds each commit only once, as with a merge queue, run \
+         `surehook endpoint set {} --expect-build-per commit`",
+        deadline.name
+    )))
+}
