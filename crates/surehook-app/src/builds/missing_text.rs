@@ -206,8 +206,12 @@ async fn likely_causes(
     build: &ExpectedBuild,
 ) -> Result<String, AppError> {
     if build.expectation.started_at.is_some() {
-        return Ok("the build hangs, or the CI server lost it or has no runner for it".into());
+        let reports = super::read_reports(database, &[&build.push], deadline).await?;
+        let pending = reports.coverage(&build.push).status.map(|status| shortened(&status.context, TITLE_CHARS_MAX));
+        let pending = pending.map(|context| format!(" (\"{context}\" is still pending)")).unwrap_or_default();
+        return Ok(format!("the build hangs{pending}, or the CI server lost it or has no runner for it"));
     }
+
     let contexts = expected::contexts(database, &build.push).await?;
     if !build.is_sent && contexts.is_empty() {
         return Ok(

@@ -60,6 +60,8 @@ async fn a_workflow_run_says_what_started_it_and_why_it_waits() {
         assert_status(test, &broken, Failure, "ci failed Workflow 3: startup_failure").await;
         assert_status(test, &protected, Pending, "ci running Workflow 5: waiting for approval").await;
         assert_eq!(test.builds(json!({})).await[1]["outcome"]["own_result"], "unconfirmed");
+        let alert = assert_reported(test, "build_missing").await;
+        assert!(alert["details"].as_str().unwrap().contains("\"Workflow 6\" is still pending"), "{alert}");
 
         run(5, "protected", "push", "in_progress", None);
         assert_eq!(check.states_after(2).await, "missing finished running missing");
