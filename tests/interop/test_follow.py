@@ -454,3 +454,19 @@ def test_an_https_remote_survives_backup_and_restore(upstream, follower, surehoo
         restored("restore", str(tmp_path / "backup"))
         restored("repo", "fetch", upstream.name)
         assert [e["event_id"] for e in restored("event", "list", "--repo", upstream.name)] == [original["event_id"]]
+
+
+def test_an_empty_upstream_can_turn_out_to_use_sha256(follower):
+    with public_directory() as directory:
+        bare = directory / "empty.git"
+        git = ["git", "--git-dir", bare, "-c", "user.name=Test", "-c", "user.email=test@example.com"]
+        run(["git", "init", "--bare", "--object-format=sha256", bare])
+        follower.surehook("repo", "follow", bare.as_uri(), "--name=empty", "--interval=1d")
+
+        tree = run([*git, "mktree"], input="")
+        for branch in ("main", "topic"):
+            commit = run([*git, "commit-tree", tree, "-m", branch])
+            run([*git, "branch", branch, commit])
+            follower.surehook("repo", "fetch", "empty")
+            assert commit in str(follower.surehook("event", "list", "--repo=empty"))
+        follower.surehook("repo", "delete", "empty", "--purge")

@@ -175,14 +175,21 @@ impl Poller {
         if remote.first_fetch.is_some() {
             return Box::pin(self.fetch_first(remote, git, upstream, mode, is_here && remote.is_cloned)).await;
         }
-        if !is_here {
-            return self.rebuild(remote, git, upstream, mode).await;
-        }
-        if mode == PollMode::Check
+
+        if is_here
+            && mode == PollMode::Check
             && let Some(synced) = self.check(remote, upstream).await?
         {
             return Ok(synced);
         }
+
+        if let Some(hash) = Box::pin(self.unexpected_hash(remote, upstream)).await? {
+            return self.rebuild(&self.with_hash(remote, hash).await?, git, upstream, mode).await;
+        }
+        if !is_here {
+            return self.rebuild(remote, git, upstream, mode).await;
+        }
+
         self.preemption.ask(id);
         let mirror = Mirror::lock(&path, id).await?;
         match self.fetch(remote, &mirror, git, upstream, mode).await? {
@@ -224,7 +231,26 @@ impl Poller {
         Ok(plan.is_empty().then(|| Synced { withheld: plan.withheld, set_aside, ..Synced::default() }))
     }
 
-    /// A connection registers a repository before its object format is known.
+    /// An empty remote does not show its hash, so its mirror starts with SHA-1. Returns the hash of the remote's first
+    /// refs, if that is another one.
+    async fn unexpected_hash(
+        &self,
+        remote: &Remote,
+        upstream: &Upstream<'_>,
+    ) -> Result<Option<gix::hash::Kind>, PollError> {
+        if remote.repository.last_sequence > 0 {
+            return Ok(None);
+        }
+        let recorded = Recorded::read(&self.storage.database, &remote.repository).await.map_err(PollError::local)?;
+        if !recorded.values().is_empty() {
+            return Ok(None);
+        }
+
+        let hash = upstream.list_refs().await?.values().next().map(|value| value.kind());
+        Ok(hash.filter(|hash| *hash != gix::hash::Kind::Sha1))
+    }
+
+    /// An empty repository, or that of a connection, is registered before its object format is known.
     async fn with_hash(&self, remote: &Remote, hash: gix::hash::Kind) -> Result<Remote, PollError> {
         if hash != remote.repository.hash_kind() {
             let session = self.storage.database.session().await.map_err(PollError::local)?;
