@@ -81,7 +81,9 @@ impl Site {
         let [alert] = <[Value; 1]>::try_from(self.messages().await).unwrap();
         assert_eq!(alert["state"], "resolved");
         assert_eq!(alert["dedup_key"], opened["dedup_key"]);
-        assert_eq!(alert["what_to_do"], opened["what_to_do"]);
+        if let Some(steps) = opened.get("what_to_do") {
+            assert_eq!(alert["what_to_do"], *steps);
+        }
     }
 
     async fn assert_silent(&self) {

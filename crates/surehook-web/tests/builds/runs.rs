@@ -3,8 +3,9 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use surehook_app::endpoints;
+use surehook_app::pushes::progress;
 use surehook_app::pushes::progress::ProgressResult::{Failure, NotSent, Pending, Success};
-use surehook_test_app::{ForgeSite, request};
+use surehook_test_app::{ForgeSite, request, view};
 use surehook_testkit::forge::{Dialect, TokenKind};
 use surehook_testkit::receiver::Receiver;
 
@@ -59,7 +60,8 @@ async fn a_workflow_run_says_what_started_it_and_why_it_waits() {
         assert_eq!(check.states_after(2).await, "missing finished dismissed missing");
         assert_status(test, &broken, Failure, "ci failed Workflow 3: startup_failure").await;
         assert_status(test, &protected, Pending, "ci running Workflow 5: waiting for approval").await;
-        assert_eq!(test.builds(json!({})).await[1]["outcome"]["own_result"], "unconfirmed");
+        let shown = view(Box::pin(progress::of_commit(&test.app, &protected, request(json!({})))).await.unwrap());
+        assert_eq!(shown["pushes"][0]["outcome"]["own_result"], "unconfirmed");
         let alert = assert_reported(test, "build_missing").await;
         assert!(alert["details"].as_str().unwrap().contains("\"Workflow 6\" is still pending"), "{alert}");
 
