@@ -3,6 +3,7 @@
 //! `SUREHOOK_SEEDS` selects other seeds, such as `0..300` or `17`. With `--nocapture`, a single seed prints its story.
 //! A seed fixes the story, but not the worker's jitter or the order of concurrent requests. The rules hold for any.
 
+mod aging;
 mod oracle;
 mod receiver;
 mod simulation;

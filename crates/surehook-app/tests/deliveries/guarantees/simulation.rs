@@ -57,7 +57,7 @@ pub(super) async fn play(story: Vec<StoryStep>, prints_story: bool) -> Findings 
             print(format!("event {}: {event:?}", simulation.events.len()));
             simulation.publish(event).await;
         }
-        simulation.deliver().await;
+        deliver(&simulation.test).await;
         let sql = "SELECT ARRAY(SELECT delivery_id::text FROM outbox_dlq)";
         let dead_ids: Vec<String> = simulation.test.sql.query_one(sql, &[]).await.unwrap().get(0);
         for endpoint in &mut simulation.endpoints {
@@ -73,6 +73,21 @@ pub(super) async fn play(story: Vec<StoryStep>, prints_story: bool) -> Findings 
         oracle.judge_end(ends_at, &simulation.events, paged.contains(&json!(kind.name())), &mut findings);
     }
     findings
+}
+
+/// Sends everything that is due. A worker whose circuit opens is replaced.
+pub(super) async fn deliver(test: &TestApp) {
+    let statement = test.sql.prepare(PROGRESS).await.unwrap();
+    let progress = async |worker_id: Uuid| test.sql.query_one(&statement, &[&worker_id]).await.unwrap();
+    while progress(Uuid::nil()).await.get("has_work") {
+        let worker = Worker::start(test.database.clone(), WorkerSettings::default(), Wake::polling_only());
+        eventually(DEADLINE, async || {
+            let row = progress(worker.id).await;
+            (!row.get::<_, bool>("has_work") || row.get("is_circuit_open")).then_some(())
+        })
+        .await;
+        worker.stop().await;
+    }
 }
 
 impl Simulation {
@@ -128,26 +143,11 @@ impl Simulation {
         self.events.push(event);
     }
 
-    /// Sends everything that is due. A worker whose circuit opens is replaced.
-    async fn deliver(&self) {
-        let statement = self.test.sql.prepare(PROGRESS).await.unwrap();
-        let progress = async |worker_id: Uuid| self.test.sql.query_one(&statement, &[&worker_id]).await.unwrap();
-        while progress(Uuid::nil()).await.get("has_work") {
-            let worker = Worker::start(self.test.database.clone(), WorkerSettings::default(), Wake::polling_only());
-            eventually(DEADLINE, async || {
-                let row = progress(worker.id).await;
-                (!row.get::<_, bool>("has_work") || row.get("is_circuit_open")).then_some(())
-            })
-            .await;
-            worker.stop().await;
-        }
-    }
-
     async fn endpoints_with_dead_letter_pages(&self) -> Vec<Value> {
         let pager = Receiver::accepting().await;
         self.test.add_endpoint("pager", &pager.url("/"), json!({ "alerts": true })).await;
         self.test.send_alerts().await;
-        self.deliver().await;
+        deliver(&self.test).await;
         let mut names = Vec::new();
         for request in pager.requests() {
             let page: Value = serde_json::from_slice(&request.body).unwrap();
