@@ -87,6 +87,7 @@
 --  70. crates/surehook-outbox/migrations/m0157_one_staging_trigger.sql
 --  71. crates/surehook-outbox/migrations/m0158_removed_history.sql
 --  72. crates/surehook-outbox/migrations/m0159_merged_partitions.sql
+--  73. crates/surehook-outbox/migrations/m0161_expired_history.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -507,6 +508,9 @@ CREATE TABLE outbox_dlq (
     is_outdated boolean NOT NULL DEFAULT false,
     -- A purge has removed body.
     is_erased boolean NOT NULL DEFAULT false,
+    -- A release before 0.9.0 has removed the history that shows whether it is outdated, so only a forced replay sends
+    -- it.
+    may_be_outdated boolean NOT NULL DEFAULT false,
     CONSTRAINT outbox_dlq_pkey PRIMARY KEY (delivery_id),
     CONSTRAINT outbox_dlq_attempts_check CHECK (attempts >= 0),
     CONSTRAINT outbox_dlq_body CHECK (body IS NOT NULL OR reason = 'row_missing'::text OR is_erased),
@@ -586,6 +590,42 @@ CREATE TRIGGER outbox_events_reserved AFTER INSERT ON outbox_events FOR EACH ROW
     WHEN ((new.event_type = ANY (ARRAY['RepositoryPushed'::text, 'push'::text])) OR starts_with(new.event_type,
     'surehook.'::text) OR starts_with(new.aggregate_id, 'surehook.alerts/'::text) OR starts_with(new.ordering_key,
     'surehook.alerts/'::text)) EXECUTE FUNCTION surehook_check_producer();
+
+-- Internal. The newest expired event of a ref, pull request or alert that was delivered to an endpoint or withheld from
+-- it. It outdates the older events that are still stored.
+CREATE TABLE outbox_expired_subjects (
+    -- See outbox_subject_hash.
+    subject_hash bytea NOT NULL,
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- Orders the events of the subject. For a pull request, it is by the forge's clock.
+    happened_at timestamp with time zone NOT NULL,
+    -- Orders the events with the same happened_at.
+    tiebreak bigint NOT NULL,
+    -- Set for a closed or draft pull request. Events with the same value do not outdate each other.
+    lasting_state text,
+    -- The event.
+    event_id uuid NOT NULL,
+    -- When it was created.
+    event_created_at timestamp with time zone NOT NULL,
+    -- Its delivery.
+    delivery_id uuid NOT NULL,
+    -- Whether that was delivered, rather than withheld.
+    is_published boolean NOT NULL,
+    CONSTRAINT outbox_expired_subjects_pkey PRIMARY KEY (subject_hash, endpoint_id)
+);
+
+-- Internal. The last expired success of a source that has dead letters. A failure after it is a new fault, and gets its
+-- own page.
+CREATE TABLE outbox_expired_successes (
+    -- The endpoint.
+    endpoint_id uuid NOT NULL,
+    -- See outbox_event_source.
+    source text NOT NULL,
+    -- When the successful attempt started.
+    succeeded_at timestamp with time zone NOT NULL,
+    CONSTRAINT outbox_expired_successes_pkey PRIMARY KEY (endpoint_id, source)
+);
 
 -- Where the next batch of a backlog continues its round through the aggregate names.
 CREATE TABLE outbox_fan_out_turn (
@@ -1651,6 +1691,16 @@ BEGIN
     RETURN made;
 END $function$;
 
+-- Internal. Groups failures for alerts: by repository, or by the type of an application's event, whose aggregate may
+-- identify a person.
+CREATE OR REPLACE FUNCTION outbox_event_source(event_type text, aggregate_id text)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT CASE WHEN outbox_is_repository_event(event_type) THEN aggregate_id ELSE 'type:' || event_type END
+$function$;
+
 -- Creates and locks lanes, and reserves the numbers of their new deliveries. Internal.
 CREATE OR REPLACE FUNCTION outbox_extend_lanes(endpoints uuid[], keys text[], sizes integer[], event_ids uuid[],
     worker uuid, claim_endpoints uuid[], claim_leases_ms integer[], OUT at timestamp with time zone,
@@ -2102,6 +2152,15 @@ AS $function$
     SELECT (state_reason = gone_reason OR starts_with(state_reason, 'it answered 410')) IS TRUE
 $function$;
 
+-- Internal. Whether the event is a push, or was relayed from a forge.
+CREATE OR REPLACE FUNCTION outbox_is_repository_event(event_type text)
+ RETURNS boolean
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    SELECT event_type = 'RepositoryPushed' OR starts_with(event_type, 'surehook.relay.')
+$function$;
+
 -- Internal. Whether a row of outbox_attempts withheld its delivery.
 CREATE OR REPLACE FUNCTION outbox_is_withheld(ends text, cause_code text, worker uuid)
  RETURNS boolean
@@ -2111,6 +2170,24 @@ AS $function$
     -- 0.6.0 stores no code. Its workers skip for no other reason, and an operator's skip has no worker.
     SELECT (ends = 'skipped' AND coalesce(cause_code = 'withheld', worker IS NOT NULL)) IS TRUE
 $function$;
+
+-- Internal. The subject of an alert or an application's event, as a surehook server names it, or NULL.
+CREATE OR REPLACE FUNCTION outbox_lane_subject(payload bytea)
+ RETURNS text
+ LANGUAGE plpgsql
+ IMMUTABLE STRICT COST 1000
+AS $function$
+DECLARE
+    body json;
+BEGIN
+    IF position('"ref"' IN payload) = 0 AND position('"dedup_key"' IN payload) = 0 THEN
+        RETURN NULL;
+    END IF;
+    body := replace(convert_from(payload, 'UTF8'), E'\\u0000', E'\\u0001')::json;
+    RETURN coalesce(body ->> 'ref', 'alert ' || (body ->> 'dedup_key'));
+EXCEPTION WHEN data_exception OR program_limit_exceeded OR feature_not_supported THEN
+    RETURN NULL;
+END $function$;
 
 -- The most events in a batch, given the number of endpoints. Internal.
 CREATE OR REPLACE FUNCTION outbox_limit_batch(events_max integer)
@@ -2564,6 +2641,21 @@ BEGIN
     RETURN NULL;
 END $function$;
 
+-- Internal. The refs that an event concerns, for alerts: default_branch, tags or other.
+CREATE OR REPLACE FUNCTION outbox_ref_class(event_type text, payload bytea)
+ RETURNS text
+ LANGUAGE sql
+ IMMUTABLE
+AS $function$
+    -- Both fields are near the start of a push, which is much cheaper to search than to parse.
+    SELECT CASE WHEN starts_with(name, 'refs/tags/') THEN 'tags'
+                WHEN name = 'refs/heads/' || split_part(split_part(header, '"default_branch":"', 2), '"', 1)
+                THEN 'default_branch'
+                ELSE 'other' END
+      FROM encode(CASE event_type WHEN 'RepositoryPushed' THEN substr(payload, 1, 4096) END, 'escape') AS header,
+           split_part(split_part(header, '"ref":"', 2), '"', 1) AS name
+$function$;
+
 -- The endpoints that may receive an alert or an event about an endpoint. One with an owner gets only the events about
 -- that owner's endpoints, whatever its scope. Internal.
 CREATE OR REPLACE FUNCTION outbox_reserved_event_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -2839,6 +2931,16 @@ BEGIN
         END IF;
     END LOOP;
 END $function$;
+
+-- Internal. Identifies a subject in a repository or lane. Its name can be too long for an index, and a purge would have
+-- to erase it.
+CREATE OR REPLACE FUNCTION outbox_subject_hash(scope text, subject text)
+ RETURNS bytea
+ LANGUAGE sql
+ STABLE
+AS $function$
+    SELECT sha256(convert_to(length(scope) || ' ' || scope || subject, getdatabaseencoding()))
+$function$;
 
 -- The endpoints that get a delivery of a new event, and whether each needs a router. Omits disabled ones.
 CREATE OR REPLACE FUNCTION outbox_subscribed_endpoints(event_type text, aggregate_id text, aggregate_name text)
@@ -3571,6 +3673,11 @@ CREATE TABLE expected_builds (
     -- Whether commit_sha or decided_by has had a failure or an error in any context. It only narrows the search for
     -- failed builds.
     may_have_failed boolean NOT NULL DEFAULT false,
+    -- default_branch, tags or other. Set by a trigger when the build becomes missing.
+    ref_class text,
+    -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired
+    -- since.
+    expired_build_at timestamp with time zone,
     CONSTRAINT expected_builds_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT expected_builds_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT expected_builds_interruptions_check CHECK (interruptions >= 0),
@@ -3608,6 +3715,8 @@ CREATE INDEX expected_builds_started ON expected_builds (repository_id, endpoint
 CREATE INDEX expected_builds_unsent_rescues ON expected_builds (rescued_at) WHERE rescued_at IS NOT NULL
     AND NOT is_sent AND NOT was_missed;
 CREATE INDEX expected_builds_unsurveyed ON expected_builds (endpoint_id, survey_due_at) WHERE survey_due_at IS NOT NULL;
+CREATE TRIGGER expected_builds_classify BEFORE INSERT OR UPDATE OF state ON expected_builds FOR EACH ROW
+    WHEN (new.state = 'missing'::text AND new.ref_class IS NULL) EXECUTE FUNCTION surehook_classify_missing_build();
 CREATE TRIGGER expected_builds_find_failure BEFORE INSERT OR UPDATE OF state, decided_by ON expected_builds
     FOR EACH ROW WHEN (NOT new.may_have_failed) EXECUTE FUNCTION surehook_find_failure_of_build();
 
@@ -5062,6 +5171,8 @@ END $function$;
 --   5. crates/surehook-store/migrations/20270103_event_type_index.sql
 --   6. crates/surehook-store/migrations/m0126_unique_numbers.sql
 --   7. crates/surehook-store/migrations/m0142_commit_search.sql
+--   8. crates/surehook-store/migrations/m0162_old_misses.sql
+--   9. crates/surehook-store/migrations/m0163_lost_history.sql
 
 -- Pushes with their indexed fields. An application's own events that name a ref are indexed by commit only. Internal.
 CREATE VIEW surehook_push_events AS
@@ -5072,6 +5183,22 @@ SELECT event_id, event_type, aggregate_id COLLATE "C" AS aggregate_id, created_a
        surehook_push_commits(payload, 7) COLLATE "C" AS short_commits
   FROM outbox_events
  WHERE event_type = 'RepositoryPushed' OR position('"refs/' IN payload) > 0;
+
+-- Internal. Sets expected_builds.ref_class.
+CREATE OR REPLACE FUNCTION surehook_classify_missing_build()
+ RETURNS trigger
+ LANGUAGE plpgsql
+ SET enable_seqscan TO 'off'
+AS $function$
+BEGIN
+    NEW.ref_class := coalesce(
+        (SELECT outbox_ref_class(event_type, payload) FROM outbox_events WHERE event_id = NEW.event_id LIMIT 1),
+        -- Only the event names the default branch.
+        CASE WHEN position('refs/tags/' IN NEW.ref) = 1 THEN 'tags'
+             WHEN NEW.ref IN ('refs/heads/main', 'refs/heads/master') THEN 'default_branch'
+             ELSE 'other' END);
+    RETURN NEW;
+END $function$;
 
 -- Whether a name is in the organization of a forge connection, and no other kind of repository has it. Internal.
 CREATE OR REPLACE FUNCTION surehook_is_forge_name(repository_name text)

@@ -133,7 +133,7 @@ pub mod backfill {
 /// The events of deliveries that fail or wait.
 pub mod failures {
     pub use crate::store::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
-    pub use crate::store::failures::{FailureGroup, REF_CLASS, Undelivered, groups};
+    pub use crate::store::failures::{FailureGroup, Undelivered, groups};
 }
 
 /// The admission rule of HTTP requests.

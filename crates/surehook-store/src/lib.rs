@@ -107,6 +107,8 @@ const SUREHOOK_SERVER: &[Migration] = migrations![
     "20270103_event_type_index",
     "m0126_unique_numbers",
     "m0142_commit_search",
+    "m0162_old_misses",
+    "m0163_lost_history",
 ];
 
 /// The tables of a server or worker. `surehook_server` must stay last: the migrations of the other sets read it to find

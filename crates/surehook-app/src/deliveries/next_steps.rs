@@ -11,7 +11,7 @@ use surehook_outbox::store::workers;
 use utoipa::ToSchema;
 
 use super::dead_letters;
-use super::replay::newer_state;
+use super::replay::describe_newer;
 use crate::diagnosis::Action;
 use crate::diagnosis::attempts::has_withheld;
 use crate::diagnosis::cause::{Cause, CauseKind};
@@ -163,8 +163,8 @@ pub(super) async fn of_dead_letter(
     match operate::replay_refusal(&app.database, delivery_id, Some(subject_of)).await? {
         None => diagnosis.actions.push(Action::Replay { delivery_id, force: false }),
         Some(Replayed::Outdated { by, published, subject }) => {
-            let state = newer_state(published);
-            diagnosis.notes.push(format!("A newer event for {subject} {state} (delivery {by})."));
+            let newer = describe_newer(&subject, by, published);
+            diagnosis.notes.push(format!("{newer}."));
             diagnosis.actions.push(Action::Replay { delivery_id, force: true });
         }
         Some(Replayed::EndpointRemoved) => {

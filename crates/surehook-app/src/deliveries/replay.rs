@@ -158,8 +158,12 @@ pub async fn preview(app: &App, request: BulkReplay) -> Result<ReplayPreview, Ap
 }
 
 /// Describes the newer delivery of [`Replayed::Outdated`].
-pub(crate) fn newer_state(is_published: bool) -> &'static str {
-    if is_published { "was delivered" } else { "is pending or was left to the forge" }
+pub(crate) fn describe_newer(subject: &str, by: Uuid, is_published: bool) -> String {
+    if by.is_nil() {
+        return format!("A newer event for {subject} may have been delivered (that history has expired)");
+    }
+    let state = if is_published { "was delivered" } else { "is pending or was left to the forge" };
+    format!("A newer event for {subject} {state} (delivery {by})")
 }
 
 /// Returns the queued id and the number of deliveries ahead of it, or `None` for an unknown id.
@@ -184,11 +188,8 @@ fn queued(
             format!("See: surehook dlq show {}", by.unwrap_or(id)),
         ),
         Replayed::Outdated { by, published, subject } => {
-            let state = newer_state(published);
-            (
-                format!("A newer event for {subject} {state} (delivery {by}), so this one would arrive out of order."),
-                force,
-            )
+            let newer = describe_newer(&subject, by, published);
+            (format!("{newer}, so this one would arrive out of order."), force)
         }
         Replayed::EndpointRemoved => (
             format!("The endpoint of delivery {id} was removed."),

@@ -3,5 +3,6 @@
 mod deleted_repositories;
 mod guarantees;
 mod history;
+mod lost_history;
 mod redeliveries;
 mod sending;

@@ -14,7 +14,7 @@ use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
+use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging, summaries};
 use crate::store::{Database, DatabaseError, Session};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
@@ -219,7 +219,9 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
                 Removed::Busy => busy.extend(parent),
             }
         }
-        if self.weeks(session, horizons, busy).await? == Proceed::No
+        // A dead letter pins its week for as long as it is stored.
+        if self.keys_and_letters(session, horizons).await? == Proceed::No
+            || self.weeks(session, horizons, busy).await? == Proceed::No
             || self.rows(session, horizons).await? == Proceed::No
             // It needs free disk space, so it follows the steps that release some.
             || self.compact(session, horizons).await? == Proceed::No
@@ -237,13 +239,8 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
 
         for group in merging::group(&partitions, &sizes) {
             return_if_interrupted!(self, session);
-            let compacted = {
-                let mut work = std::pin::pin!(compaction::compact(session, &group, horizons.published));
-                tokio::select! {
-                    compacted = &mut work => compacted?,
-                    () = pause(COMPACTION_MAX, self.stop, self.progress) => work.await?,
-                }
-            };
+            let compacted =
+                self.report_progress_during(compaction::compact(session, &group, horizons.published)).await?;
 
             let names = Vec::from_iter(group.members.into_iter().map(|member| member.name));
             match compacted {
@@ -275,6 +272,9 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         weeks.dedup();
         let Some(found) = self.pins(session, &weeks, horizons.published).await? else { return Ok(Proceed::No) };
         pins::save(session, &found).await?;
+        if let Some(until) = weeks.iter().map(|week| week.ends_at).max() {
+            self.report_progress_during(summaries::save(session, until, horizons.published)).await?;
+        }
         self.compactable = weeks.iter().copied().filter(|week| found.hold_attempts(*week)).collect();
         self.summary.pinned = self.compactable.len();
         self.compactable.retain(|week| !found.hold_whole(*week));
@@ -393,17 +393,21 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         Ok(Proceed::Yes)
     }
 
-    /// Removes expired response bodies and rows of unpartitioned tables.
-    async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
+    /// Removes expired idempotency keys and resolved dead letters.
+    async fn keys_and_letters(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
         loop {
             let keys = rows::remove_keys(session, horizons.published).await?;
             let letters = rows::remove_settled_letters(session, horizons.published).await?;
             self.summary.rows += keys.removed() + letters.removed();
             if matches!((keys, letters), (Page::Last(_), Page::Last(_))) {
-                break;
+                return Ok(Proceed::Yes);
             }
             return_if_interrupted!(self, session);
         }
+    }
+
+    /// Removes stale workers and expired response bodies.
+    async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
         self.summary.rows += rows::remove_workers(session).await?;
         for (partition, ends_at, blocks) in rows::with_responses(session, horizons.answers).await? {
             let mut block = 0;
@@ -414,6 +418,15 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             rows::mark_responses_removed(session, &partition, ends_at).await?;
         }
         Ok(Proceed::Yes)
+    }
+
+    /// Keeps the loop from counting as stalled while a statement reads whole partitions.
+    async fn report_progress_during<Output>(&self, work: impl Future<Output = Output>) -> Output {
+        let mut work = std::pin::pin!(work);
+        tokio::select! {
+            output = &mut work => output,
+            () = pause(COMPACTION_MAX, self.stop, self.progress) => work.await,
+        }
     }
 
     /// Pauses briefly, renews the lease, and returns whether to continue.

@@ -15,18 +15,6 @@ const PAYLOADS_MAX: usize = 50;
 /// A push names its ref within this many bytes.
 const PAYLOAD_START_BYTES: i32 = 16 * 1024;
 
-/// SQL for the refs that the event `failed.event_id` concerns: `default_branch`, `tags`, `other`, or NULL if it has
-/// expired. Both fields are near the start of a push, which is much cheaper to search than to parse.
-pub const REF_CLASS: &str = r#"
-    (SELECT CASE WHEN starts_with(name, 'refs/tags/') THEN 'tags'
-                 WHEN name = 'refs/heads/' || split_part(split_part(header, '"default_branch":"', 2), '"', 1)
-                 THEN 'default_branch'
-                 ELSE 'other' END
-       FROM (SELECT CASE event_type WHEN 'RepositoryPushed'
-                         THEN encode(substr(payload, 1, 4096), 'escape') END AS header
-               FROM outbox_events WHERE event_id = failed.event_id LIMIT 1) AS push,
-            split_part(split_part(header, '"ref":"', 2), '"', 1) AS name)"#;
-
 /// The deliveries to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Undelivered {
@@ -45,7 +33,7 @@ pub struct FailureGroup {
     pub source: String,
     /// Whether the source is a repository.
     pub is_repository: bool,
-    /// See [`REF_CLASS`]. Only the failed deliveries of a repository have one.
+    /// `default_branch`, `tags` or `other`. Only the failed deliveries of a repository have one.
     pub ref_class: Option<String>,
     /// Its last three attempts, and those of their last minute, did not all fail in the same way.
     pub is_cause_changing: bool,
@@ -99,8 +87,8 @@ pub async fn groups(
     if endpoint_ids.is_empty() {
         return Ok(Vec::new());
     }
-    statement!(GROUP_PENDING = include_str!("sql/failures_groups.sql"), SAMPLE = PENDING, REF_CLASS);
-    statement!(GROUP_DEAD_LETTERS = include_str!("sql/failures_groups.sql"), SAMPLE = DEAD_LETTERS, REF_CLASS);
+    statement!(GROUP_PENDING = include_str!("sql/failures_groups.sql"), SAMPLE = PENDING);
+    statement!(GROUP_DEAD_LETTERS = include_str!("sql/failures_groups.sql"), SAMPLE = DEAD_LETTERS);
     let statement = match which {
         Undelivered::Pending => &GROUP_PENDING,
         Undelivered::DeadLetters => &GROUP_DEAD_LETTERS,
@@ -108,10 +96,13 @@ pub async fn groups(
     let limit = (SAMPLE_MAX / endpoint_ids.len()).clamp(SAMPLE_PER_ENDPOINT_MIN, SAMPLE_PER_ENDPOINT_MAX) as i64;
     let payloads = (PAYLOADS_MAX / endpoint_ids.len()).max(1) as i64;
     let read = |row: &tokio_postgres::Row| {
+        let stored_success_at: Option<Timestamp> = row.try_get("worked_at")?;
+        let worked_at = stored_success_at.max(row.try_get("expired_success_at")?);
         Ok(read_row!(row => FailureGroup {
             endpoint_id, source, cause, deliveries, event_type, aggregate_name, payload_start, reason, failed_at, tried_at,
-            worked_at, failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
-            is_paused,
+            failing_s, age_s, has_later, is_replaying, is_partial, is_repository, ref_class, is_cause_changing,
+            is_paused;
+            worked_at
         }))
     };
     client

@@ -96,6 +96,7 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0157_one_staging_trigger",
     "m0158_removed_history",
     "m0159_merged_partitions",
+    "m0161_expired_history",
 ];
 
 /// From this migration on, `functions.sql` applies.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_outbox::store::jobs::{Backfill, BackfillError, create_backfill};
-use surehook_outbox::store::operate::{ReplaySettings, Replayed, replay};
+use surehook_outbox::store::operate::{ReplaySettings, Replayed, SubjectOf, replay, replay_refusal};
 use surehook_testkit::receiver::Receiver;
 
 use super::fixture::{DeliveryState, PARENTS};
@@ -138,19 +138,39 @@ async fn compaction_that_is_cut_off_loses_nothing() {
 
 #[tokio::test]
 async fn old_dead_letter_is_still_known_to_be_outdated() {
+    let cases: [(&str, &str, SubjectOf); 3] = [
+        ("RepositoryPushed", r#"{"ref":"main"}"#, |_| Some("any name".into())),
+        ("deploy.requested", r#"{"ref":"main"}"#, |_| Some("main".into())),
+        ("paged", r#"{"dedup_key":"disk"}"#, |_| Some("alert disk".into())),
+    ];
     let outbox = Outbox::new().await;
     let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
-    let dead = outbox.add_delivery(ci, DeliveryState::Dead, 0).await;
-    let pushes = r#"UPDATE outbox_events SET event_type = 'RepositoryPushed', payload = '{"ref":"main"}', created_at = now();
-                    UPDATE outbox_deliveries SET created_at = now(), event_created_at = now();
-                    UPDATE outbox_dlq SET event_created_at = now();
-                    UPDATE outbox_attempts SET created_at = now();
-                    SELECT outbox_enqueue('RepositoryPushed', ordering_key, '{"ref":"main"}') FROM outbox_dlq, generate_series(1, 3)"#;
-    outbox.sql.batch_execute(pushes).await.unwrap();
+    let mut letters = Vec::new();
+    for (event_type, payload, subject_of) in cases {
+        let dead = outbox.add_delivery(ci, DeliveryState::Dead, 1).await;
+        let events = format!(
+            "UPDATE outbox_events SET event_type = '{event_type}', payload = '{payload}' WHERE payload = '{{}}';
+             SELECT outbox_enqueue('{event_type}', ordering_key, '{payload}')
+               FROM outbox_dlq, generate_series(1, 3) WHERE delivery_id = '{dead}'"
+        );
+        outbox.sql.batch_execute(&events).await.unwrap();
+        letters.push((dead, ReplaySettings { subject_of: Some(subject_of), new_id: false }));
+    }
     deliver(&outbox, "true").await;
+
+    outbox.week(21).await;
     expire(&outbox).await;
     outbox.turn().await;
-    assert_eq!(rows(&outbox).await, [2, 0, 2, 2], "the dead letter and the last push");
-    let settings = ReplaySettings { subject_of: Some(|body| String::from_utf8(body.to_vec()).ok()), new_id: false };
-    assert!(matches!(replay(&outbox.database, dead, &settings).await.unwrap(), Replayed::Outdated { .. }));
+    outbox.turn().await;
+    assert_eq!(rows(&outbox).await, [3, 0, 3, 3], "only the dead letters");
+    for (dead, settings) in &letters {
+        let outcome = replay(&outbox.database, *dead, settings).await.unwrap();
+        assert!(matches!(outcome, Replayed::Outdated { published: true, .. }), "{outcome:?}");
+    }
+    let refusal = replay_refusal(&outbox.database, letters[1].0, Some(|_| Some("order 1".into()))).await.unwrap();
+    assert_eq!(refusal, None, "the database knows only the subjects of a server");
+
+    outbox.sql.batch_execute("DELETE FROM outbox_dlq").await.unwrap();
+    outbox.turn().await;
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_expired_subjects").await, 0);
 }

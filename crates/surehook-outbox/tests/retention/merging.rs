@@ -62,6 +62,8 @@ async fn assert_letters_share_partitions(weeks: i32) {
     outbox.drained().await;
     worker.stop().await;
 
+    // A resolved letter keeps its event until it expires.
+    outbox.sql.batch_execute("UPDATE outbox_dlq SET updated_at = now() - interval '31 days'").await.unwrap();
     outbox.turn().await;
     assert_eq!(outbox.count(PARTITIONS).await, without_letters);
 }

@@ -91,39 +91,15 @@ pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: 
 }
 
 /// Deletes a batch of the statuses, builds and their facts that are older than the retention period, and returns whether more remain.
-/// Missing builds stay, and running ones stay until any deadline has passed.
+/// Missing builds stay, and so do the facts that a later decision needs.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
-    // The batch is chosen once. Its repositories are recorded, so that they still count as having had a status.
+    statement!(PRUNE_STATUSES = include_str!("sql/prune_statuses.sql"), RETENTION_START, PRUNED_MAX);
+    statement!(PRUNE_BUILDS = include_str!("sql/prune_builds.sql"), RETENTION_START, PRUNED_MAX);
     statement!(
-        PRUNE_STATUSES = "
-        WITH batch AS MATERIALIZED (
-            SELECT status_id, repository_id FROM commit_statuses
-             WHERE created_at < {RETENTION_START} ORDER BY created_at LIMIT {PRUNED_MAX}
-        ), noted AS (
-            INSERT INTO expired_status_repositories (repository_id) SELECT DISTINCT repository_id FROM batch ORDER BY 1
-                ON CONFLICT DO NOTHING
-        )
-        DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(SELECT status_id FROM batch))",
+        PRUNE_PULL_REQUEST_CHANGES = include_str!("sql/prune_pull_request_changes.sql"),
         RETENTION_START,
-        PRUNED_MAX
-    );
-    statement!(
-        PRUNE_BUILDS = "
-        DELETE FROM expected_builds WHERE (event_id, endpoint_id) IN (
-            SELECT event_id, endpoint_id FROM expected_builds
-             WHERE delivered_at < {RETENTION_START}
-               AND (state IN ('finished', 'dismissed')
-                    OR state = 'running' AND counted_from < now() - interval '8 days')
-             ORDER BY delivered_at LIMIT {PRUNED_MAX})",
-        RETENTION_START,
-        PRUNED_MAX
-    );
-    statement!(
-        PRUNE_PULL_REQUEST_CHANGES = "
-        DELETE FROM pull_request_changes WHERE ctid = ANY (ARRAY(
-            SELECT ctid FROM pull_request_changes WHERE created_at < {RETENTION_START} LIMIT {PRUNED_MAX}))",
-        RETENTION_START,
-        PRUNED_MAX
+        PRUNED_MAX,
+        IS_OPEN
     );
     statement!(
         PRUNE_POLL_PERIODS = "

@@ -50,8 +50,10 @@ async fn of_batch(
         }
     };
     // A missing build outlasts its event.
-    for event_id in &event_ids {
-        decide(*event_id, DeliveredChange::Unknown);
+    for target in targets {
+        let change =
+            if target.is_pull_request() { DeliveredChange::Unknown } else { DeliveredChange::PushTo(&target.ref_name) };
+        decide(target.event_id, change);
     }
     if targets.iter().any(|target| target.is_pull_request()) {
         for (event_id, facts) in pull_request_changes::facts(database, &event_ids).await? {

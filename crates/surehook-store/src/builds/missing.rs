@@ -2,7 +2,6 @@
 
 use jiff::Timestamp;
 use surehook_outbox::internal::endpoints::BuildDeadline;
-use surehook_outbox::internal::failures::REF_CLASS;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{DatabaseError, Sql};
@@ -28,7 +27,7 @@ pub struct Misses {
 
 /// The missing builds of these endpoints, by endpoint and newest first.
 pub async fn list(client: &impl Sql, deadlines: &[BuildDeadline]) -> Result<Vec<Misses>, DatabaseError> {
-    statement!(LIST_MISSES = include_str!("sql/missing.sql"), REF_CLASS);
+    statement!(LIST_MISSES = include_str!("sql/missing.sql"));
     let ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
     let needs_no_result = Vec::from_iter(deadlines.iter().map(|deadline| deadline.result_within_s.is_none()));
     let read = |row: &Row| {

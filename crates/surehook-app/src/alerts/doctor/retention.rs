@@ -56,10 +56,12 @@ fn explain_pin(pin: &Pin, endpoint: &str) -> Finding {
                  Send them again: surehook dlq replay --endpoint {endpoint}"
             ),
         ),
-        PinReason::EndedLately => (
-            format!("a delivery to {endpoint} finished recently"),
-            "No action is needed. It is dropped when that delivery expires.".into(),
-        ),
+        PinReason::EndedLately => {
+            return Finding::ok(
+                "retention",
+                format!("an old delivery to {endpoint} is kept, because it ended recently"),
+            );
+        }
         PinReason::OlderWeek => (
             format!("it holds the attempts of older deliveries to {endpoint}"),
             "It is dropped together with the older partition.".into(),

@@ -31,7 +31,9 @@ const HARMLESS: &[(&str, &str)] = &[
         "outbox_attempts.created_at outbox_bodies.created_at outbox_deliveries.created_at outbox_deliveries.event_created_at
          outbox_dlq.event_created_at outbox_events.created_at outbox_jobs.since outbox_jobs.until outbox_jobs.after_event_at
          outbox_partition_notes.ends_at outbox_retention_pins.starts_at outbox_retention_pins.ends_at
-         outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at outbox_purges.published_until",
+         outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at outbox_purges.published_until
+         outbox_expired_subjects.happened_at outbox_expired_subjects.event_created_at
+         outbox_expired_successes.succeeded_at expected_builds.expired_build_at",
     ),
     (
         "something is only removed later",

@@ -11,6 +11,8 @@ use crate::store::{Database, DatabaseError, Transaction};
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same
 /// subject. An event without a subject is never outdated, unless it is a pull request's that a surehook server relayed.
+///
+/// A newer event that has expired counts only if it is a push, or if its subject is the payload's JSON field `ref`.
 pub type SubjectOf = fn(&[u8]) -> Option<String>;
 
 /// Replay options.
@@ -49,7 +51,7 @@ pub enum Replayed {
     },
     /// Refused: a newer event with the same subject was delivered, is pending, or was withheld because the forge sends it.
     Outdated {
-        /// The newer delivery.
+        /// The newer delivery. Nil if a release before 0.9.0 has removed the history that would show it.
         by: Uuid,
         /// Whether the newer delivery is published rather than pending or withheld.
         published: bool,
@@ -258,10 +260,10 @@ async fn replace(transaction: &Transaction<'_>, delivery_id: Uuid) -> Result<Uui
         INSERT INTO outbox_dlq
                (delivery_id, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                 aggregate_name, webhook_name, format, headers, body, reason, attempts, last_status_code, last_error,
-                lane_id, seq, event_created_at, failed_at, state, replays, updated_at)
+                lane_id, seq, event_created_at, failed_at, state, replays, updated_at, may_be_outdated)
         SELECT $2, endpoint_id, endpoint_name, url, ordering_key, event_id, event_type, aggregate_id,
                aggregate_name, webhook_name, format, headers, body, reason, 0, last_status_code, last_error,
-               lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp()
+               lane_id, seq, event_created_at, failed_at, 'replaying', 1, clock_timestamp(), may_be_outdated
           FROM outbox_dlq WHERE delivery_id = $1"
     );
     transaction.run(&COPY_LETTER, &[&delivery_id, &new_id]).await?;

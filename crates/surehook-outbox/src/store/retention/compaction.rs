@@ -21,11 +21,11 @@ const LOCK_TRIES: (u32, Duration) = (5, Duration::from_millis(200));
 /// The copy must keep the columns that a newer release has added. These rows are never sent to the client.
 const NEEDED_ROWS: &str = "SELECT * FROM {name} WHERE {is_needed}";
 
-/// The dead letters that can still be replayed.
-const OPEN_LETTERS: &str = "
+/// The dead letters that can still be replayed. That includes resolved ones, until they expire.
+const KEPT_LETTERS: &str = "
     (SELECT q.delivery_id, q.event_id, q.event_created_at, q.webhook_name, q.format, q.lane_id, q.seq
        FROM outbox_dlq AS q JOIN endpoints AS p ON p.endpoint_id = q.endpoint_id
-      WHERE q.state IN ('dead', 'replaying') AND p.state <> 'removed')";
+      WHERE p.state <> 'removed')";
 
 /// The stored deliveries that can refer to an event from `{STARTS_AT}` to `{ENDS_AT}`: those of the same week, and
 /// later ones, which the index `outbox_deliveries_of_older_events` has.
@@ -37,19 +37,19 @@ const REFERRING_DELIVERIES: &str = "
       WHERE event_created_at >= '{STARTS_AT}' AND event_created_at < '{ENDS_AT}' AND event_created_at < created_at)";
 
 /// Whether a delivery must be kept. `$1` is the `ended_since` of [`compact`].
-const IS_NEEDED_DELIVERY: &str = fragment!(include_str!("sql/compaction_is_needed_delivery.sql"), OPEN_LETTERS);
+const IS_NEEDED_DELIVERY: &str = fragment!(include_str!("sql/compaction_is_needed_delivery.sql"), KEPT_LETTERS);
 
-/// Whether a stored delivery or an open dead letter refers to a row of `outbox_bodies`.
+/// Whether a stored delivery or a dead letter refers to a row of `outbox_bodies`.
 const IS_NEEDED_BODY: &str = fragment!(
     "
     (event_id, webhook_name, format) IN (
         SELECT d.event_id, d.webhook_name, p.format FROM {REFERRING_DELIVERIES} AS d
           JOIN outbox_lanes AS l ON l.lane_id = d.lane_id JOIN endpoints AS p ON p.endpoint_id = l.endpoint_id
         UNION ALL
-        SELECT q.event_id, q.webhook_name, q.format FROM {OPEN_LETTERS} AS q
+        SELECT q.event_id, q.webhook_name, q.format FROM {KEPT_LETTERS} AS q
          WHERE event_created_at >= '{STARTS_AT}' AND event_created_at < '{ENDS_AT}')",
     REFERRING_DELIVERIES,
-    OPEN_LETTERS
+    KEPT_LETTERS
 );
 
 /// The same for a row of `outbox_events`.
@@ -57,10 +57,10 @@ const IS_NEEDED_EVENT: &str = fragment!(
     "
     event_id IN (SELECT d.event_id FROM {REFERRING_DELIVERIES} AS d
                  UNION ALL
-                 SELECT q.event_id FROM {OPEN_LETTERS} AS q
+                 SELECT q.event_id FROM {KEPT_LETTERS} AS q
                   WHERE event_created_at >= '{STARTS_AT}' AND event_created_at < '{ENDS_AT}')",
     REFERRING_DELIVERIES,
-    OPEN_LETTERS
+    KEPT_LETTERS
 );
 
 /// Whether the delivery of a row of `outbox_attempts` is still stored.

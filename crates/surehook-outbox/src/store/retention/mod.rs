@@ -1,12 +1,14 @@
 //! The SQL of retention: its lease, the list of partitions, and its status. [`pins`] finds partitions that must be
 //! kept, `merging` groups them, and `compaction` shrinks each group to one partition. [`removal`] drops the others, and
 //! [`rows`] deletes individual rows.
+//! `summaries` first stores what the kept rows need to know about the removed ones.
 
 pub(crate) mod compaction;
 pub(crate) mod merging;
 pub mod pins;
 pub mod removal;
 pub mod rows;
+pub(crate) mod summaries;
 
 use jiff::Timestamp;
 use uuid::Uuid;

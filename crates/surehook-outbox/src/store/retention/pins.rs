@@ -24,7 +24,7 @@ pub enum PinReason {
     Undelivered,
     /// It has an unresolved dead letter.
     DeadLetter,
-    /// One of its deliveries ended within the retention period.
+    /// One of its deliveries ended, or one of its dead letters was resolved, within the retention period.
     EndedLately,
     /// Its attempts record the outcome of deliveries in an older, pinned week.
     OlderWeek,

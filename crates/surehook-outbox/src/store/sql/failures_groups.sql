@@ -5,8 +5,7 @@
 -- $3  This many of an endpoint's newest groups get the start of a payload. So does the one that has waited longest.
 -- $4  The length of that start, in bytes.
 --
--- {SAMPLE}     One row for each delivery (failures_pending.sql or failures_dead_letters.sql).
--- {REF_CLASS}  `default_branch`, `tags` or `other` for the event of `failed`, or NULL if it has expired.
+-- {SAMPLE}  One row for each delivery (failures_pending.sql or failures_dead_letters.sql).
 --
 -- Returns a FailureGroup for each group, by endpoint and newest first.
 WITH sourced AS (
@@ -14,12 +13,11 @@ WITH sourced AS (
     SELECT endpoint_id, lane_id, seq, event_id, event_type, aggregate_id, aggregate_name, cause, reason, failed_at,
            tried_at, queued_at, waited, has_later, is_replaying,
            count(*) OVER (PARTITION BY endpoint_id) >= $2 AS is_partial,
-           source, is_repository, CASE WHEN is_repository AND cause IS NOT NULL THEN {REF_CLASS} END AS ref_class
-      FROM ({SAMPLE}) AS failed,
-           LATERAL (SELECT event_type = 'RepositoryPushed'
-                        OR starts_with(event_type, 'surehook.relay.') AS is_repository) AS r,
-           -- The aggregate of an application's event may identify a person, so such events are grouped by their type.
-           LATERAL (SELECT CASE WHEN is_repository THEN aggregate_id ELSE 'type:' || event_type END AS source) AS s
+           outbox_event_source(event_type, aggregate_id) AS source, is_repository,
+           CASE WHEN is_repository AND cause IS NOT NULL THEN (
+               SELECT outbox_ref_class(event_type, payload) FROM outbox_events WHERE event_id = failed.event_id LIMIT 1)
+           END AS ref_class
+      FROM ({SAMPLE}) AS failed, LATERAL (SELECT outbox_is_repository_event(event_type) AS is_repository) AS r
 ), latest AS (
     -- Step 2: keep each group's latest failure, with the totals of the group. Replays sort last, so the kept row is a
     -- replay only if all are.
@@ -87,7 +85,11 @@ SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_
                      CROSS JOIN LATERAL (SELECT started_at FROM outbox_attempts
                                           WHERE l.endpoint_id = g.endpoint_id AND lane_id = d.lane_id AND seq = d.seq
                                             AND ends = 'published' LIMIT 1) AS a
-                     WHERE a.started_at < began.at LIMIT 3) AS successes) END AS worked_at
+                     WHERE a.started_at < began.at LIMIT 3) AS successes) END AS worked_at,
+       -- The same, among the attempts that retention has removed.
+       (SELECT s.succeeded_at FROM outbox_expired_successes AS s
+         WHERE g.cause IS NOT NULL AND (g.waited > interval '0') IS NOT TRUE
+           AND s.endpoint_id = g.endpoint_id AND s.source = g.source AND s.succeeded_at < began.at) AS expired_success_at
   FROM latest AS g,
        -- The failure began with the delivery's first attempt, if that is still stored.
        least(g.failed_at, (SELECT started_at FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq

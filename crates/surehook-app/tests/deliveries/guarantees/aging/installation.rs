@@ -50,8 +50,8 @@ struct Installation<'a> {
     pager: Receiver,
     now: Seconds,
     steps_by_commit: HashMap<String, usize>,
-    /// The keys of the pages of each kind, in the order of their arrival.
-    page_keys: HashMap<String, Vec<Value>>,
+    /// The ids of the pages of each kind, in the order of their arrival.
+    page_ids: HashMap<String, Vec<Value>>,
 }
 
 pub(super) async fn play(story: &AgingStory, pace: Pace) -> Vec<StepOutcome> {
@@ -95,7 +95,7 @@ impl<'a> Installation<'a> {
             pager,
             now: 0,
             steps_by_commit: HashMap::new(),
-            page_keys: HashMap::new(),
+            page_ids: HashMap::new(),
         };
         installation.wait(WEEK_S).await;
         installation.check_builds().await;
@@ -256,11 +256,11 @@ impl<'a> Installation<'a> {
             let page: Value = serde_json::from_slice(&request.body).unwrap();
             let Some(kind @ ("dead_letters" | "build_missing")) = page["kind"].as_str() else { continue };
 
-            let keys = self.page_keys.entry(kind.to_owned()).or_default();
-            if !keys.contains(&page["dedup_key"]) {
-                keys.push(page["dedup_key"].clone());
+            let ids = self.page_ids.entry(kind.to_owned()).or_default();
+            if !ids.contains(&page["alert_id"]) {
+                ids.push(page["alert_id"].clone());
             }
-            let number = keys.iter().position(|key| *key == page["dedup_key"]).unwrap();
+            let number = ids.iter().position(|id| *id == page["alert_id"]).unwrap();
             pages.push(format!("{kind} {number} {}", page["state"].as_str().unwrap()));
         }
         pages

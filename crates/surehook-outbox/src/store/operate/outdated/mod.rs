@@ -1,12 +1,14 @@
 //! Checks whether a delivery that is about to be sent again is outdated.
 //!
 //! `rule` decides for pushes and pull requests. Other subjects, such as an alert's, are compared within the lane.
+//! `expired` extends both beyond the retention period.
 
+pub(in crate::store) mod expired;
 pub(crate) mod marking;
 pub(crate) mod rule;
 
 use jiff::Timestamp;
-use rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
+use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetter, find_dead_letter};
@@ -53,7 +55,8 @@ pub(super) async fn is_blocker_outdated(client: &impl Sql, delivery_id: Uuid) ->
     let Some(letter) = find_dead_letter(client, delivery_id).await? else { return Ok(false) };
     let counted = if Original::from(&letter).is_ordered() { Counted::AheadOfLane } else { Counted::All };
     let rule = OutdatedRule::read(client).await?;
-    Ok(rule.newest_event(client, letter.endpoint_id, letter.event_id, counted).await?.is_some())
+    let newer = rule.newest_event(client, letter.endpoint_id, letter.event_id, counted).await?;
+    Ok(newer.is_some() || expired::is_presumed_outdated(client, delivery_id).await?)
 }
 
 /// How the newer events with the same subject are found.
@@ -76,6 +79,7 @@ pub(super) struct Topic {
     pub(super) position: i32,
     rule: OutdatedRule,
     search: SubjectSearch,
+    is_presumed_outdated: bool,
 }
 
 impl Topic {
@@ -109,22 +113,23 @@ impl Topic {
             None => client.fetch_optional(&READ_LETTER_OF_EXPIRED_EVENT, &[&letter.delivery_id]).await?,
         };
         let Some(row) = row else { return Ok(None) };
+
         let rule = OutdatedRule::read(client).await?;
+        let is_presumed_outdated = expired::is_presumed_outdated(client, letter.delivery_id).await?;
         let indexed_ref = row.try_get::<_, Option<&str>>("ref")?.filter(|_| rule.covers(SubjectKind::Ref));
         let (subject, search) = match (row.try_get::<_, Option<&[u8]>>("payload")?.and_then(subject_of), indexed_ref) {
             (Some(subject), Some(name)) if subject == name => (subject, SubjectSearch::Rule(SubjectKind::Ref)),
             (Some(subject), Some(_)) => (subject, SubjectSearch::LaneAndRef),
             (Some(subject), None) => (subject, SubjectSearch::Lane),
-            (None, _) if rule.covers(SubjectKind::PullRequest) => {
-                statement!(FIND_PULL_REQUEST = "SELECT ref FROM pull_request_changes WHERE event_id = $1");
-                let Some(change) = client.fetch_optional(&FIND_PULL_REQUEST, &[&letter.event_id]).await? else {
-                    return Ok(None);
-                };
-                (change.try_get(0)?, SubjectSearch::Rule(SubjectKind::PullRequest))
-            }
-            (None, _) => return Ok(None),
+            (None, _) => match pull_request_of(client, rule, letter.event_id).await? {
+                Some(name) => (name, SubjectSearch::Rule(SubjectKind::PullRequest)),
+                None if is_presumed_outdated => ("its ref or pull request".to_owned(), SubjectSearch::Lane),
+                None => return Ok(None),
+            },
         };
-        Ok(Some(Self { letter, subject_of, subject, position: row.try_get("position_in_call")?, rule, search }))
+
+        let position = row.try_get("position_in_call")?;
+        Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_presumed_outdated }))
     }
 
     pub(super) fn is_ordered(&self) -> bool {
@@ -153,7 +158,11 @@ impl Topic {
         for row in client.fetch_all(&LIST_LATER_IN_LANE, params).await? {
             later.push((row.try_get(0)?, row.try_get(1)?));
         }
-        self.compare_payloads(client, &later).await
+        if let Some(refusal) = self.compare_payloads(client, &later).await? {
+            return Ok(Some(refusal));
+        }
+
+        Ok(self.decide(expired::find_in_lane(client, &self.letter, &self.subject).await?))
     }
 
     /// Like [`Self::outdated_by`], for a dead letter that blocks an ordered lane and is sent before the rest of it.
@@ -161,7 +170,7 @@ impl Topic {
         match self.search {
             SubjectSearch::Rule(kind) => self.apply_rule(client, kind, Counted::AheadOfLane).await,
             SubjectSearch::LaneAndRef => self.apply_rule(client, SubjectKind::Ref, Counted::AheadOfLane).await,
-            SubjectSearch::Lane => Ok(None),
+            SubjectSearch::Lane => Ok(self.decide(None)),
         }
     }
 
@@ -173,7 +182,15 @@ impl Topic {
     ) -> Result<Option<Replayed>, DatabaseError> {
         let own = (self.letter.endpoint_id, self.letter.event_id);
         let newest = self.rule.find(client, own, kind, counted, 1).await?.pop();
-        Ok(newest.map(|newer| self.refusal(newer.delivery_id, newer.is_published)))
+        Ok(self.decide(newest))
+    }
+
+    fn decide(&self, newer: Option<NewerDelivery>) -> Option<Replayed> {
+        match newer {
+            Some(newer) => Some(self.refusal(newer.delivery_id, newer.is_published)),
+            None if self.is_presumed_outdated => Some(self.refusal(Uuid::nil(), false)),
+            None => None,
+        }
     }
 
     /// Finds the first of these events that is newer, counts by the rule, and has the same subject.
@@ -200,6 +217,19 @@ impl Topic {
     fn refusal(&self, by: Uuid, published: bool) -> Replayed {
         Replayed::Outdated { by, published, subject: self.subject.clone() }
     }
+}
+
+/// The ref of the pull request whose head or state the event reports.
+async fn pull_request_of(
+    client: &impl Sql,
+    rule: OutdatedRule,
+    event_id: Uuid,
+) -> Result<Option<String>, DatabaseError> {
+    statement!(FIND_PULL_REQUEST = "SELECT ref FROM pull_request_changes WHERE event_id = $1");
+    if !rule.covers(SubjectKind::PullRequest) {
+        return Ok(None);
+    }
+    Ok(client.fetch_optional(&FIND_PULL_REQUEST, &[&event_id]).await?.map(|row| row.try_get(0)).transpose()?)
 }
 
 statement! {

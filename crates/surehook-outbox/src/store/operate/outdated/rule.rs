@@ -11,6 +11,7 @@ use strum::VariantArray;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
+use super::expired::{EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
 use crate::store::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
@@ -39,12 +40,14 @@ pub(in crate::store) enum SubjectKind {
 }
 
 impl SubjectKind {
-    /// The query for the deliveries that outdate such an event.
-    pub(super) fn outdating_deliveries(self) -> &'static str {
-        match self {
-            Self::Ref => OUTDATING_PUSHES,
-            Self::PullRequest => OUTDATING_CHANGES,
-        }
+    /// The query for the deliveries that outdate such an event: stored ones, and then an expired one.
+    pub(super) fn outdating_deliveries(self) -> String {
+        let (stored, subject) = match self {
+            Self::Ref => (OUTDATING_PUSHES, REF_SUBJECT),
+            Self::PullRequest => (OUTDATING_CHANGES, PULL_REQUEST_SUBJECT),
+        };
+        let expired = EXPIRED_OUTDATING.replace("{SUBJECT}", subject);
+        format!("({stored}) UNION ALL ({expired}) LIMIT {{LIMIT}}")
     }
 }
 
@@ -75,6 +78,12 @@ pub(super) struct NewerDelivery {
     pub(super) event_id: Uuid,
     pub(super) event_created_at: Timestamp,
     pub(super) is_published: bool,
+}
+
+impl NewerDelivery {
+    pub(super) fn from_row(row: &Row) -> Result<Self, DatabaseError> {
+        Ok(read_row!(row => NewerDelivery { delivery_id, event_id, event_created_at, is_published }))
+    }
 }
 
 /// The rule, for the tables that a database has.
@@ -139,9 +148,7 @@ impl OutdatedRule {
         limit: u32,
     ) -> Result<Vec<NewerDelivery>, DatabaseError> {
         let statement = find_outdating(self, kind, counted, limit);
-        let read =
-            |row: &Row| Ok(read_row!(row => NewerDelivery { delivery_id, event_id, event_created_at, is_published }));
-        client.fetch_all(&statement, &[&endpoint_id, &event_id]).await?.iter().map(read).collect()
+        client.fetch_all(&statement, &[&endpoint_id, &event_id]).await?.iter().map(NewerDelivery::from_row).collect()
     }
 
     pub(super) async fn newest_event(

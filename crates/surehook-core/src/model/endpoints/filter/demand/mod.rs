@@ -28,7 +28,9 @@ pub enum DeliveredChange<'a> {
     /// A push in the forge's own body, which lists only these commits.
     ListedPush(&'a PushEvent, &'a [String]),
     PullRequest(&'a PullRequestFacts),
-    /// Its event was not read, or has expired. Only the scopes apply.
+    /// A push to this ref, whose event was not read or has expired.
+    PushTo(&'a str),
+    /// Only the scopes apply.
     Unknown,
 }
 
@@ -70,7 +72,8 @@ impl BuildRules {
             DeliveredChange::Push(push) => self.check_push(push, None),
             DeliveredChange::ListedPush(push, listed) => self.check_push(push, Some(listed)),
             DeliveredChange::PullRequest(pull) => self.check_pull_request(pull).map(|()| None),
-            DeliveredChange::Unknown => Ok(None),
+            DeliveredChange::PushTo(name) if self.filter.refs.check(name).is_err() => Err(Ending::Filtered),
+            DeliveredChange::PushTo(_) | DeliveredChange::Unknown => Ok(None),
         };
         match checked {
             Ok(earlier_commit) => Demand::Build { earlier_commit },

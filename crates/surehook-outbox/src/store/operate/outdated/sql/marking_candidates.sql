@@ -24,7 +24,7 @@ SELECT q.delivery_id, q.endpoint_id, q.ordering_key, q.event_id, q.event_created
         ORDER BY endpoint_id DESC, failed_at DESC LIMIT $1) AS q
  CROSS JOIN LATERAL (SELECT q.endpoint_id, q.event_id, q.event_created_at AS created_at) AS own
  CROSS JOIN LATERAL ({OUTDATING_DELIVERIES}) AS outdating
- WHERE (q.event_type = 'RepositoryPushed' OR starts_with(q.event_type, 'surehook.relay.'))
+ WHERE outbox_is_repository_event(q.event_type)
    -- A letter that blocks an ordered lane still needs an operator. An unordered lane has the event's id as its key.
    AND (q.ordering_key = q.event_id::text OR NOT {BLOCKS_LANE})
  LIMIT 200

@@ -1,0 +1,95 @@
+//! Keeps an event outdated after the newer one has expired.
+//!
+//! Push 1 to `main` becomes a dead letter, and push 2 is delivered a week later. Retention keeps push 1 for the letter,
+//! but removes push 2. Before it does, it stores "the newest expired push to `main` at this endpoint is push 2" in
+//! `outbox_expired_subjects`. A replay of push 1 finds that row, and is refused. The row is deleted after push 1.
+//!
+//! A *subject query* reads the event `e`. It returns no row for another kind of event, and otherwise the `subject_hash`,
+//! `happened_at`, `tiebreak` and `lasting_state` that the table describes.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::Original;
+use super::rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
+use crate::store::session::Params;
+use crate::store::sql::{RunStatement as _, fragment, statement};
+use crate::store::{DatabaseError, Sql};
+
+/// A query for the expired delivery that outdates `own`. It contains the subject query `{SUBJECT}`.
+pub(super) const EXPIRED_OUTDATING: &str = fragment!(include_str!("sql/expired_outdating.sql"));
+
+/// The subject query for a push.
+pub(super) const REF_SUBJECT: &str = "
+    SELECT outbox_subject_hash(e.aggregate_id, outbox_push_ref(e.payload)), e.created_at, e.position_in_call, NULL
+     WHERE e.event_type = 'RepositoryPushed'";
+
+/// The subject query for an event of a pull request.
+pub(super) const PULL_REQUEST_SUBJECT: &str = "
+    SELECT outbox_subject_hash(c.repository_id::text, 'pull request ' || c.ref), c.updated_at,
+           (extract(epoch FROM c.created_at) * 1000000)::bigint,
+           CASE c.change WHEN 'closed' THEN 'closed' WHEN 'draft' THEN 'draft ' || c.head_sha END
+      FROM pull_request_changes AS c WHERE c.event_id = e.event_id";
+
+/// The subject query for an alert or an application's event.
+const LANE_SUBJECT: &str = "
+    SELECT outbox_subject_hash(e.ordering_key, outbox_lane_subject(e.payload)), e.created_at, e.position_in_call, NULL
+     WHERE NOT outbox_is_repository_event(e.event_type)";
+
+/// Stores the newest event of each subject before `until`, and deletes the rows that no event needs. Idempotent.
+pub(in crate::store) async fn save_subjects(client: &impl Sql, until: Timestamp) -> Result<(), DatabaseError> {
+    let rule = OutdatedRule::read(client).await?;
+    client.run(&save_newest_events(rule), &[&until]).await.map(drop)
+}
+
+statement! {
+    fn save_newest_events(rule: OutdatedRule) = include_str!("sql/expired_save.sql"),
+        SUBJECT = any_subject(rule),
+        COUNTED_DELIVERY,
+        COUNTS_PENDING = Counted::Ended.counts_pending(),
+        NEEDS_NO_BUILD = rule.needs_no_build();
+    shapes = OutdatedRule::SHAPES.map(save_newest_events);
+}
+
+fn any_subject(rule: OutdatedRule) -> String {
+    let mut queries = vec![REF_SUBJECT, LANE_SUBJECT];
+    if rule.covers(SubjectKind::PullRequest) {
+        queries.push(PULL_REQUEST_SUBJECT);
+    }
+    queries.join(" UNION ALL ")
+}
+
+/// Finds the expired delivery that outdates one whose subject is compared within its lane.
+pub(super) async fn find_in_lane(
+    client: &impl Sql,
+    original: &Original,
+    subject: &str,
+) -> Result<Option<NewerDelivery>, DatabaseError> {
+    // A program's own `SubjectOf` can name other subjects than the database does.
+    statement!(
+        FIND_EXPIRED_IN_LANE = "
+        SELECT o.delivery_id, o.event_id, o.event_created_at, o.is_published
+          FROM (SELECT $1::uuid AS endpoint_id, $2::uuid AS event_id, $3::timestamptz AS created_at) AS own
+         CROSS JOIN LATERAL ({EXPIRED_OUTDATING}) AS o",
+        EXPIRED_OUTDATING,
+        SUBJECT =
+            "{REF_SUBJECT} UNION ALL {LANE_SUBJECT} AND e.ordering_key = $4 AND outbox_lane_subject(e.payload) = $5",
+        REF_SUBJECT,
+        LANE_SUBJECT
+    );
+    let Original { endpoint_id, event_id, event_created_at, ordering_key, .. } = original;
+    let params: Params<'_> = &[endpoint_id, event_id, event_created_at, ordering_key, &subject];
+    client.fetch_optional(&FIND_EXPIRED_IN_LANE, params).await?.as_ref().map(NewerDelivery::from_row).transpose()
+}
+
+/// Whether a dead letter must count as outdated although no newer event is known. Retention of an earlier release, or
+/// an operator who detaches a partition, removes history without storing its subjects.
+pub(super) async fn is_presumed_outdated(client: &impl Sql, delivery_id: Uuid) -> Result<bool, DatabaseError> {
+    statement!(
+        IS_PRESUMED_OUTDATED = "
+        SELECT FROM outbox_dlq
+         WHERE delivery_id = $1
+           AND (may_be_outdated OR is_outdated AND event_created_at < (SELECT removed_until FROM outbox_retention))"
+    );
+    Ok(client.fetch_optional(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await?.is_some())
+}

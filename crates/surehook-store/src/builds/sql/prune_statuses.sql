@@ -1,0 +1,36 @@
+-- Deletes a batch of expired statuses, except those that can still decide a build.
+--
+-- $1  The retention period, in days.
+--
+-- {RETENTION_START}  Its start.
+-- {PRUNED_MAX}       The size of the batch.
+
+WITH undecided AS MATERIALIZED (
+    -- The oldest event of each repository whose build is yet to be judged, as at an endpoint that is paused for weeks.
+    -- Without the statuses since then, a rescue could repeat that build, or undo a rollback.
+    SELECT repository_id, min(since) AS since
+      FROM (SELECT head.aggregate_id, head.event_created_at
+              FROM endpoints AS p
+              JOIN outbox_lanes AS l ON l.endpoint_id = p.endpoint_id AND l.ready_at IS NOT NULL
+             -- LIMIT 1 keeps this one lookup for each lane.
+             CROSS JOIN LATERAL (SELECT aggregate_id, event_created_at FROM outbox_deliveries
+                                  WHERE lane_id = l.lane_id AND seq = l.done_seq + 1 LIMIT 1) AS head
+             WHERE p.expect_status IS NOT NULL
+             UNION ALL
+            SELECT repository_id::text, pushed_at FROM expected_builds WHERE state = 'expected')
+           AS waiting (repository_id, since)
+     GROUP BY 1
+), batch AS MATERIALIZED (
+    SELECT status_id, repository_id FROM commit_statuses AS s
+     WHERE created_at < {RETENTION_START}
+       -- A build can start before a poll finds its push.
+       AND NOT EXISTS (SELECT FROM undecided AS u
+                        WHERE u.repository_id = s.repository_id::text AND u.since < {RETENTION_START} + interval '1 hour'
+                          AND s.created_at >= u.since - interval '1 hour')
+     ORDER BY created_at LIMIT {PRUNED_MAX}
+), noted AS (
+    -- These repositories still count as having had a status.
+    INSERT INTO expired_status_repositories (repository_id) SELECT DISTINCT repository_id FROM batch ORDER BY 1
+        ON CONFLICT DO NOTHING
+)
+DELETE FROM commit_statuses WHERE status_id = ANY (ARRAY(SELECT status_id FROM batch))
