@@ -59,9 +59,18 @@ def share_the_page_about_missing_builds(results):
 def lose_no_hooks_that_are_recovered(results):
     """An outage opened hooks_lost on Gitea and GitLab, although the endpoints select only pushes and pull requests."""
     for connection in ("lab", "tea"):
-        del results[f"open alert hooks_lost of {connection}"]
-        for endpoint in ALERT_ENDPOINTS:
-            del results[f"alert hooks_lost of {connection} at {endpoint}"]
+        remove_hooks_lost(results, connection)
+
+
+def lose_no_github_hooks_that_are_recovered(results):
+    """An outage of over three days opened the same needless alert on GitHub."""
+    remove_hooks_lost(results, "acme")
+
+
+def remove_hooks_lost(results, connection):
+    del results[f"open alert hooks_lost of {connection}"]
+    for endpoint in ALERT_ENDPOINTS:
+        del results[f"alert hooks_lost of {connection} at {endpoint}"]
 
 
 # The formats to which each correction applies.
@@ -70,6 +79,7 @@ CORRECTIONS = {
     name_the_forge_account: (3,),
     share_the_page_about_missing_builds: (4,),
     lose_no_hooks_that_are_recovered: (3, 4, 5),
+    lose_no_github_hooks_that_are_recovered: (3, 4, 5, 6, 7, 8),
 }
 
 

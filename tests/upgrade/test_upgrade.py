@@ -88,8 +88,8 @@ class SinceFormat2(SinceFormat1):
 
 
 class SinceFormat3(SinceFormat2):
-    # The fixture has the first three on purpose. The last one reports the years in which no server ran.
-    known_problems = SinceFormat2.known_problems | {"refs_held", "build_missing", "forge_incomplete", "hooks_lost"}
+    # The fixture has these on purpose.
+    known_problems = SinceFormat2.known_problems | {"refs_held", "build_missing", "forge_incomplete"}
 
     def repository_checks(self):
         return [
