@@ -35,7 +35,7 @@ pub struct DismissedBuilds {
     /// The endpoint's builds that are still missing.
     pub remaining: i64,
     /// With `remember`, the updates that now need no build, for people.
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remembered: Option<String>,
 }
 

@@ -8,13 +8,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use surehook_capture::repository::heads::{self, RefHeads};
 use surehook_capture::repository::pull_request;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
-use surehook_core::model::builds::{
-    SkipRequest, Update, UpdateClass, UpdateKind, is_only_documentation, short_ref_name,
-};
+use surehook_core::model::builds::{Update, UpdateClass, is_only_documentation, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
@@ -75,7 +73,7 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let matching = known.clone().matching(&deadline.context);
     let mut updates = facts::updates(database, &due.event_ids).await?;
     if !matching.are_provisional(&deadline.context) {
-        updates.retain(|update| !matching.has(&update.precedent_class()));
+        updates.retain(|update| matching.are_incomplete_for(update));
     }
     if updates.is_empty() {
         return Ok(true);
@@ -178,18 +176,9 @@ impl Survey<'_> {
 
     /// Everything that can have started a build of the commit. `is_documentation` applies to pushes without an event.
     fn causes(&self, commit: &str, updates: &[Update], is_documentation: bool) -> Vec<BuildCause> {
-        let within = SignedDuration::from_secs(self.deadline.within_s.into());
         let seen = Vec::from_iter(updates.iter().filter(|update| update.possible_heads().any(|head| head == commit)));
-        let mut causes = Vec::from_iter(seen.iter().map(|update| BuildCause {
-            class: update.class.clone(),
-            name: update.branch.clone(),
-            from: Some(update.earliest_at),
-            until: update.target.pushed_at.checked_add(within).unwrap_or(Timestamp::MAX),
-            // Some CI servers apply no path filter to a new branch.
-            is_documentation: update.is_documentation
-                && update.kind == UpdateKind::Advance
-                && update.skip == SkipRequest::None,
-        }));
+        let mut causes =
+            Vec::from_iter(seen.iter().map(|update| BuildCause::of_update(update, self.deadline.within_s)));
         let first_seen_at = seen.iter().map(|update| update.earliest_at).min().unwrap_or(Timestamp::MAX);
         for heads in self.refs.iter().filter(|heads| heads.commits.iter().any(|head| head == commit)) {
             // A ref that was forced back has had the commit before.

@@ -1,8 +1,9 @@
 //! `usual` learns which updates are not built, shows that, and forgets it. Core's `excuses` tests have the cases.
 
 use serde_json::json;
+use surehook_app::builds::dismissal;
+use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::NotSent;
-use surehook_app::{builds, endpoints};
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;
@@ -50,7 +51,7 @@ async fn the_third_release_commit_needs_no_build_until_one_is_built() {
     site.mock.add_status(APP, &push(&site, "main").await, "ci", "success");
     push_release(&site).await;
     assert_eq!(check.states_after(2).await, "finished finished missing");
-    builds::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
+    dismissal::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
     assert!(excused(&site).await.is_empty());
 
     // One poll finds both a built push and its release commit.
@@ -106,6 +107,8 @@ async fn the_role_of_the_default_branch_is_learned_although_its_name_has_a_prece
     site.mock.add_status(APP, &push(&site, "main").await, "ci", "success");
     assert_eq!(check.states_after(2).await, "finished");
 
+    // A survey after the rename would be too late on GitHub, whose builds name the old branch.
+    test.until("EXISTS (SELECT FROM build_precedents WHERE kind = 'default_branch')").await;
     test.execute("DELETE FROM commit_statuses").await;
     site.mock.git(APP, ["branch", "--move", "main", "trunk"]);
     push(&site, "trunk").await;
