@@ -6,17 +6,18 @@
 //!   records what a forge's webhook means for builds.
 //! - `checker` turns deliveries into expected builds and applies the deadlines, with facts from `heads`, `queues` and
 //!   `declines`. `overdue` carries out the verdict on a late build.
+//! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
 //! - `survey` reads existing heads for precedents, and `check/` compares them with an endpoint's settings.
 //! - `view` has a build's current state. `missing_text`, `built_elsewhere` and `without_ci` explain a missing one.
 //!
-//! This file dismisses missing builds. [`crate::pushes`] lists builds with their results.
+//! [`crate::pushes`] lists builds with their results.
 
 mod built_elsewhere;
 mod check;
 mod checker;
 mod declines;
-pub mod dismissal;
+mod dismissal;
 mod evidence;
 mod forge;
 mod heads;
@@ -33,60 +34,23 @@ mod survey;
 mod view;
 pub(crate) mod without_ci;
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
-use surehook_core::model::alerts::problem::Kind;
 pub use surehook_core::model::builds::ExpectationState;
 use surehook_core::model::builds::pull_request::ExpectedPullRequests;
 use surehook_core::model::builds::{BuildTarget, Reports};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::alerts;
-use surehook_store::builds::expected;
 use surehook_store::builds::{facts, precedents};
-use utoipa::ToSchema;
-use uuid::Uuid;
 
 pub use self::check::{BuildCheck, CheckExtent, CheckProgress, check, check_to_extent};
 pub use self::checker::Checker;
+pub(crate) use self::dismissal::offers_remembering;
+pub use self::dismissal::{DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses, dismiss, forget};
 pub use self::forge::read_forges;
 pub(crate) use self::forge::refresh;
 pub(crate) use self::reader::ExtraRead;
 pub(crate) use self::redelivery::{former_name, prepare_redelivery};
 pub(crate) use self::relayed::note_relayed;
 pub(crate) use self::view::{BuildState, BuildView, Recipients, builds_of, missing_build_notes};
-use super::{App, AppError, endpoints};
-
-/// Selects the missing builds to dismiss.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct DismissBuilds {
-    /// An endpoint's name or id.
-    pub endpoint: String,
-    /// Only the build of this push.
-    pub event_id: Option<Uuid>,
-}
-
-/// The result of dismissing missing builds.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
-pub struct DismissedBuilds {
-    pub dismissed: i64,
-    /// The endpoint's builds that are still missing.
-    pub remaining: i64,
-}
-
-/// Stops waiting for missing builds. An alert resolves when none of its builds remains. Idempotent.
-pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuilds, AppError> {
-    let change = async {
-        let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
-        let (dismissed, remaining) = expected::dismiss(&app.database, endpoint_id, request.event_id).await?;
-        if remaining == 0 {
-            alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
-        }
-        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining })
-    };
-    app.audited("build.dismiss", &request.endpoint, json!({ "event_id": request.event_id }), change).await
-}
 
 /// Reads the facts about these pushes to one ref, as the endpoint with this deadline sees them.
 async fn read_reports(

@@ -17,8 +17,7 @@ use uuid::Uuid;
 
 use super::labels::parse_commit;
 use super::progress::{self, OUTCOMES_MAX, PUSHES_MAX, PushOutcome, PushResult};
-use crate::builds::dismissal::offers_remembering;
-use crate::builds::queues;
+use crate::builds::{offers_remembering, queues};
 use crate::lookup::filters;
 use crate::time::{self, TimeSpec};
 use crate::{App, AppError, OpenEnum, Page, PageRequest};

@@ -1,7 +1,7 @@
 //! `/builds`: the builds that endpoints expect.
 
 use surehook_app::Page;
-use surehook_app::builds::dismissal::{self, DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses};
+use surehook_app::builds::{self, DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses};
 use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 
 use super::extract::{Admin, Body, Paged};
@@ -20,12 +20,12 @@ async fn list(Admin(app): Admin, Paged(query, page): Paged<BuildQuery>) -> Reply
 #[utoipa::path(post, path = "/builds/dismiss", request_body = DismissBuilds,
     responses((status = 200, body = DismissedBuilds)))]
 async fn dismiss(Admin(app): Admin, Body(request): Body<DismissBuilds>) -> Reply<DismissedBuilds> {
-    ok(dismissal::dismiss(&app, request).await?)
+    ok(builds::dismiss(&app, request).await?)
 }
 
 /// Forget which updates an endpoint's CI server does not build
 #[utoipa::path(post, path = "/builds/forget", request_body = ForgetExcuses,
     responses((status = 200, body = ForgottenExcuses)))]
 async fn forget(Admin(app): Admin, Body(request): Body<ForgetExcuses>) -> Reply<ForgottenExcuses> {
-    ok(dismissal::forget(&app, request).await?)
+    ok(builds::forget(&app, request).await?)
 }

@@ -1,9 +1,8 @@
 //! `usual` learns which updates are not built, shows that, and forgets it. Core's `excuses` tests have the cases.
 
 use serde_json::json;
-use surehook_app::builds::dismissal;
-use surehook_app::endpoints;
 use surehook_app::pushes::progress::ProgressResult::NotSent;
+use surehook_app::{builds, endpoints};
 use surehook_test_app::{ForgeSite, request};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;
@@ -51,7 +50,7 @@ async fn the_third_release_commit_needs_no_build_until_one_is_built() {
     site.mock.add_status(APP, &push(&site, "main").await, "ci", "success");
     push_release(&site).await;
     assert_eq!(check.states_after(2).await, "finished finished missing");
-    dismissal::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
+    builds::dismiss(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap();
     assert!(excused(&site).await.is_empty());
 
     // One poll finds both a built push and its release commit.

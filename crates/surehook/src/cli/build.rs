@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use clap::builder::PossibleValuesParser;
 use jiff::Timestamp;
-use surehook_app::builds::dismissal::{DismissBuilds, ForgetExcuses};
+use surehook_app::builds::{DismissBuilds, ForgetExcuses};
 use surehook_app::lookup::ids::DIGITS_MIN;
 use surehook_app::pushes::build_list::{BuildFilter, BuildQuery, ExpectedBuildView};
 use surehook_app::wording::count;

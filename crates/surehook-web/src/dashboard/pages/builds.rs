@@ -3,8 +3,7 @@
 use std::collections::HashSet;
 
 use maud::{Markup, Render as _, html};
-use surehook_app::builds::ExpectationState;
-use surehook_app::builds::dismissal::{self, DismissBuilds, ForgetExcuses};
+use surehook_app::builds::{self, DismissBuilds, ExpectationState, ForgetExcuses};
 use surehook_app::endpoints::ExcusedUpdates;
 use surehook_app::pushes::build_list::{self, BuildQuery, ExpectedBuildView};
 use surehook_app::pushes::events::{self, EventView};
@@ -77,14 +76,14 @@ async fn dismiss(visit: Visit) -> PageResult {
         event_id: form.typed("event")?,
         remember: form.text("remember") == "true",
     };
-    let dismissed = dismissal::dismiss(visit.admin()?, request).await?;
+    let dismissed = builds::dismiss(visit.admin()?, request).await?;
     Ok(visit.done(dismissed.summary()))
 }
 
 async fn forget(visit: Visit) -> PageResult {
     let form = visit.params();
     let request = ForgetExcuses { endpoint: form.text("endpoint").to_owned(), repository: form.optional("repository") };
-    let forgotten = dismissal::forget(visit.admin()?, request).await?;
+    let forgotten = builds::forget(visit.admin()?, request).await?;
     Ok(visit.done(forgotten.summary()))
 }
 

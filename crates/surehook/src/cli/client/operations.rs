@@ -7,8 +7,7 @@ use jiff::Timestamp;
 use serde_json::json;
 use surehook_app::access::audit::{self, AuditEntry, AuditQuery};
 use surehook_app::access::tokens::{self, CreateToken, CreatedToken, RevokedToken, TokenView};
-use surehook_app::builds;
-use surehook_app::builds::dismissal::{self, DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses};
+use surehook_app::builds::{self, DismissBuilds, DismissedBuilds, ForgetExcuses, ForgottenExcuses};
 use surehook_app::deliveries::dead_letters::{self, DeadLetterDetail, DeadLetterQuery, DeadLetterView, Dismissal};
 use surehook_app::deliveries::feed::{self, Feed, FeedQuery};
 use surehook_app::deliveries::replay::{
@@ -95,9 +94,9 @@ operations! {
     fn list_builds(query: BuildQuery, page: PageRequest) -> Page<ExpectedBuildView>
         = build_list::list_with_outcomes, GET["builds"].query(query).query(page);
     fn dismiss_builds(request: DismissBuilds) -> DismissedBuilds
-        = dismissal::dismiss, POST["builds", "dismiss"].body(request);
+        = builds::dismiss, POST["builds", "dismiss"].body(request);
     fn forget_excuses(request: ForgetExcuses) -> ForgottenExcuses
-        = dismissal::forget, POST["builds", "forget"].body(request);
+        = builds::forget, POST["builds", "forget"].body(request);
 
     fn list_dead_letters(query: DeadLetterQuery, page: PageRequest) -> Page<DeadLetterView>
         = dead_letters::list, GET["dead-letters"].query(query).query(page);
