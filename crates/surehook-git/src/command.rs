@@ -264,7 +264,6 @@ impl Git {
     async fn config(&self, repository: &Path, arguments: &[&str]) -> Result<Vec<u8>, GitError> {
         let file = repository.join("config");
         let before = Owner::of(&file);
-
         let mut command = self.command(Some(repository), &[]);
         command.arg("config").arg(joined("--file=", &file)).args(arguments).stdin(Stdio::null());
         let output = Self::finish("config", command).await?;
