@@ -70,6 +70,12 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) precedents: Option<&'a Precedents>,
 }
 
+impl Sighting {
+    fn is_tag(&self) -> bool {
+        matches!(&self.kind, SightingKind::Pushed { ref_name } if ref_name.starts_with("refs/tags/"))
+    }
+}
+
 impl Report {
     pub(super) fn check(&self) -> Check<'_> {
         (&self.origin.source, self.status.context.to_lowercase())
@@ -218,7 +224,7 @@ impl<'a> Attribution<'_, 'a> {
         let brings_commit = match self.update.kind {
             UpdateKind::Advance | UpdateKind::Reset => true,
             // The payload of a tag lists no commits, but that of a branch in the same capture does.
-            UpdateKind::Tag => self.others().any(|other| other.at == pushed_at),
+            UpdateKind::Tag => self.others().any(|other| other.at == pushed_at && !other.is_tag()),
             UpdateKind::NoCommits => false,
         };
         brings_commit && self.others().all(|other| other.at >= pushed_at)

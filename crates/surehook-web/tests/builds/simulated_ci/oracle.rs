@@ -128,11 +128,19 @@ impl Record {
             Some(OUT_OF_ORDER)
         } else if is_rescue && update.change.has_skip_marker {
             Some(AGAINST_AUTHOR)
-        } else if is_rescue && !self.polled_with(update).any(|other| other.is_lost) {
+        } else if is_rescue && !self.polled_with(update).any(|other| self.has_lost_its_build(other)) {
             Some(NEEDLESS_PIPELINE)
         } else {
             None
         }
+    }
+
+    /// A branch that is built only as a pull request loses its build with the webhook of that pull request.
+    fn has_lost_its_build(&self, update: &Update) -> bool {
+        let is_lost_pull_request = |other: &Update| {
+            other.is_lost && other.kind() == RefKind::PullRequest && other.change.after == update.change.after
+        };
+        update.is_lost || (update.verdict == Verdict::HasPullRequest && self.scene_of(update).any(is_lost_pull_request))
     }
 
     fn is_page_justified(&self, build: &PagedBuild) -> bool {

@@ -70,6 +70,11 @@ fn one_build_does_not_count_for_a_branch_and_its_tag() {
             &[(Success, "1"), (Success, "2")],
         )
         .expect(300, Missing),
+        row("two tags in one capture do not make an old commit new")
+            .tag()
+            .rival(0, "refs/tags/nightly", Tag)
+            .status(-3600, "a", "ci", Success)
+            .expect(300, Missing),
         row("the branch needs one too")
             .rival(0, "refs/tags/v1", Tag)
             .usually("main", &["test"])
