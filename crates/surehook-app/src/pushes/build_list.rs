@@ -109,7 +109,7 @@ row_view! {
         pub event_id: Uuid = build.push.event_id,
         /// Redeliver this to request the build again.
         pub delivery_id: Uuid,
-        /// False if the endpoint has no URL.
+        /// False if the endpoint has no URL, or the delivery has expired.
         #[serde(default = "default_true")]
         pub can_redeliver: bool = deadline.is_some_and(|deadline| deadline.has_url),
         pub repository: String,
@@ -281,6 +281,7 @@ async fn views(
     let endings = expected::endings(&app.database, &event_ids).await?;
     let places = queues::places(&app.database, deadlines, &builds).await?;
     let similar = similar_updates(app, deadlines, &builds).await?;
+    let stored = list::stored_deliveries(&app.database, &builds).await?;
 
     let view = |build: ExpectedBuild| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);
@@ -291,7 +292,8 @@ async fn views(
             endings.get(&key).copied(),
             places.get(&key).copied().unwrap_or_default(),
         );
-        ExpectedBuildView { similar_updates: similar.get(&key).cloned(), ..view }
+        let can_redeliver = view.can_redeliver && stored.contains(&view.delivery_id);
+        ExpectedBuildView { can_redeliver, similar_updates: similar.get(&key).cloned(), ..view }
     };
     Ok(builds.into_iter().map(view).collect())
 }

@@ -28,6 +28,7 @@ async fn only_the_current_commit_of_a_ref_is_replayed() {
             test.push(&checkout, &format!("HEAD:refs/heads/{branch}")).await;
         }
         assert_eq!(check.states_after(1).await, "missing");
+        assert_eq!(test.builds(json!({})).await[0]["can_redeliver"], true);
 
         if is_removed_before_upgrade {
             test.execute(RELEASED_RETENTION).await;
@@ -36,6 +37,7 @@ async fn only_the_current_commit_of_a_ref_is_replayed() {
             test.send_alerts().await;
             test.execute(RELEASED_RETENTION).await;
         }
+        assert_eq!(test.builds(json!({})).await[0]["can_redeliver"], false);
 
         let job = test.replay_many(json!({ "filter": { "endpoint": "ci" } })).await;
         assert_eq!(job["skipped"], json!({ "outdated": 1 }));
