@@ -69,7 +69,7 @@ impl StoryRepository {
         webhooks
     }
 
-    /// For example, `c4 src/4, c3 docs/3`.
+    /// For example, `c4 src/file.4, c3 docs/file.3`.
     pub(super) fn describe(&self, commits: &[CommitNumber]) -> String {
         Vec::from_iter(commits.iter().map(|number| format!("c{number} {}", self.commits[*number].path))).join(", ")
     }

@@ -249,7 +249,9 @@ impl People {
     fn commit(&mut self, parents: Vec<CommitNumber>, message: &'static str) -> CommitNumber {
         let number = self.commits.len();
         let directory = if self.actor == BOT { "src" } else { *self.rng.pick(&["src", "src", "docs"]) };
-        self.commits.push(Commit { parents, path: format!("{directory}/{number}"), message, author: self.actor });
+        // Each file has its own extension, so that `usual` does not take repeated losses for a path filter.
+        let path = format!("{directory}/file.{number}");
+        self.commits.push(Commit { parents, path, message, author: self.actor });
         number
     }
 
