@@ -128,10 +128,13 @@ def read_report(mock: Mock, server: Servers) -> str:
     command += ["--kind=github", f"--url={mock.access['url']}", "--org=acme", f"--token-file={server.root}/token"]
 
     report = ""
+    start = time.monotonic()
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=ENVIRONMENT) as process:
         assert process.stdout
         for line in process.stdout:
             report += line
+            if line.startswith("Following"):
+                print(f"the check starts after {time.monotonic() - start:.0f} s", file=sys.stderr)
             if line.startswith("matching contexts"):
                 process.terminate()
                 return report
@@ -175,6 +178,7 @@ def measure_server(organization: Organization, server: Servers, start: float, mi
     forge = server.surehook("forge", "show", "acme")
     fetched = f"{forge['repositories'] - forge['pending']:,} of {forge['repositories']:,}"
     missing = [build["repository"] for build in Api(server).items("builds") if build["state"] == "missing"]
+    print()
     header("After", "Fetched", "Hourly limit left", "Peak memory of the server", "Missing builds")
     row(f"{minutes:g} min", fetched, f"{left:,} of {HOURLY_ALLOWANCE:,}", f"{memory_mb} MB", ", ".join(missing))
 
