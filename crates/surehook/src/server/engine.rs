@@ -146,7 +146,7 @@ impl Engine {
         if self.is_paused {
             return;
         }
-        let app = self.app(database, self.storage.as_ref());
+        let app = self.app(database);
         let config = config.clone();
         let loops = self.loops.clone();
         self.loops.runner.start(move || HealthChecks::new(app.clone(), &config, loops.clone()));
@@ -182,10 +182,10 @@ impl Engine {
         self.keeper.as_ref().map(|keeper| keeper.lease.clone())
     }
 
-    /// The use cases of this process. A worker has no `storage`.
-    pub(super) fn app(&self, database: &Database, storage: Option<&Storage>) -> App {
+    /// The use cases of this process.
+    pub(super) fn app(&self, database: &Database) -> App {
         let app = App::new(database.clone()).with_problems(self.problems.clone()).with_lease(self.lease());
-        match storage {
+        match &self.storage {
             Some(storage) => app.with_storage(storage.clone().with_database(database.clone())),
             None => app,
         }

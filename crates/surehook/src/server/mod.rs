@@ -188,8 +188,7 @@ impl Server {
         };
         engine.keeper = Some(keeper.start(&engine.loops.runner, context));
         engine.start_health_checks(&database, &config);
-        let router =
-            web::router(&database, Some(&storage), &config, &engine).merge(service.router()).merge(public_url_route);
+        let router = web::router(&database, &config, &engine).merge(service.router()).merge(public_url_route);
         let router = router.merge(engine.start_self_check(&database, &listeners, Some(checked), &config));
         let server = Self::listen(listeners, database, engine, Some(service), router, &config);
         tracing::info!(address = %server.address, public_url, storage = %storage.root.display(), git = %version, "serving");
@@ -210,7 +209,7 @@ impl Server {
         let engine = Engine::start(&database, None, &config, watchdog, is_paused)?;
         engine.start_health_checks(&database, &config);
         let router =
-            listen.map(|_| web::router(&database, None, &config, &engine).merge(public_url_route)).unwrap_or_default();
+            listen.map(|_| web::router(&database, &config, &engine).merge(public_url_route)).unwrap_or_default();
         let router = router.merge(engine.start_self_check(&database, &listeners, None, &config));
         let server = Self::listen(listeners, database, engine, None, router, &config);
         tracing::info!(workers = config.worker.count, "delivering");

@@ -1,7 +1,6 @@
 //! Assembles the API and the dashboard.
 
 use axum::Router;
-use surehook_capture::repository::hosted::Storage;
 use surehook_core::config::file::Config;
 use surehook_outbox::Database;
 use surehook_web::{self as web, WebState};
@@ -11,10 +10,9 @@ use super::engine::Engine;
 /// Their requests may use one in this many of the process's connections. The rest are left for pushes and workers.
 const CONNECTION_SHARE: usize = 4;
 
-/// A worker has no `storage`.
-pub(super) fn router(database: &Database, storage: Option<&Storage>, config: &Config, engine: &Engine) -> Router {
+pub(super) fn router(database: &Database, config: &Config, engine: &Engine) -> Router {
     let database = database.with_quota(config.database.sessions_max / CONNECTION_SHARE);
-    let app = engine.app(&database, storage);
+    let app = engine.app(&database);
     let closing = engine.loops.runner.child_token();
     web::router(WebState::new(app, config.public_url.clone(), engine.tasks.clone(), closing))
 }
