@@ -95,23 +95,14 @@ impl<'a> Batch<'a> {
     ) -> Result<Self, DatabaseError> {
         point("accept_push.locked");
         let epoch = if numbering == Numbering::Continue { repository.committed.epoch } else { Uuid::new_v4() };
-        let identity = &repository.identity;
-        let mut events = Vec::new();
-        let mut bytes = 0;
-        for (Planned { update, detail, pusher_id }, sequence) in updates.iter().zip(repository.committed.sequence + 1..)
-        {
-            let event_id = update.event_id(repository.id);
-            let numbers = Numbers { event_id, sequence, sequence_epoch: epoch, repository_name: &identity.name };
-            let payload = render_with_urls(&update.push, &numbers, Some(identity), *pusher_id, limits, *detail);
-            bytes += payload.len();
-            events.push((event_id, payload));
-            if bytes >= bytes_max {
-                break;
-            }
-        }
+        let mut events = render_native(repository, updates, epoch, limits, bytes_max);
+
         let mut routed = RoutedBatch::default();
         let aggregate_id = repository.id.to_string();
-        routed.route(transaction, &EventRouter, &new_events(&events, &aggregate_id, &identity.name), bytes_max).await?;
+        let name = &repository.identity.name;
+        routed.route(transaction, &EventRouter, &new_events(&events, &aggregate_id, name), bytes_max).await?;
+
+        // Other formats take space too, so fewer events may fit.
         events.truncate(routed.sizes().len());
         let updates = updates.iter().take(events.len()).map(|planned| planned.update).collect();
         Ok(Self { updates, events, routed, numbering, epoch })
@@ -136,8 +127,8 @@ impl<'a> Batch<'a> {
         if let Some(state) = repository.state.filter(|state| !state.is_followed()) {
             return Ok(Accepted::Refused(state));
         }
+
         let updates = &self.updates;
-        let aggregate_id = repository.id.to_string();
         let advances: Vec<Advance<'_>> = updates.iter().map(RefUpdate::advance).collect();
         let high_water =
             HighWater { sequence: repository.committed.sequence + updates.len() as i64, epoch: self.epoch };
@@ -146,6 +137,7 @@ impl<'a> Batch<'a> {
             .rev()
             .filter(|update| !update.push.after.is_null())
             .find_map(|update| update.push.facts.head_id);
+
         let (cursors, numbered) = tokio::join!(
             biased;
             advance_refs(transaction, repository.id, &advances),
@@ -156,15 +148,43 @@ impl<'a> Batch<'a> {
         }
         numbered?;
         point("accept_push.cursors_moved");
+
+        let aggregate_id = repository.id.to_string();
         if let Numbering::Restored { lost_events } = self.numbering {
             note_restored(transaction, &aggregate_id, lost_events).await?;
         }
         let refs: Vec<&[u8]> = updates.iter().map(|update| update.push.name).collect();
         warnings::log_review_refs(transaction, repository.id, &refs).await?;
+
         let events = new_events(&self.events, &aggregate_id, &repository.identity.name);
         self.routed.record(transaction, &events, &[]).await?;
         Ok(Accepted::Written { high_water, event_ids: self.events.iter().map(|(id, _)| *id).collect() })
     }
+}
+
+/// The id and the native payload of each of the first `updates`, until the payloads reach `bytes_max`.
+fn render_native(
+    repository: &LockedRepository,
+    updates: &[Planned<'_>],
+    epoch: Uuid,
+    limits: &Limits,
+    bytes_max: usize,
+) -> Vec<(Uuid, Vec<u8>)> {
+    let identity = &repository.identity;
+    let mut events = Vec::new();
+    let mut bytes = 0;
+    for (Planned { update, detail, pusher_id }, sequence) in updates.iter().zip(repository.committed.sequence + 1..) {
+        let event_id = update.event_id(repository.id);
+        let numbers = Numbers { event_id, sequence, sequence_epoch: epoch, repository_name: &identity.name };
+        let payload = render_with_urls(&update.push, &numbers, Some(identity), *pusher_id, limits, *detail);
+
+        bytes += payload.len();
+        events.push((event_id, payload));
+        if bytes >= bytes_max {
+            break;
+        }
+    }
+    events
 }
 
 fn new_events<'e>(events: &'e [(Uuid, Vec<u8>)], aggregate_id: &'e str, name: &'e str) -> Vec<NewEvent<'e>> {

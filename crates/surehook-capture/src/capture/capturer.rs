@@ -1,5 +1,8 @@
 //! Captures the ref updates of a repository: compares the refs on disk with their cursors, and commits the events and
 //! the new cursors in one transaction. An extra capture is harmless, and a missed one only delays events.
+//!
+//! For example, the cursor of `main` is at commit A, and the server is killed after pushes of B and C. The next capture
+//! finds C on disk and B in the reflog. It commits two events, A to B and B to C, and moves the cursor to C.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -128,6 +131,22 @@ struct RefAlerts {
     set_aside: Option<String>,
 }
 
+impl RefAlerts {
+    fn of(name: &str, result: &Captured) -> Self {
+        let unreadable = result.unknown.first().map(|first| match result.unknown.len() {
+            1 => format!("{name}: {first}"),
+            many => format!("{name}: {first}, and {} more", many - 1),
+        });
+        let set_aside = (result.set_aside > 0).then(|| {
+            format!(
+                "{name}: {} refs cannot be recorded; see repository_refs.set_aside for the reasons",
+                result.set_aside
+            )
+        });
+        Self { unreadable, set_aside }
+    }
+}
+
 impl Capturer {
     /// Creates a capturer for the storage at `storage_root`. `wake` is called after each commit of events.
     pub fn new(
@@ -173,15 +192,8 @@ impl Capturer {
 
     /// Locks a repository's row for a capture. Fails in a server that is no longer the active one for it.
     pub(super) async fn lock(&self, transaction: &Transaction<'_>, id: Uuid) -> Result<LockedRepository, CaptureError> {
-        let Some(lease) = &self.lease else {
-            let (bounded, repository) =
-                tokio::join!(biased; store::bound_lock_waits(transaction), sequence::lock(transaction, id));
-            bounded?;
-            let repository = repository?;
-            let storage_id = || super::storage::read_id(&self.storage_root).ok().flatten();
-            let has_moved = repository.is_mirror && !storages::holds(transaction, storage_id(), id).await?;
-            return if has_moved { Err(not_active()) } else { Ok(repository) };
-        };
+        let Some(lease) = &self.lease else { return self.lock_without_lease(transaction, id).await };
+
         let (entered, repository, is_covered) = tokio::join!(
             biased;
             lease.enter_fence(transaction),
@@ -191,6 +203,22 @@ impl Capturer {
         entered?;
         let repository = repository?;
         if is_covered? { Ok(repository) } else { Err(not_active()) }
+    }
+
+    /// A command has no lease, so it checks that a mirror still belongs to this storage.
+    async fn lock_without_lease(
+        &self,
+        transaction: &Transaction<'_>,
+        id: Uuid,
+    ) -> Result<LockedRepository, CaptureError> {
+        let (bounded, repository) =
+            tokio::join!(biased; store::bound_lock_waits(transaction), sequence::lock(transaction, id));
+        bounded?;
+        let repository = repository?;
+
+        let storage_id = || super::storage::read_id(&self.storage_root).ok().flatten();
+        let has_moved = repository.is_mirror && !storages::holds(transaction, storage_id(), id).await?;
+        if has_moved { Err(not_active()) } else { Ok(repository) }
     }
 
     /// Captures a repository. On success, every readable update that was on disk at the time of the call is committed.
@@ -216,11 +244,13 @@ impl Capturer {
         if self.capture(repository_id).await?.is_complete() || names.is_empty() {
             return Ok(None);
         }
+
         let repository = self.repository(repository_id).await?;
         let git_dir = repository.git_dir(&self.storage_root);
         let kind = repository.hash_kind();
         let rows = store::read_refs(&self.database.session().await?, repository_id).await?;
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
+
         blocking::run(move || snapshot::first_uncaptured(&git_dir, kind, &names, &cursors)).await.map_err(interrupted)
     }
 
@@ -250,14 +280,17 @@ impl Capturer {
             };
             read_baseline(&request)
         };
+
         // Only an imported repository has refs at this point, so read them as its owner.
         let mut refs =
             blocking::run(move || Owner::read(&directory, read)).await.map_err(interrupted)?.map_err(owner_error)??;
+
         if baseline == Baseline::Told {
             for (value, _) in refs.values_mut() {
                 *value = value.kind().null();
             }
         }
+
         let session = self.database.session().await?;
         Ok(store::insert_baseline(&session, repository_id, &refs).await?)
     }
@@ -295,30 +328,47 @@ impl Capturer {
         if !repository.state.is_followed() {
             return Err(CaptureError::NotFollowed(repository.state));
         }
-        let name = repository.name.clone();
+
         let is_resumed = confirmed == Confirmed::Yes && repositories::is_suspended(&self.database, &repository).await?;
         let run = Run::new(self, repository, if is_resumed { Confirmed::No } else { confirmed });
         self.budgets.expire(repository_id);
+
+        // The marker counts a crash in advance. A suspect capture begins its attempt later, when it has its turn.
         let marker = Marker::of(&self.storage_root, repository_id);
         let checked = marker.clone();
         let begun = blocking::run(move || {
             let suspicion = if is_resumed { Suspicion::None } else { checked.suspicion() };
-            (suspicion, if suspicion == Suspicion::None { checked.begin() } else { None })
+            let attempt = if suspicion == Suspicion::None { checked.begin() } else { None };
+            (suspicion, attempt)
         });
         let (suspicion, attempt) = begun.await.map_err(interrupted)?;
         *run.attempt.lock() = attempt;
-        let code = matches!(suspicion, Suspicion::Suspended { .. }).then_some(ReasonCode::CaptureSuspended);
+
         let outcome = self.run_unless_suspended(&run, marker, suspicion).await;
+
         if let Ok(result) = &outcome {
-            self.update_ref_alerts(repository_id, &name, result).await?;
+            self.update_ref_alerts(repository_id, &run.repository.name, result).await?;
         }
-        let (state, reason) = match &outcome {
+        self.save_state(&run, &outcome, suspicion).await?;
+        outcome
+    }
+
+    /// Saves whether the repository is active, unavailable or held, if the outcome of its capture shows that.
+    async fn save_state(
+        &self,
+        run: &Run<'_>,
+        outcome: &Result<Captured, CaptureError>,
+        suspicion: Suspicion,
+    ) -> Result<(), CaptureError> {
+        let repository_id = run.repository.repository_id;
+        let code = matches!(suspicion, Suspicion::Suspended { .. }).then_some(ReasonCode::CaptureSuspended);
+        let (state, reason) = match outcome {
             Ok(_) => (RepositoryState::Active, None),
             // Its watch determines whether it was renamed, deleted or unmounted, and raises at most one alert.
             Err(CaptureError::Unavailable(_))
                 if !run.git_dir.exists() && watches::path_of(&self.database, repository_id).await?.is_some() =>
             {
-                return outcome;
+                return Ok(());
             }
             Err(CaptureError::Unavailable(message)) => {
                 let git_dir = run.git_dir.clone();
@@ -329,16 +379,18 @@ impl Capturer {
             Err(CaptureError::Held(message)) => {
                 (RepositoryState::Held, Some(Reason { message, code, cause: Cause::Unspecified }))
             }
-            Err(_) => return outcome,
+            Err(_) => return Ok(()),
         };
+
         // The state of a deposed server's directory says nothing about the active one's.
-        if let Some(lease) = self.lease.as_ref().filter(|_| state != run.repository.state)
+        if state != run.repository.state
+            && let Some(lease) = &self.lease
             && !lease.is_held(&self.database).await?
         {
             return Err(not_active());
         }
-        run.set_state(state, reason).await?;
-        outcome
+
+        run.set_state(state, reason).await
     }
 
     /// Captures the repository, unless that has repeatedly crashed the process and no operator has resumed it.
@@ -363,6 +415,7 @@ impl Capturer {
             }
             Suspicion::None => None,
         };
+
         let outcome = self.run_from_checkpoint(run).await;
         if matches!(outcome, Ok(_) | Err(CaptureError::Held(_))) {
             run.note_progress();
@@ -376,22 +429,27 @@ impl Capturer {
         let Repository { repository_id, last_sequence: sequence, sequence_epoch: epoch, state, .. } = run.repository;
         let earlier = self.checkpoints.lock().take(repository_id, HighWater { sequence, epoch });
         let earlier = earlier.filter(|_| state == RepositoryState::Active);
+
         let compare = move |git_dir: &Path| {
             let files = RefFiles::list(git_dir).ok();
             let changed = files.as_ref().zip(earlier).and_then(|(files, earlier)| files.changed_since(earlier));
             Ok((files, changed))
         };
         let (files, changed) = run.read_as_owner(compare).await?;
+
         let hook_records = run.read_hook_records().await?;
         let mut result = run.all(changed.as_deref()).await?;
         if let Some(reason) = hook_records.unreadable.first() {
             tracing::error!(repository = %run.repository.name, reason, "some ref updates may send no webhook");
             result.unknown.extend(hook_records.unreadable.iter().cloned());
         }
-        if result.is_complete() {
-            run.expire_hook_records(hook_records).await?;
+
+        if !result.is_complete() {
+            return Ok(result);
         }
-        if let Some(mut files) = files.filter(|_| result.is_complete()) {
+
+        run.expire_hook_records(hook_records).await?;
+        if let Some(mut files) = files {
             files.include(std::mem::take(&mut run.captured.lock()));
             let expected = HighWater { sequence: sequence + result.events as i64, epoch };
             self.checkpoints.lock().save(repository_id, files, expected);
@@ -401,21 +459,12 @@ impl Capturer {
 
     /// Opens or resolves the alerts about individual refs, if they have changed.
     async fn update_ref_alerts(&self, repository_id: Uuid, name: &str, result: &Captured) -> Result<(), CaptureError> {
-        let unreadable = result.unknown.first().map(|first| match result.unknown.len() {
-            1 => format!("{name}: {first}"),
-            many => format!("{name}: {first}, and {} more", many - 1),
-        });
-        let set_aside = (result.set_aside > 0).then(|| {
-            format!(
-                "{name}: {} refs cannot be recorded; see repository_refs.set_aside for the reasons",
-                result.set_aside
-            )
-        });
-        let now = RefAlerts { unreadable, set_aside };
+        let now = RefAlerts::of(name, result);
         let known = self.ref_alerts.lock().get(&repository_id).cloned();
         if known.as_ref() == Some(&now) {
             return Ok(());
         }
+
         let session = self.database.session().await?;
         let subject = repository_id.to_string();
         for (kind, details) in [(AlertKind::RefsUnreadable, &now.unreadable), (AlertKind::RefsSetAside, &now.set_aside)]
@@ -425,6 +474,7 @@ impl Capturer {
                 None => alerts::resolve(&session, &[kind], &subject).await?,
             };
         }
+
         self.ref_alerts.lock().insert(repository_id, now);
         Ok(())
     }

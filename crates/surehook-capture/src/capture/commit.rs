@@ -9,6 +9,7 @@ use surehook_outbox::store::{DatabaseError, Transaction};
 use surehook_store::forges::reports::captured;
 use surehook_store::repositories::evidence;
 use surehook_store::repositories::sequence::LockedRepository;
+use uuid::Uuid;
 
 use super::accept::{Accepted, Batch, Planned, RefUpdate};
 use super::backlog::Backlog;
@@ -16,7 +17,7 @@ use super::budget::Pushed;
 use super::capturer::CaptureError;
 use super::directory;
 use super::numbering::Numbering;
-use super::prepare::PreparedUpdate;
+use super::prepare::{Prepared, PreparedUpdate};
 use super::provenance::Provenance;
 use super::read::PushRecords;
 use super::reservation::Reservation;
@@ -49,49 +50,69 @@ impl Run<'_> {
             .map(|(update, provenance)| (&update.step, provenance.push_id))
             .collect();
         let exceeding = self.capturer.budgets.exceeding(id, &pushed);
-        let branch = prepared.default_branch.as_deref();
-        let planned: Vec<Planned<'_>> = (prepared.steps.iter().zip(&provenances).enumerate())
-            .take(self.updates_max.load(Ordering::Relaxed))
-            .map(|(at, (update, provenance))| {
-                let is_default = branch.is_some() && update.step.name.strip_prefix(b"refs/heads/") == branch;
-                let detail = if at < exceeding && !is_default { Detail::Brief } else { Detail::Full };
-                Planned { update: self.update(update, provenance, branch), detail, pusher_id: provenance.pusher_id }
-            })
-            .collect();
-        let Some(batch) = self.render(&transaction, repository, &planned, prepared.high_water, locked_first).await?
-        else {
-            return Ok(None);
+
+        let planned = self.plan(prepared, &provenances, exceeding);
+        let rendered = self.render(&transaction, repository, &planned, prepared.high_water, locked_first).await?;
+        let Some(batch) = rendered else { return Ok(None) };
+
+        let (high_water, event_ids) = match batch.write(&transaction, repository).await? {
+            Accepted::Written { high_water, event_ids } => (high_water, event_ids),
+            Accepted::Raced => return Ok(None),
+            Accepted::Refused(state) => return Err(CaptureError::NotFollowed(state)),
         };
-        match batch.write(&transaction, repository).await? {
-            Accepted::Raced => Ok(None),
-            Accepted::Refused(state) => Err(CaptureError::NotFollowed(state)),
-            Accepted::Written { high_water, event_ids } => {
-                let zero = self.repository.hash_kind().null();
-                evidence::advance_records(&transaction, id, zero, &record_times_ns(backlog, batch.updates())).await?;
-                if repository.is_mirror {
-                    let advances = Vec::from_iter(batch.updates().iter().map(RefUpdate::advance));
-                    captured::record(&transaction, id, &advances, &event_ids).await?;
-                }
-                let reservation = Reservation::new(high_water, &event_ids);
-                self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
-                point("accept_push.written");
-                transaction.commit().await?;
-                point("accept_push.committed");
-                self.capturer.budgets.spend(id, &pushed, batch.sizes());
-                self.write_mark(move |git_dir| directory::write_high_water(git_dir, high_water)).await?;
-                point("announce.marked");
-                let sequence = high_water.sequence;
-                // Operators follow the event id from here to the delivery and the receiver.
-                let ids =
-                    event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
-                tracing::info!(
-                    repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids,
-                    pusher = pusher_names(batch.updates()).as_deref(),
-                    over_budget = (exceeding > 0).then_some(true), "push recorded"
-                );
-                Ok(Some((event_ids.len(), high_water)))
-            }
+        let zero = self.repository.hash_kind().null();
+        evidence::advance_records(&transaction, id, zero, &record_times_ns(backlog, batch.updates())).await?;
+        if repository.is_mirror {
+            let advances = Vec::from_iter(batch.updates().iter().map(RefUpdate::advance));
+            captured::record(&transaction, id, &advances, &event_ids).await?;
         }
+
+        // The first mark says that these numbers may have been used, and the second that they were committed.
+        let reservation = Reservation::new(high_water, &event_ids);
+        self.write_mark(move |git_dir| reservation.write(git_dir)).await?;
+        point("accept_push.written");
+
+        transaction.commit().await?;
+        point("accept_push.committed");
+        self.capturer.budgets.spend(id, &pushed, batch.sizes());
+
+        self.write_mark(move |git_dir| directory::write_high_water(git_dir, high_water)).await?;
+        point("announce.marked");
+
+        self.log_recorded(batch.updates(), &event_ids, high_water.sequence, exceeding > 0);
+        Ok(Some((event_ids.len(), high_water)))
+    }
+
+    /// Chooses the updates of one transaction. The first `exceeding` are over their push's budget, and get brief
+    /// payloads unless they update the default branch.
+    fn plan<'s>(
+        &'s self,
+        prepared: &'s Prepared,
+        provenances: &'s [Provenance<'s>],
+        exceeding: usize,
+    ) -> Vec<Planned<'s>> {
+        let branch = prepared.default_branch.as_deref();
+        let updates_max = self.updates_max.load(Ordering::Relaxed);
+
+        let mut planned = Vec::new();
+        for (update, provenance) in prepared.steps.iter().zip(provenances).take(updates_max) {
+            let is_default = branch.is_some() && update.step.name.strip_prefix(b"refs/heads/") == branch;
+            let is_over_budget = planned.len() < exceeding;
+            let detail = if is_over_budget && !is_default { Detail::Brief } else { Detail::Full };
+            let update = self.update(update, provenance, branch);
+            planned.push(Planned { update, detail, pusher_id: provenance.pusher_id });
+        }
+        planned
+    }
+
+    /// Operators follow the event id from this line to the delivery and the receiver.
+    fn log_recorded(&self, updates: &[RefUpdate<'_>], event_ids: &[Uuid], sequence: i64, is_over_budget: bool) {
+        let ids = event_ids.iter().take(LOGGED_EVENTS_MAX).map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        tracing::info!(
+            repository = %self.repository.name, events = event_ids.len(), sequence, event_id = %ids,
+            pusher = pusher_names(updates).as_deref(),
+            over_budget = is_over_budget.then_some(true), "push recorded"
+        );
     }
 
     /// Numbers and renders as many of the first updates as fit. Returns `None` if the refs must be read again.
@@ -106,6 +127,7 @@ impl Run<'_> {
         let committed = repository.committed;
         let limits = &self.capturer.limits;
         let reservation = self.read_reservation().await?;
+
         loop {
             let mut updates = planned.to_vec();
             let numbering = match &reservation {
@@ -120,12 +142,14 @@ impl Run<'_> {
                 }
                 None => Numbering::from_mark(committed, mark),
             };
+
             let batch =
                 Batch::render(transaction, repository, &updates, numbering, limits, TRANSACTION_BYTES_MAX).await?;
             let fitting = batch.updates().len();
             if fitting == planned.len() || reservation.as_ref().is_none_or(|reserved| reserved.last() == committed) {
                 return Ok(Some(batch));
             }
+
             // The order and the numbering assumed that every reserved event is in the batch.
             planned = &planned[..fitting];
         }
@@ -174,7 +198,9 @@ async fn provenances<'n>(
 fn record_times_ns(backlog: &Backlog, updates: &[RefUpdate<'_>]) -> BTreeMap<Vec<u8>, i64> {
     let mut times_ns = BTreeMap::new();
     for RefUpdate { push, seq, .. } in updates {
-        times_ns.extend(backlog.record_time_ns(push.name, *seq).map(|time_ns| (push.name.to_vec(), time_ns)));
+        if let Some(time_ns) = backlog.record_time_ns(push.name, *seq) {
+            times_ns.insert(push.name.to_vec(), time_ns);
+        }
     }
     times_ns
 }

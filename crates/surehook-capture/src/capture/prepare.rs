@@ -105,10 +105,12 @@ impl Differences {
         let repository = open(request)?;
         let kind = repository.object_hash();
         let scope = RefScope::of(&repository);
+
         let found = match names {
             Some(names) => snapshot::scan_refs(git_dir, kind, scope, names, cursors, deletions),
             None => snapshot::scan_within(git_dir, kind, scope, cursors, deletions),
         };
+
         directory::verify(git_dir, request.repository_id).map_err(PrepareError::Unavailable)?;
         match found.unreadable {
             Some(reason) => Err(PrepareError::Unavailable(format!("its refs cannot be read: {reason}"))),
@@ -168,14 +170,17 @@ impl Differences {
         {
             return Err(PrepareError::Held(format!("{gone} of {known} refs disappeared at once")));
         }
+
         chains.retain(|name, _| match request.only {
             Some(only) => name == only,
             None => !request.aside.contains(name),
         });
+
         if !chains.is_empty() {
             directory::sync_refs(request.git_dir, chains.keys().map(Vec::as_slice))
                 .map_err(|error| PrepareError::Unavailable(format!("cannot sync the refs to disk: {error}")))?;
         }
+
         let batch = Prepared {
             high_water: directory::read_high_water(request.git_dir),
             default_branch: directory::default_branch(request.git_dir),

@@ -22,6 +22,7 @@ use super::directory;
 use super::evidence::{Held, recorded_names};
 use super::prepare::{Differences, PrepareRequest};
 use super::run::{Confirmed, Findings, Run, Scope, interrupted, owner_error};
+use super::snapshot::Found;
 
 /// The push records read so far.
 #[derive(Clone, Default)]
@@ -76,6 +77,7 @@ impl Run<'_> {
         if transaction.is_none() {
             self.await_unpushed_creations().await?;
         }
+
         // Most pushes need only their own cursors. The others take a second pass with all of them.
         let changed = if let Scope::Changed(names) = scope { Some(self.with_recorded_refs(names)) } else { None };
         let mut names = changed.as_deref();
@@ -86,6 +88,7 @@ impl Run<'_> {
                 None => self.read_database(&self.capturer.database.session().await?, names.take()).await?,
             });
             point("announce.cursors_read");
+
             match self.read_disk(scope, Arc::clone(&recorded)).await {
                 Ok(Some(read)) => break (recorded, read),
                 Ok(None) => {}
@@ -103,26 +106,36 @@ impl Run<'_> {
                 Err(error) => return Err(error),
             }
         };
+
         self.push_records.lock().hook_records = Arc::clone(&hook_records);
         if !backlog.is_empty() {
             self.rule_out_removal(&backlog, [&recorded.hook_records, &hook_records]).await?;
             self.detect_forge(&hook_records, transaction).await?;
         }
         self.hold(&held).await?;
+
         let found = &backlog.batch.found;
         let unknown = found.unknown.clone();
         let aside = recorded.aside.clone();
         *findings = Findings { unsettled: found.unsettled, unknown, aside, names: BTreeSet::new() };
+
+        self.save_moved_positions(found, &recorded).await?;
+        Ok(backlog)
+    }
+
+    /// Stores the new reflog positions of the refs that have a cursor.
+    async fn save_moved_positions(&self, found: &Found, recorded: &Recorded) -> Result<(), CaptureError> {
         let moved: Vec<_> = found
             .moved
             .iter()
             .filter_map(|(name, position)| Some((name.as_slice(), recorded.cursors.get(name)?.seq, *position)))
             .collect();
+
         if !moved.is_empty() {
             let session = self.capturer.database.session().await?;
             store::move_positions(&session, self.repository.repository_id, &moved).await?;
         }
-        Ok(backlog)
+        Ok(())
     }
 
     /// Adds the refs in the hook records, which can have had updates that left no file behind.
@@ -137,6 +150,7 @@ impl Run<'_> {
         if held.cursors.is_empty() {
             return Ok(());
         }
+
         let id = self.repository.repository_id;
         let zero = self.repository.hash_kind().null();
         let mut session = self.capturer.database.session().await?;
@@ -144,6 +158,7 @@ impl Run<'_> {
         evidence::hold(&transaction, id, &held.cursors).await?;
         evidence::advance_records(&transaction, id, zero, &held.record_times_ns).await?;
         transaction.commit().await?;
+
         tracing::warn!(repository = %self.repository.name, refs = held.cursors.len(), "holding refs that appeared without a push");
         Ok(())
     }
@@ -179,6 +194,7 @@ impl Run<'_> {
     pub(super) async fn read_push_records(&self, client: &impl Sql) -> Result<PushRecords, CaptureError> {
         let known: Vec<Uuid> = self.push_records.lock().pushes.iter().map(|push| push.push_id).collect();
         let new = running::noted(client, self.repository.repository_id, &known).await?;
+
         let mut push_records = self.push_records.lock();
         if !new.is_empty() {
             push_records.pushes.splice(..0, new.into_iter().map(Arc::new));
@@ -201,17 +217,20 @@ impl Run<'_> {
         };
         let aside = rows.iter().filter(|(_, row)| row.set_aside.is_some()).map(|(name, _)| name.clone()).collect();
         let cursors = rows.into_iter().map(|(name, row)| (name, row.cursor)).collect();
+
         let is_partial = names.is_some();
         let PushRecords { pushes, hook_records, .. } = self.push_records.lock().clone();
         let (progress, is_written_by_others) = match self.repository.origin {
             Origin::Hosted => {
-                (Progress::default(), !is_partial && pushes.is_empty() && !remotes::is_mirror(client, id).await?)
+                let is_written_by_others = !is_partial && pushes.is_empty() && !remotes::is_mirror(client, id).await?;
+                (Progress::default(), is_written_by_others)
             }
             Origin::Imported => {
                 let recorded: Vec<&[u8]> = recorded_names(&hook_records).collect();
                 (evidence::progress(client, id, &recorded).await?, true)
             }
         };
+
         Ok(Recorded { cursors, aside, deletions, is_partial, hook_records, progress, is_written_by_others })
     }
 
@@ -228,6 +247,7 @@ impl Run<'_> {
         let limits = self.capturer.limits;
         let cache = Arc::clone(&self.cache);
         let is_hosted = self.repository.origin == Origin::Hosted;
+
         self.read_as_owner(move |git_dir| {
             let request = PrepareRequest {
                 git_dir,
@@ -239,17 +259,21 @@ impl Run<'_> {
                 deletions: &recorded.deletions,
                 confirmed: confirmed == Confirmed::Yes,
             };
+
             let mut differences = Differences::read(&request, names.as_deref())?;
             let hook_records = Arc::new(if is_hosted { Records::default() } else { Records::read(git_dir) });
             differences.apply_records(&request, [&recorded.hook_records, &hook_records], &recorded.progress);
             if recorded.is_partial && differences.need_all_cursors() {
                 return Ok(None);
             }
+
             let held = differences.take_unproven(&request, &recorded.hook_records, &recorded.progress);
             if recorded.is_written_by_others {
                 differences.add_file_times(git_dir);
             }
-            Ok(Some(Read { backlog: differences.into_backlog(&request, &limits, &cache)?, held, hook_records }))
+
+            let backlog = differences.into_backlog(&request, &limits, &cache)?;
+            Ok(Some(Read { backlog, held, hook_records }))
         })
         .await
     }

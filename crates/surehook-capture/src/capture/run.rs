@@ -99,11 +99,13 @@ impl<'a> Run<'a> {
     /// Captures all pending updates. `changed` lists the refs that can have any, if that is known.
     pub(super) async fn all(&self, changed: Option<&[Vec<u8>]>) -> Result<Captured, CaptureError> {
         let mut result = Captured::default();
-        let findings = match self.scope(changed.map_or(Scope::Healthy, Scope::Changed), &mut result).await {
+        let scope = changed.map_or(Scope::Healthy, Scope::Changed);
+        let findings = match self.scope(scope, &mut result).await {
             Ok(findings) => findings,
             Err((error, findings)) if is_data_error(&error) => self.one_by_one(&error, findings, &mut result).await?,
             Err((error, _)) => return Err(error),
         };
+
         for name in &findings.aside {
             match self.scope(Scope::Only(name), &mut result).await {
                 Ok(_) => {}
@@ -111,6 +113,7 @@ impl<'a> Run<'a> {
                 Err((error, _)) => return Err(error),
             }
         }
+
         result.unsettled = findings.unsettled;
         result.unknown = findings.unknown;
         for reason in &result.unknown {
@@ -127,6 +130,7 @@ impl<'a> Run<'a> {
         result: &mut Captured,
     ) -> Result<Findings, CaptureError> {
         tracing::error!(repository = %self.repository.name, error = %error_chain(error), "the database rejected a capture; retrying each ref separately");
+
         for name in &findings.names {
             match self.scope(Scope::Only(name), result).await {
                 Ok(_) => {}
@@ -136,6 +140,7 @@ impl<'a> Run<'a> {
                 Err((error, _)) => return Err(error),
             }
         }
+
         // Continue with the updates that did not fit. This terminates, because each pass records or sets aside a ref.
         match Box::pin(self.scope(Scope::Healthy, result)).await {
             Ok(left) => {
@@ -162,20 +167,20 @@ impl<'a> Run<'a> {
         let mut unsettled_rounds = 0;
         let mut findings = Findings::default();
         let mut backlog = None;
+
         for _ in 0..ROUNDS_MAX {
-            let round = self.round(scope, races >= RACES_MAX, backlog.take(), &mut findings).await;
+            let lock_first = races >= RACES_MAX;
+            let round = self.round(scope, lock_first, backlog.take(), &mut findings).await;
             // A retry means that something else is changing the repository, so it reads every ref.
             if let Scope::Changed(_) = scope {
                 scope = Scope::Healthy;
             }
+
             match round {
                 Ok(Round::Committed { events, sequence, rest }) => {
                     result.events += events;
                     result.last_sequence = Some(sequence);
-                    (self.capturer.wake)();
-                    self.note_progress();
-                    // Committed facts are not needed again, and a large push would exhaust memory.
-                    self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
+                    self.note_commit();
                     races = 0;
                     if !rest.is_empty() {
                         backlog = Some(*rest);
@@ -194,12 +199,22 @@ impl<'a> Run<'a> {
                 }
                 Err(error) => return Err((error, findings)),
             }
+
             if findings.unsettled == 0 || unsettled_rounds == UNSETTLED_ROUNDS_MAX {
                 return Ok(findings);
             }
             unsettled_rounds += 1;
         }
+
         Ok(Findings { unsettled: findings.unsettled.max(1), ..findings })
+    }
+
+    /// Wakes the workers for the new deliveries, and frees the memory of their batch.
+    fn note_commit(&self) {
+        (self.capturer.wake)();
+        self.note_progress();
+        // Committed facts are not needed again, and a large push would exhaust memory.
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Commits one batch, from `backlog` or from a new read. The row lock is taken last, unless `lock_first` is set.
@@ -220,6 +235,7 @@ impl<'a> Run<'a> {
             Some(_) => point("announce.disk_read"),
             None => {}
         }
+
         // Large pushes take turns, so that together they exhaust neither memory nor the connection pool.
         let _turn = match &backlog {
             Some(backlog) if backlog.is_large() => self.capturer.large_batches.acquire().await.ok(),
@@ -227,6 +243,7 @@ impl<'a> Run<'a> {
         };
         let mut session = self.capturer.database.session().await?;
         let transaction = session.transaction().await?;
+
         // A push is recorded before it moves a ref, so reading the records after the refs finds all that matter.
         let lock = self.capturer.lock(&transaction, self.repository.repository_id);
         let (repository, mut backlog, push_records) = match backlog {
@@ -244,12 +261,14 @@ impl<'a> Run<'a> {
             return Ok(Round::Nothing);
         }
         self.rule_out_stale_copy(&repository, &backlog, &push_records).await?;
+
         findings.names = backlog.batch.steps.iter().map(|prepared| prepared.step.name.clone()).collect();
         let (events, last) = match self.accept(transaction, &repository, &backlog, &push_records, lock_first).await {
             Ok(Some(committed)) => committed,
             Ok(None) => return Ok(Round::Raced),
             Err(error) => return self.split(error, backlog.batch.steps.len()),
         };
+
         let existing =
             backlog.remove_committed(events, last).filter(|prepared| !prepared.step.transition.after.is_null());
         self.captured.lock().extend(existing.map(|prepared| prepared.step.name));
@@ -285,9 +304,11 @@ impl<'a> Run<'a> {
         if self.repository.state == state && self.repository.state_reason.as_deref() == message {
             return Ok(());
         }
+
         let database = &self.capturer.database;
         let repository = &self.repository;
         let change = repositories::set_observed_state(database, repository, state, reason).await?;
+
         match (change, state) {
             (StateChange::Unchanged, _) => {}
             (StateChange::Changed, RepositoryState::Active) => {

@@ -60,11 +60,13 @@ impl Router for EventRouter {
             let rules: Vec<Rule> = subscriptions.iter().map(Rule::new).collect();
             let mut identities = Identities::new();
             let mut site_headers = SiteHeaderCache::default();
+
             let started = Instant::now();
             let mut routed = Vec::<Vec<Decision>>::new();
             let mut bytes = 0;
             for event in events {
                 let mut source = Source::load(transaction, *event, subscriptions, &mut identities).await?;
+
                 let mut decisions = Vec::new();
                 let mut size = DecisionsSize::beside(&source.payload);
                 for (rule, subscription) in rules.iter().zip(subscriptions) {
@@ -76,12 +78,16 @@ impl Router for EventRouter {
                     size.add(&decision);
                     decisions.push(decision);
                 }
+
                 source.record_replacements(transaction).await?;
                 routed.push(decisions);
+
                 bytes += event.payload.len() + size.bytes;
-                if bytes >= bytes_max || (bytes_max < usize::MAX && started.elapsed() > BATCH_TIME_MAX) {
+                let may_be_cut = bytes_max < usize::MAX;
+                if bytes >= bytes_max || (may_be_cut && started.elapsed() > BATCH_TIME_MAX) {
                     break;
                 }
+
                 // A push can update a thousand refs, and rendering does not otherwise yield.
                 tokio::task::yield_now().await;
             }

@@ -35,15 +35,11 @@ impl<'a> Rule<'a> {
         if let Err(reason) = self.check_filter(source) {
             return Decision::Skip(reason);
         }
-        let event = source.event;
+
         let webhook = match self.format {
-            Some(Format::Native) => Webhook::new(event.event_type, source.payload.clone()),
+            Some(Format::Native) => Webhook::new(source.event.event_type, source.payload.clone()),
             Some(Format::Forge(forge)) => return self.decide_forge(forge, source),
-            Some(Format::Slack) => match (&source.push, (event.event_type == ALERT_EVENT).then(|| source.json())) {
-                (Ok(push), _) => slack::push(push),
-                (_, Some(Ok(alert))) => slack::alert(&alert),
-                _ => slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type)),
-            },
+            Some(Format::Slack) => render_slack(source),
             Some(Format::Template) => self.render_template(source.template_context()),
             Some(Format::PagerDuty) | None => self.unsupported(),
         };
@@ -70,15 +66,19 @@ impl<'a> Rule<'a> {
     /// letter would be replayed without it.
     fn check_filter(&self, source: &Source<'_>) -> Result<(), String> {
         let Routing { filter, error, .. } = &self.routing;
-        if let Some(error) = error.as_ref().filter(|_| source.event.event_type == EVENT_TYPE) {
+        if source.event.event_type == EVENT_TYPE
+            && let Some(error) = error
+        {
             return Err(format!("{error}; repair them, then backfill the endpoint"));
         }
+
         let Some(name) = source.ref_name() else { return Ok(()) };
         filter.refs.check(&name)?;
         let is_branch_or_tag = name.starts_with("refs/heads/") || name.starts_with("refs/tags/");
         if !is_branch_or_tag && self.format != Some(Format::Native) && !filter.refs.has_inclusions() {
             return Err(format!("{name} is not a branch or tag; use --ref to select it"));
         }
+
         source.push.as_ref().map_or(Ok(()), |push| filter.check_changes(&push.event))
     }
 
@@ -89,11 +89,13 @@ impl<'a> Rule<'a> {
             Err(reason) if source.event.event_type != EVENT_TYPE => return Decision::Skip(reason.clone()),
             Err(_) => return Decision::Send(vec![source.forge_webhook(forge, ForgeEvent::Push, endpoint_id)]),
         };
+
         let webhooks: Vec<_> = kinds
             .iter()
             .filter(|kind| self.subscribes_to(**kind))
             .map(|kind| source.forge_webhook(forge, *kind, endpoint_id))
             .collect();
+
         if webhooks.is_empty() {
             let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
             return Decision::Skip(format!("not subscribed to the event type {}", names.join(" or ")));
@@ -121,4 +123,18 @@ impl<'a> Rule<'a> {
             |name: &String| name == kind.as_str() || name == ALL_TYPES || (name == EVENT_TYPE && kind.is_default());
         self.subscription.event_types.as_ref().is_none_or(|types| types.iter().any(selects))
     }
+}
+
+/// Describes a push or an alert. Any other event is only named.
+fn render_slack(source: &Source<'_>) -> Webhook {
+    let event = source.event;
+    if let Ok(push) = &source.push {
+        return slack::push(push);
+    }
+    if event.event_type == ALERT_EVENT
+        && let Ok(alert) = source.json()
+    {
+        return slack::alert(&alert);
+    }
+    slack::message(&format!("[{}] {}", event.aggregate_id, event.event_type))
 }

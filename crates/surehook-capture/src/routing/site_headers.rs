@@ -32,12 +32,14 @@ impl SiteHeaderCache {
         if !Profile::of(kind).hooks.has_site_headers {
             return Ok(());
         }
+
         // The aggregate is a repository, or `CONNECTION/NUMBER` while that has no mirror.
         let id = event.aggregate_id.split_once('/').map_or(event.aggregate_id, |(connection, _)| connection);
         let Ok(id) = id.parse::<Uuid>() else { return Ok(()) };
         if let Entry::Vacant(entry) = self.0.entry((kind, id)) {
             entry.insert(site_headers::find(client, kind, id).await?);
         }
+
         for webhook in webhooks {
             webhook.headers.extend(self.0[&(kind, id)].clone());
         }

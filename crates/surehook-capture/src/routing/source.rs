@@ -52,49 +52,58 @@ impl<'a> Source<'a> {
         subscriptions: &[Subscription],
         identities: &mut Identities,
     ) -> Result<Self, DatabaseError> {
-        let has_format = |kind| subscriptions.iter().any(|to| Format::parse(&to.format) == Some(Format::Forge(kind)));
-        let mut origin = None;
-        let mut reports = EventReports::default();
-        let push = match (event.event_type == EVENT_TYPE).then(|| serde_json::from_slice::<PushEvent>(event.payload)) {
-            None => Err(format!("an event of type {} is not a push", event.event_type)),
-            Some(Err(error)) => Err(format!("the payload is not a valid push: {error}")),
-            Some(Ok(push)) => {
-                let id = push.repository.id;
-                if let Entry::Vacant(entry) = identities.entry(id) {
-                    let has_forge_format = ForgeKind::ALL.into_iter().any(has_format);
-                    let source = if has_forge_format { bodies::source(client, id).await? } else { None };
-                    entry.insert(identity::resolve(client, id).await?.map(|repository| (repository, source)));
-                }
-                match identities[&id].clone() {
-                    Some((repository, source)) => {
-                        origin = source.as_ref().map(|source| source.kind);
-                        if let Some(source) = source.as_ref().filter(|source| has_format(source.kind)) {
-                            reports = bodies::of_event(client, push.event_id, &repository, source).await?;
-                        }
-                        let facts = source.map(|source| source.facts).unwrap_or_default();
-                        Ok(Push { event: push, repository, facts, recorded_at: event.created_at })
-                    }
-                    None => Err(format!("repository {id} is unknown")),
-                }
-            }
+        let push = match parse_push(&event) {
+            Ok(push) => push,
+            Err(reason) => return Ok(Self::without_reports(event, Err(reason))),
         };
+
+        let has_format = |kind| subscriptions.iter().any(|to| Format::parse(&to.format) == Some(Format::Forge(kind)));
+        let id = push.repository.id;
+        if let Entry::Vacant(entry) = identities.entry(id) {
+            let has_forge_format = ForgeKind::ALL.into_iter().any(has_format);
+            let source = if has_forge_format { bodies::source(client, id).await? } else { None };
+            entry.insert(identity::resolve(client, id).await?.map(|repository| (repository, source)));
+        }
+        let Some((repository, source)) = identities[&id].clone() else {
+            return Ok(Self::without_reports(event, Err(format!("repository {id} is unknown"))));
+        };
+
+        let origin = source.as_ref().map(|source| source.kind);
+        let mut reports = EventReports::default();
+        if let Some(source) = source.as_ref().filter(|source| has_format(source.kind)) {
+            reports = bodies::of_event(client, push.event_id, &repository, source).await?;
+        }
+
         let mut keeping_markers = Vec::new();
         let is_rendered = origin.is_some() && reports.verified.iter().all(|reported| reported.body.is_none());
-        if is_rendered && push.as_ref().is_ok_and(|push| SkipRequest::of(&push.event) == SkipRequest::LastPush) {
+        if is_rendered && SkipRequest::of(&push) == SkipRequest::LastPush {
             let endpoint_ids = Vec::from_iter(subscriptions.iter().map(|to| to.endpoint_id));
             keeping_markers = expecting_usual_builds(client, &endpoint_ids).await?;
         }
+
+        let facts = source.map(|source| source.facts).unwrap_or_default();
+        let push = Push { event: push, repository, facts, recorded_at: event.created_at };
         Ok(Self {
-            event,
-            payload: Bytes::copy_from_slice(event.payload),
-            push,
             origin,
             keeping_markers,
             reported: reports.verified,
             refused: reports.refused,
+            ..Self::without_reports(event, Ok(push))
+        })
+    }
+
+    fn without_reports(event: Event<'a>, push: Result<Push, String>) -> Self {
+        Self {
+            event,
+            payload: Bytes::copy_from_slice(event.payload),
+            push,
+            origin: None,
+            keeping_markers: Vec::new(),
+            reported: Vec::new(),
+            refused: Vec::new(),
             replaced: Vec::new(),
             rendered: HashMap::new(),
-        })
+        }
     }
 
     /// Records each of the forge's bodies in whose place one has been rendered.
@@ -128,11 +137,17 @@ impl<'a> Source<'a> {
     /// The webhooks for a push in this format. Those that the forge itself sent keep their order.
     pub(super) fn forge_events(&self, forge: ForgeKind, push: &PushEvent) -> Vec<ForgeEvent> {
         let usual = if self.origin == Some(forge) { forge.own_events_for(push) } else { forge.events_for(push) };
+
         let mut events = Vec::new();
-        for reported in self.reported.iter().filter(|_| self.origin == Some(forge)) {
-            events
-                .extend(usual.iter().chain(forge.events()).copied().find(|event| event.report_kind() == reported.kind));
+        if self.origin == Some(forge) {
+            for reported in &self.reported {
+                let mut known = usual.iter().chain(forge.events()).copied();
+                if let Some(event) = known.find(|event| event.report_kind() == reported.kind) {
+                    events.push(event);
+                }
+            }
         }
+
         for (position, event) in usual.iter().enumerate() {
             if !events.contains(event) {
                 events.insert(position, *event);
@@ -146,24 +161,31 @@ impl<'a> Source<'a> {
             Ok(push) => push,
             Err(error) => return Webhook::failed(kind.as_str(), error),
         };
+
         if self.origin == Some(forge)
             && let Some(position) = self.refused.iter().position(|body| body.kind == kind.report_kind())
         {
             self.replaced.push(self.refused.remove(position));
         }
+
         if self.keeping_markers.contains(&endpoint_id) {
             let mut webhook = forge.render(kind, push);
             // Webhooks with the same name share one stored body.
             webhook.name = private_name(&webhook.name, endpoint_id);
             return webhook;
         }
+
         let render = || {
             let Some(origin) = self.origin else { return forge.render(kind, push) };
             let reported = self.reported.iter_mut().find(|reported| reported.kind == kind.report_kind());
             let is_lost = origin == forge && reported.is_none();
-            if let Some(body) = reported.filter(|_| origin == forge).and_then(|reported| reported.body.take()) {
+            if origin == forge
+                && let Some(reported) = reported
+                && let Some(body) = reported.body.take()
+            {
                 return Relayed::ref_update(forge, kind).render(body.into());
             }
+
             let mut push = push.clone();
             disable_misleading_skip_markers(&mut push.event);
             push.event.reconstructed |= is_lost;
@@ -171,4 +193,12 @@ impl<'a> Source<'a> {
         };
         self.rendered.entry((forge, kind)).or_insert_with(render).clone()
     }
+}
+
+/// The push that an event describes, or why the event is not one.
+fn parse_push(event: &Event<'_>) -> Result<PushEvent, String> {
+    if event.event_type != EVENT_TYPE {
+        return Err(format!("an event of type {} is not a push", event.event_type));
+    }
+    serde_json::from_slice(event.payload).map_err(|error| format!("the payload is not a valid push: {error}"))
 }

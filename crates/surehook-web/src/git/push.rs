@@ -56,46 +56,40 @@ pub(super) async fn receive_pack(
     caller: &Caller,
     request: Request,
 ) -> Result<Response, Refused> {
+    // A temporary refusal waits for the commands, which show whether the client can print its message.
     let granted = match granted {
         Err(refused) if refused.temporary_message().is_none() => return Err(refused),
         granted => granted,
     };
+
     let inner = &service.inner;
     let settings = &inner.settings;
     let (parts, body) = request.into_parts();
     let head_bytes_max = settings.refs_per_push_max as u64 * HEAD_BYTES_PER_REF + 1024 * 1024;
     let bytes_max = settings.pack_bytes_max.saturating_add(head_bytes_max);
     let mut body = RequestBody::new(&parts.headers, body, bytes_max, settings.body_idle_max)?;
+
     let content_type = reply::result_type(Service::ReceivePack);
     let first = match body.opening(PROBE.len()).await? {
         Opening::All(bytes) if bytes == PROBE => return Ok(reply::from_git(&content_type, Body::empty())),
         Opening::All(bytes) if bytes.is_empty() => return Err(BodyFault::Refused("it is empty").into()),
         Opening::All(bytes) | Opening::More(bytes) => bytes,
     };
+
     let limits = HeadLimits {
         refs_max: settings.refs_per_push_max,
         name_bytes_max: settings.ref_name_bytes_max,
         option_bytes_max: settings.push_option_bytes_max,
         bytes_max: usize::try_from(head_bytes_max).unwrap_or(usize::MAX),
     };
-    let ready = async {
-        let granted = granted?;
-        let report = |refused: &Refused| service.report_refusal(&granted.repository, refused);
-        let slot = service.slot(Service::ReceivePack).await.inspect_err(report)?;
-        inner.backend.prepare_push(&granted).await?;
-        let ref_lock = inner.backend.ref_lock_file().map(|path| RefLock::open(&path)).transpose();
-        let ref_lock = ref_lock.map_err(|error| service.storage_error(&granted, &error)).inspect_err(report)?;
-        let process = service.start(Service::ReceivePack, Phase::Request, &granted, caller, ref_lock.as_ref()).await;
-        let process = process.inspect_err(report)?;
-        Ok((granted, slot, process, ref_lock))
-    };
-    let (granted, slot, process, ref_lock) = match ready.await {
+    let (granted, slot, process, ref_lock) = match start_git(service, granted, caller).await {
         Ok(ready) => ready,
         Err(refused) => {
             let framing = timeout(settings.drain_max, framing_of(first, body, HeadParser::new(limits))).await;
             return refuse(refused, framing.unwrap_or_default());
         }
     };
+
     let (client, pending) = client::pair(settings.client_stall_max);
     let head = HeadParser::new(limits).allow_blind_deletions(ref_lock.is_some());
     let push = Push {
@@ -110,9 +104,30 @@ pub(super) async fn receive_pack(
         fault: Mutex::new(None),
         messages: Mutex::default(),
     };
+
     point("push.git_started");
     inner.tasks.spawn(push.run(process, slot, body, first, client));
     pending.response(&content_type).await
+}
+
+/// Waits for a slot, lets the backend prepare the repository, and starts `git receive-pack`.
+async fn start_git(
+    service: &GitService,
+    granted: Result<Granted, Refused>,
+    caller: &Caller,
+) -> Result<(Granted, OwnedSemaphorePermit, GitProcess, Option<RefLock>), Refused> {
+    let granted = granted?;
+    let report = |refused: &Refused| service.report_refusal(&granted.repository, refused);
+
+    let slot = service.slot(Service::ReceivePack).await.inspect_err(report)?;
+    service.inner.backend.prepare_push(&granted).await?;
+
+    let ref_lock = service.inner.backend.ref_lock_file().map(|path| RefLock::open(&path)).transpose();
+    let ref_lock = ref_lock.map_err(|error| service.storage_error(&granted, &error)).inspect_err(report)?;
+
+    let process = service.start(Service::ReceivePack, Phase::Request, &granted, caller, ref_lock.as_ref()).await;
+    let process = process.inspect_err(report)?;
+    Ok((granted, slot, process, ref_lock))
 }
 
 /// Determines the framing of the response. Reads the whole body, because the client reads nothing until it is sent.
@@ -174,6 +189,7 @@ impl Push {
         let stdout = process.stdout.take();
         let mut stderr = process.stderr.take();
         let group = process.group();
+
         let feed = async {
             let Some(stdin) = stdin else { return };
             let inspect = |piece: &[u8]| self.inspect(piece);
@@ -181,18 +197,23 @@ impl Push {
             let feed = Feed { body, first, stdin, inspect, record, ending, drain_max: settings.drain_max };
             let _ = feed.run(|fault| *self.fault.lock() = Some(fault)).await;
         };
-        let work = async { tokio::join!(feed, self.finish(&mut process, stdout, slot, &mut client)).1 };
+        let work = async {
+            let ((), finished) = tokio::join!(feed, self.finish(&mut process, stdout, slot, &mut client));
+            finished
+        };
         let drain = async {
             match &mut stderr {
                 Some(stderr) => stderr.drain().await,
                 None => std::future::pending().await,
             }
         };
+
         let (ending, was_killed) = tokio::select! {
             ending = work => ending,
             never = drain => match never {},
             never = self.end_on_stop(group) => match never {},
         };
+
         self.report(&ending, was_killed, &stderr.map(|stderr| stderr.text()).unwrap_or_default());
         self.conclude(ending, client).await;
     }
@@ -204,14 +225,17 @@ impl Push {
         let fault = *self.fault.lock();
         let mut messages = self.messages.lock();
         messages.extend(stderr.as_bytes());
+
         let is_interrupted = fault.is_some() || inner.ending.is_cancelled();
-        match (messages.server_failure(ending, was_killed).filter(|_| !is_interrupted), ending) {
+        let failure = if is_interrupted { None } else { messages.server_failure(ending, was_killed) };
+        match (failure, ending) {
             (Some((cause, error)), _) => inner.failures.report(repository, cause, &error),
             (None, Ending::Whole(report)) if report.contains_str("ok refs/") => {
                 inner.failures.record_success(repository);
             }
             (None, _) => {}
         }
+
         if *ending == Ending::Broken {
             tracing::warn!(repository = %repository.name, ?fault, stderr, "a push ended without a report from git");
         }
@@ -250,6 +274,7 @@ impl Push {
     async fn record(&self) -> Result<(), BodyFault> {
         let head = self.head();
         self.check_deleted_values(head.deleted).await?;
+
         let push = NotedPush {
             push_id: self.id,
             pusher: self.granted.pusher.clone(),
@@ -261,6 +286,7 @@ impl Push {
             tracing::warn!(repository = %self.granted.repository.name, ?refusal, "a push was refused");
             if refusal == Refusal::NotFound { BodyFault::RepositoryGone } else { BodyFault::Unrecorded }
         })?;
+
         let incoming = self.head.lock().take_branches();
         self.adopt_default_branch(incoming).await;
         Ok(())
@@ -273,6 +299,7 @@ impl Push {
         if repository.origin == Origin::Imported {
             return;
         }
+
         let path = repository.path.clone();
         *self.creating_head.lock() = None;
         let adopted = surehook_core::blocking::run(move || head::adopt(&path, &incoming)).await;
@@ -300,6 +327,7 @@ impl Push {
         if deleted.is_empty() {
             return Ok(());
         }
+
         let path = self.granted.repository.path.clone();
         let all_exist = surehook_core::blocking::run(move || {
             let opened = surehook_git::open_options().open(path);
@@ -332,17 +360,21 @@ impl Push {
         let filter = self.pass(stdout, client).await;
         let status = process.wait().await;
         drop(slot);
+
         let was_killed = status.as_ref().is_ok_and(|status| status.signal().is_some());
         let exit = if status.is_ok_and(|status| status.success()) { Exit::Success } else { Exit::Failure };
         let filter = filter.unwrap_or_else(|| ResponseFilter::new(self.framing(), HELD_BYTES_MAX));
         let ending = filter.finish(exit);
+
         // A deleted ref stays locked until the deletion is captured. An update is safe in the reflog by now.
         let deletes = self.head.lock().head().updates.values().any(ObjectId::is_null);
         let ref_lock = self.ref_lock.lock().take().filter(|_| deletes);
         point("push.git_ended");
+
         self.adopt_default_branch(Vec::new()).await;
         self.capture(client, ref_lock).await;
         point("push.announced");
+
         self.send_link(client, &ending).await;
         (ending, was_killed)
     }
@@ -387,6 +419,7 @@ impl Push {
             let _ref_lock = ref_lock;
             backend.pushed(&granted, id).await
         });
+
         let deadline = Instant::now() + inner.settings.hold_max;
         let outcome = loop {
             tokio::select! {
@@ -395,6 +428,7 @@ impl Push {
                 () = sleep(inner.settings.keepalive_every) => self.send_side_band(client, Bytes::from_static(EMPTY_PROGRESS)).await,
             }
         };
+
         let line = match outcome {
             Some(Ok(PushOutcome::Announced(events))) => {
                 tracing::debug!(%repository, commands, events, "push captured");
@@ -423,7 +457,8 @@ impl Push {
         match (ending, fault) {
             (_, Some(fault)) => {
                 let refused = Refused::from(fault);
-                match refused.temporary_message().or(refused.limit_message().filter(|_| self.hides_error_bodies)) {
+                let limit_message = if self.hides_error_bodies { refused.limit_message() } else { None };
+                match refused.temporary_message().or(limit_message) {
                     Some(message) if !client.has_begun() && self.framing() == Framing::SideBand => {
                         client.send(fatal_response(message)).await;
                         client.end();

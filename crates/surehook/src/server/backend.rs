@@ -1,7 +1,7 @@
 //! Connects the Git server to tokens, repositories and capture.
 
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -67,23 +67,18 @@ impl Backend {
         public_url: String,
         problems: LocalProblems,
     ) -> Self {
-        let storage_id = storage.storage_id;
-        let storage_root = storage.root.clone();
-        let caught_up = Mutex::default();
-        let failures = PushFailures(problems);
-        let [token_lookups, public_lookups] = [(); 2].map(|()| database.with_quota(LOOKUP_CONNECTIONS_MAX));
         Self {
+            token_lookups: database.with_quota(LOOKUP_CONNECTIONS_MAX),
+            public_lookups: database.with_quota(LOOKUP_CONNECTIONS_MAX),
             database,
-            token_lookups,
-            public_lookups,
-            storage_id,
-            storage_root,
+            storage_id: storage.storage_id,
+            storage_root: storage.root.clone(),
             capturer,
             preemption,
             drift,
-            failures,
+            failures: PushFailures(problems),
             public_url,
-            caught_up,
+            caught_up: Mutex::default(),
             mirrors: Mutex::default(),
         }
     }
@@ -116,26 +111,32 @@ impl Backend {
         if self.capturer.lease().is_some_and(|lease| !lease.is_active()) {
             return Err(Refusal::Unavailable(STANDBY.into()));
         }
+
         // Git sends an empty password for a URL with only a user name.
         let credentials = credentials.filter(|given| !given.password.expose_secret().is_empty());
         let Some(credentials) = credentials else {
             return self.authorize_public(name, access, Refusal::Unauthenticated).await;
         };
+
         let wanted = match access {
             Access::Read => tokens::Access::Read,
             Access::Push => tokens::Access::Push,
         };
         let token = credentials.password.expose_secret();
-        let refuse =
-            |error| if access == Access::Push { self.refuse_push(name, error) } else { database_unavailable(error) };
+        let refuse = |error| match access {
+            Access::Read => database_unavailable(error),
+            Access::Push => self.refuse_push(name, error),
+        };
         let (verdict, requested) =
             permissions::authorize(&self.token_lookups, token, name.as_str(), wanted).await.map_err(refuse)?;
+
         let pusher = match verdict {
             Verdict::Granted { token_id, note, .. } => note.unwrap_or_else(|| format!("token {token_id}")),
             Verdict::Unknown => return Err(Refusal::Unauthenticated),
             Verdict::Forbidden => return self.authorize_public(name, access, Refusal::Forbidden).await,
         };
         let RequestedRepository { repository: found, is_mirror } = requested.ok_or(Refusal::NotFound)?;
+
         // The original installation still uses that directory.
         if access == Access::Push
             && found.origin == repositories::Origin::Imported
@@ -143,11 +144,13 @@ impl Backend {
         {
             return Err(Refusal::Unavailable("this server is a paused copy, and changes no watched repository".into()));
         }
+
         if is_mirror {
             self.mirrors.lock().insert(found.repository_id);
         } else {
             self.mirrors.lock().remove(&found.repository_id);
         }
+
         // A repository that is held or unavailable has its own alert.
         let log = |refusal: &Refusal| {
             if let (Access::Push, Refusal::Unavailable(cause)) = (access, refusal) {
@@ -164,13 +167,16 @@ impl Backend {
         if access == Access::Push {
             return Err(refusal);
         }
+
         let found =
             repositories::find_by_name(&self.public_lookups, name.as_str()).await.map_err(database_unavailable)?;
         let Some(found) = found else { return Err(refusal) };
+
         let settings = permissions::read(&self.public_lookups, found.repository_id).await;
         if !settings.map_err(database_unavailable)?.public_read {
             return Err(refusal);
         }
+
         let repository = self.on_disk(found, name, access)?;
         self.verify_identity(&repository).await?;
         Ok(Granted { repository, pusher: None })
@@ -180,21 +186,8 @@ impl Backend {
         if found.storage_id != self.storage_id {
             return Err(Refusal::Unavailable("this repository is served by another machine".into()));
         }
-        let reason = || found.state_reason.clone().unwrap_or_else(|| "no reason is recorded".into());
-        match found.state {
-            RepositoryState::Active => {}
-            RepositoryState::Held if access == Access::Read => {}
-            RepositoryState::Held => {
-                return Err(Refusal::Unavailable(format!(
-                    "this repository is held until its operator confirms: {}",
-                    reason()
-                )));
-            }
-            RepositoryState::Unavailable => {
-                return Err(Refusal::Unavailable(format!("this repository is unavailable: {}", reason())));
-            }
-            _ => return Err(Refusal::NotFound),
-        }
+        check_state(&found, access)?;
+
         let origin = match found.origin {
             repositories::Origin::Hosted => Origin::Hosted,
             repositories::Origin::Imported => Origin::Imported,
@@ -202,18 +195,9 @@ impl Backend {
         let object_format = if found.object_format == "sha256" { ObjectFormat::Sha256 } else { ObjectFormat::Sha1 };
         let path = found.git_dir(&self.storage_root);
         if origin == Origin::Imported {
-            let owner = Owner::of(&path)
-                .map_err(|error| Refusal::Unavailable(format!("cannot access the repository's directory: {error}")))?;
-            // Under another account, Git would create files that the owner cannot write, and would run the owner's
-            // hooks.
-            if owner.relation() != Relation::Same {
-                return Err(Refusal::Unavailable(
-                    "this watched repository belongs to another account: push and fetch at its original URL; its \
-                     webhooks are still sent"
-                        .into(),
-                ));
-            }
+            check_owner(&path)?;
         }
+
         Ok(RepositoryOnDisk { id: found.repository_id, name: name.clone(), path, object_format, origin })
     }
 
@@ -244,6 +228,7 @@ impl Backend {
             }
             Err(error) => error.to_string(),
         };
+
         self.failures.report(
             &granted.repository,
             Cause::Repository(problem::Cause::Unspecified, EARLIER_CHANGES),
@@ -290,10 +275,12 @@ impl GitBackend for Backend {
             if granted.repository.origin == Origin::Hosted {
                 self.preemption.ask(id);
             }
+
             let epoch = self.capturer.lease().and_then(Lease::epoch);
             if self.caught_up.lock().get(&id) == Some(&epoch) {
                 return Ok(());
             }
+
             self.capture_earlier(granted, Vec::new()).await?;
             self.caught_up.lock().insert(id, epoch);
             Ok(())
@@ -306,20 +293,24 @@ impl GitBackend for Backend {
                 self.report_database(&granted.repository.name, &error);
                 Refusal::Unavailable(format!("cannot record the push: {error}"))
             };
+
             // Record the push first, so that no capture sees its deletions without the request for them.
             let target = {
                 let session = self.database.session().await.map_err(refused)?;
                 running::begin(&session, granted.repository.id, &push, self.capturer.lease()).await.map_err(refused)?
             };
+
             // A server that was paused has not noticed yet that it lost the lease.
             if target.has_lost_lease {
                 return Err(Refusal::Unavailable(STANDBY.into()));
             }
+
             // The repository may have been removed or renamed while the push waited for a slot.
             if !target.is_followed || target.name != granted.repository.name.as_str() {
                 running::forget(&self.database, push.push_id).await.map_err(refused)?;
                 return Err(Refusal::NotFound);
             }
+
             let at_risk = refs_at_risk(push, &target.pending_deletions);
             if at_risk.is_empty() { Ok(()) } else { self.capture_earlier(granted, at_risk).await }
         })
@@ -338,6 +329,7 @@ impl GitBackend for Backend {
         Box::pin(async move {
             let repository_id = granted.repository.id;
             let repository = granted.repository.name.as_str();
+
             let capturing = self.drift.capturing(repository_id);
             match self.capturer.capture_push(repository_id).await {
                 Ok(result) => {
@@ -353,6 +345,7 @@ impl GitBackend for Backend {
                 Err(error) => {
                     // The next push waits until this one is recorded.
                     self.caught_up.lock().remove(&repository_id);
+
                     let message = client_message(&error).to_owned();
                     let error = &error as &dyn std::error::Error;
                     tracing::warn!(repository, %repository_id, error, "push stored but not captured yet; its events will follow");
@@ -361,6 +354,34 @@ impl GitBackend for Backend {
             }
         })
     }
+}
+
+/// Allows any access to an active repository, and reading a held one.
+fn check_state(found: &Repository, access: Access) -> Result<(), Refusal> {
+    let reason = found.state_reason.as_deref().unwrap_or("no reason is recorded");
+    match found.state {
+        RepositoryState::Active => Ok(()),
+        RepositoryState::Held if access == Access::Read => Ok(()),
+        RepositoryState::Held => {
+            Err(Refusal::Unavailable(format!("this repository is held until its operator confirms: {reason}")))
+        }
+        RepositoryState::Unavailable => Err(Refusal::Unavailable(format!("this repository is unavailable: {reason}"))),
+        _ => Err(Refusal::NotFound),
+    }
+}
+
+/// Refuses another account's repository. Git would create files that the owner cannot write, and run the owner's hooks.
+fn check_owner(path: &Path) -> Result<(), Refusal> {
+    let owner = Owner::of(path)
+        .map_err(|error| Refusal::Unavailable(format!("cannot access the repository's directory: {error}")))?;
+    if owner.relation() != Relation::Same {
+        return Err(Refusal::Unavailable(
+            "this watched repository belongs to another account: push and fetch at its original URL; its \
+             webhooks are still sent"
+                .into(),
+        ));
+    }
+    Ok(())
 }
 
 /// The refs whose history this push could erase: those it deletes, which lose their reflog, and those whose deletion by
@@ -400,8 +421,11 @@ fn is_outage(error: &DatabaseError) -> bool {
     const READ_ONLY: &str = "25006";
     const CONNECTION_CLASS: &str = "08";
     const SHUTDOWN_CLASS: &str = "57P";
+
+    if matches!(error, DatabaseError::Session(_)) {
+        return true;
+    }
     match error.sqlstate() {
-        _ if matches!(error, DatabaseError::Session(_)) => true,
         Some(code) => code == READ_ONLY || code.starts_with(CONNECTION_CLASS) || code.starts_with(SHUTDOWN_CLASS),
         None => error.is_unavailable(),
     }
