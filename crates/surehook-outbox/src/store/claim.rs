@@ -1,4 +1,19 @@
 //! Claims lanes and reads their pending deliveries.
+//!
+//! # Why two workers never send one lane
+//!
+//! A lane is the queue of one endpoint and ordering key, and is one row of `outbox_lanes`. Suppose that it is due, and
+//! that workers A and B run `claim.sql` at the same moment:
+//!
+//! 1. A locks the row first, so B skips it.
+//! 2. A's statement makes A the owner, raises the epoch from 20 to 21, and moves `ready_at` to the end of a lease. Its
+//!    commit frees the lock, but the lane is no longer due, so B's next claim does not find it either.
+//! 3. B can claim the lane only after A releases it, the lease ends, or A is declared dead; see `workers`. Before each
+//!    request, A's `may_send` checks that the lease outlasts the timeout, and that A's last heartbeat is too recent for
+//!    that verdict.
+//!
+//! If A stalls after that check, its one request can still arrive after B has taken over, as a duplicate with the same
+//! id. B's claim has epoch 22, so `record` discards A's result.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -107,6 +122,7 @@ pub(crate) async fn poll_readable_endpoints(
     known: &[Uuid],
 ) -> Result<Polled, DatabaseError> {
     let rows = session.fetch_all(statement, &[&known]).await?;
+
     let mut endpoints = Vec::with_capacity(rows.len());
     let mut decrypted = Ok(());
     let mut large_bytes = HashMap::new();
@@ -124,7 +140,9 @@ pub(crate) async fn poll_readable_endpoints(
             Err(error) => decrypted = Err(error),
         }
     }
-    Ok(Polled { due: DueEndpoints { now: rows.first().map(|row| row.get("now")), endpoints }, decrypted, large_bytes })
+
+    let now = rows.first().map(|row| row.get("now"));
+    Ok(Polled { due: DueEndpoints { now, endpoints }, decrypted, large_bytes })
 }
 
 /// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
@@ -196,7 +214,11 @@ pub async fn claim_suspect(
 
 /// The public functions return large bodies too. A worker loads those separately, within the memory budget.
 async fn with_whole_bodies(session: &Session, mut claimed: Claimed) -> Result<Claimed, DatabaseError> {
-    for lane in claimed.lanes.iter_mut().filter(|lane| lane.deliveries.iter().any(|delivery| delivery.body.is_none())) {
+    for lane in &mut claimed.lanes {
+        if lane.deliveries.iter().all(|delivery| delivery.body.is_some()) {
+            continue;
+        }
+
         statement!(READ_FORMAT = "SELECT format FROM endpoints WHERE endpoint_id = $1");
         let endpoint = session.fetch_one(&READ_FORMAT, &[&lane.endpoint_id]).await?;
         load_bodies(session, &mut lane.deliveries, endpoint.try_get(0)?).await?;
@@ -243,9 +265,18 @@ pub(crate) async fn claim_of(
             ],
         )
         .await?;
+
+    let lanes = group_by_lane(&rows);
+    let chosen = rows.first().map_or(0, |row| row.get::<_, i64>("chosen"));
+    let some_changed = usize::try_from(chosen).is_ok_and(|chosen| chosen > lanes.len());
+    Ok(Claimed { lanes, some_changed })
+}
+
+/// A claim returns one row for each delivery, in no order, and repeats the columns of its lane in each.
+fn group_by_lane(rows: &[Row]) -> Vec<ClaimedLane> {
     let mut lanes: Vec<ClaimedLane> = Vec::new();
     let mut indexes: HashMap<i64, usize> = HashMap::new();
-    for row in &rows {
+    for row in rows {
         let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
         let index = *indexes.entry(lane_id).or_insert_with(|| {
             lanes.push(claimed(lane_id, row));
@@ -253,12 +284,11 @@ pub(crate) async fn claim_of(
         });
         lanes[index].deliveries.extend(delivery(row));
     }
+
     for lane in &mut lanes {
         in_order(&mut lane.deliveries);
     }
-    let chosen = rows.first().map_or(0, |row| row.get::<_, i64>("chosen"));
-    let some_changed = usize::try_from(chosen).is_ok_and(|chosen| chosen > lanes.len());
-    Ok(Claimed { lanes, some_changed })
+    lanes
 }
 
 /// Row order depends on the query plan. Sorting here is cheaper than sorting rows with bodies in PostgreSQL.
@@ -375,11 +405,14 @@ async fn read_by(
             ],
         )
         .await?;
+
     let mut lanes: HashMap<i64, Vec<delivery::Delivery>> = HashMap::new();
     for row in &rows {
         lanes.entry(row.get("lane_id")).or_default().extend(delivery(row));
     }
-    lanes.values_mut().for_each(|deliveries| in_order(deliveries));
+    for deliveries in lanes.values_mut() {
+        in_order(deliveries);
+    }
     Ok(lanes)
 }
 
@@ -410,6 +443,7 @@ pub(super) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseEr
         _ => Conflict::SuccessIfMayHaveArrived,
     };
     let secrets = std::iter::once(&settings.secret).chain(&settings.secret_next);
+
     Ok(Target {
         endpoint_id: row.get("endpoint_id"),
         name: row.get("name"),

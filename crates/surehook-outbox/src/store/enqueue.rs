@@ -1,9 +1,13 @@
 //! Recording events in the caller's transaction: the Rust side of `outbox_enqueue_many`.
+//!
+//! Unlike `publish`, this numbers the deliveries at once. If transaction A enqueues delivery 8 of a lane, the lane stays
+//! locked until A ends. Transaction B waits, and then gets number 9, or 8 if A has rolled back.
 
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use jiff::Timestamp;
+use tokio_postgres::Row;
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 use uuid::Uuid;
 
@@ -60,6 +64,10 @@ pub enum Enqueued {
 }
 
 impl Enqueued {
+    fn of(event_id: Uuid, is_known: bool) -> Self {
+        if is_known { Self::Already(event_id) } else { Self::New(event_id) }
+    }
+
     /// The event's id.
     pub fn event_id(self) -> Uuid {
         match self {
@@ -129,6 +137,7 @@ pub(super) async fn fan_out(
     if is_large {
         expect_large_message(transaction);
     }
+
     let omits_copies = is_large && decisions.is_some();
     let is_omitted = |r: &Rendering<'_>| omits_copies && events.get(r.event).is_some_and(|e| e.payload == r.body);
     let params: Params<'_> = &[
@@ -147,6 +156,7 @@ pub(super) async fn fan_out(
         &column(renderings, |r| (!is_omitted(r)).then_some(r.body)),
         &decisions,
     ];
+
     // Here, a body that is NULL stands for the payload of its event.
     statement!(
         FAN_OUT_LARGE = "
@@ -169,17 +179,16 @@ pub(super) async fn fan_out(
         SELECT event_id, already FROM outbox_enqueue_many($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13)
          ORDER BY event_position"
     );
+
     // An application's role may call only outbox_enqueue_many.
     let (statement, params) = match decisions {
         Some(_) if omits_copies => (&FAN_OUT_LARGE, params),
         Some(_) => (&FAN_OUT, params),
         None => (&ENQUEUE_MANY, &params[..13]),
     };
+
     let rows = transaction.fetch_all(statement, params).await?;
-    Ok(rows
-        .iter()
-        .map(|row| if row.get(1) { Enqueued::Already(row.get(0)) } else { Enqueued::New(row.get(0)) })
-        .collect())
+    Ok(rows.iter().map(|row| Enqueued::of(row.get(0), row.get(1))).collect())
 }
 
 /// A recorded event and the lanes claimed with it.
@@ -200,7 +209,6 @@ pub(crate) async fn enqueue_and_claim(
     worker: Uuid,
     targets: &[(Arc<Target>, Timestamp)],
 ) -> Result<Claimed, DatabaseError> {
-    let held_for = |target: &Target| lease(target.timeout, 1);
     statement!(
         ENQUEUE_AND_CLAIM = "
         SELECT enqueued_id, already, lane_id, seq, delivery_id, created_at, endpoint_id, epoch, others
@@ -220,52 +228,62 @@ pub(crate) async fn enqueue_and_claim(
                 &worker,
                 &column(targets, |(target, _)| target.endpoint_id),
                 &column(targets, |(_, version)| *version),
-                &column(targets, |(target, _)| i64::from(milliseconds(held_for(target)))),
+                &column(targets, |(target, _)| i64::from(milliseconds(lease(target.timeout, 1)))),
             ],
         )
         .await?;
+
     let first =
         rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_enqueue_and_claim returned no row".into()))?;
     let event_id: Uuid = first.get("enqueued_id");
-    let enqueued = if first.get("already") { Enqueued::Already(event_id) } else { Enqueued::New(event_id) };
+    let enqueued = Enqueued::of(event_id, first.get("already"));
+
     let mut claimed = Claimed { enqueued, lanes: Vec::new(), more_is_due: false };
     let body = handed_over(event.payload);
     for row in &rows {
         let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
         let endpoint_id: Option<Uuid> = row.get("endpoint_id");
-        let target = targets.iter().find(|(target, _)| Some(target.endpoint_id) == endpoint_id);
-        let Some((target, _)) = target else {
-            claimed.more_is_due = true;
-            continue;
-        };
-        let seq: i64 = row.get("seq");
-        let created_at: Timestamp = row.get("created_at");
-        let delivery = Delivery {
-            seq,
-            delivery_id: row.get("delivery_id"),
-            event_id,
-            event_type: event.event_type.into(),
-            aggregate_id: event.aggregate_id.into(),
-            aggregate_name: event.aggregate_name.unwrap_or(event.aggregate_id).into(),
-            webhook_name: event.event_type.into(),
-            replay: false,
-            event_created_at: created_at,
-            headers: "{}".into(),
-            body: body.clone(),
-        };
-        claimed.lanes.push(ClaimedLane {
-            lane_id,
-            endpoint_id: target.endpoint_id,
-            epoch: row.get("epoch"),
-            done_seq: seq - 1,
-            last_seq: seq,
-            head: Head { others_got_through: row.get("others"), ..Head::default() },
-            crashes: 0,
-            lease: held_for(target),
-            deliveries: vec![delivery],
-        });
+        match targets.iter().find(|(target, _)| Some(target.endpoint_id) == endpoint_id) {
+            Some((target, _)) => {
+                let delivery = new_delivery(row, event_id, event, body.clone());
+                claimed.lanes.push(claimed_lane(row, lane_id, target, delivery));
+            }
+            None => claimed.more_is_due = true,
+        }
     }
     Ok(claimed)
+}
+
+/// Builds the delivery from the caller's event, which saves reading it back.
+fn new_delivery(row: &Row, event_id: Uuid, event: &NewEvent<'_>, body: Option<Bytes>) -> Delivery {
+    Delivery {
+        seq: row.get("seq"),
+        delivery_id: row.get("delivery_id"),
+        event_id,
+        event_type: event.event_type.into(),
+        aggregate_id: event.aggregate_id.into(),
+        aggregate_name: event.aggregate_name.unwrap_or(event.aggregate_id).into(),
+        webhook_name: event.event_type.into(),
+        replay: false,
+        event_created_at: row.get("created_at"),
+        headers: "{}".into(),
+        body,
+    }
+}
+
+/// The lane was idle, so `delivery` is its only pending one.
+fn claimed_lane(row: &Row, lane_id: i64, target: &Target, delivery: Delivery) -> ClaimedLane {
+    ClaimedLane {
+        lane_id,
+        endpoint_id: target.endpoint_id,
+        epoch: row.get("epoch"),
+        done_seq: delivery.seq - 1,
+        last_seq: delivery.seq,
+        head: Head { others_got_through: row.get("others"), ..Head::default() },
+        crashes: 0,
+        lease: lease(target.timeout, 1),
+        deliveries: vec![delivery],
+    }
 }
 
 /// The copy of a payload that the claimed lanes share. They load a large one within the memory budget instead.
@@ -298,6 +316,6 @@ pub mod sqlx_adapter {
             .bind(event.idempotency_key)
             .fetch_one(connection)
             .await?;
-        Ok(if already { Enqueued::Already(event_id) } else { Enqueued::New(event_id) })
+        Ok(Enqueued::of(event_id, already))
     }
 }

@@ -1,4 +1,13 @@
 //! Stages an event in the caller's transaction with `outbox_publish`.
+//!
+//! # Why producers do not block each other
+//!
+//! Transactions A and B both publish an event about `order-17`. Each inserts its own row into `outbox_staged_events`,
+//! with an id from a sequence. Neither touches the lane of `order-17`, so B can commit while A stays open. A worker
+//! later gives each committed event its number in the lane; see `staged`.
+//!
+//! The price is that these two events can arrive in either order. `enqueue` makes the opposite choice: it locks the lane
+//! in the producer's transaction. Here, B waits for A only if both use the same idempotency key.
 
 use uuid::Uuid;
 

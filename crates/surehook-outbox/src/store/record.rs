@@ -1,10 +1,19 @@
 //! Records the attempts, progress and dead letters of many lanes in one transaction.
+//!
+//! A delivery is pending until its result is recorded here. Suppose that worker A holds a lane in epoch 21, and the
+//! receiver has just accepted delivery 5:
+//!
+//! - Usually, A is still the owner in that epoch. The attempt and the new `done_seq` of 5 commit together.
+//! - If the database's response is lost, A records the batch again, and the stored attempt is not inserted twice.
+//! - If A dies before the commit, nothing is stored, and another worker sends 5 again; see `workers`.
+//! - If A only stalled, and another worker has claimed the lane in epoch 22, A's result is discarded as `lost`.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::bodies::STORED_BODY;
@@ -214,13 +223,31 @@ pub(crate) async fn record_in(
     extras: &Extras,
 ) -> Result<Recorded, DatabaseError> {
     let (recorded, previous_seq) = write(&transaction, worker, batch, extras).await?;
-    for letter in
-        batch.dead.iter().filter(|letter| previous_seq.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq))
-    {
-        insert_dead_letter(&transaction, letter).await?;
+
+    // Only the lanes in `previous_seq` were written. An earlier call has stored the dead letters up to that number.
+    for letter in &batch.dead {
+        if previous_seq.get(&letter.lane_id).is_some_and(|seq| letter.seq > *seq) {
+            insert_dead_letter(&transaction, letter).await?;
+        }
     }
+    mark_replays_delivered(&transaction, batch, &previous_seq).await?;
+    pause_gone_endpoints(&transaction, batch, &previous_seq).await?;
+    point("record.written");
+
+    transaction.commit().await?;
+    point("record.committed");
+    Ok(recorded)
+}
+
+/// Closes the dead letters whose replays succeeded in the written lanes.
+async fn mark_replays_delivered(
+    transaction: &Transaction<'_>,
+    batch: &Batch,
+    previous_seq: &HashMap<i64, i64>,
+) -> Result<(), DatabaseError> {
     let delivered: Vec<Uuid> =
         batch.replays_delivered.iter().filter(|(lane, _)| previous_seq.contains_key(lane)).map(|(_, id)| *id).collect();
+
     if !delivered.is_empty() {
         statement!(
             MARK_REPLAYS_DELIVERED = "
@@ -228,7 +255,20 @@ pub(crate) async fn record_in(
         );
         transaction.run(&MARK_REPLAYS_DELIVERED, &[&delivered]).await?;
     }
-    for (_, endpoint_id, reason) in batch.pauses.iter().filter(|(lane, ..)| previous_seq.contains_key(lane)) {
+    Ok(())
+}
+
+/// Pauses the endpoints that responded with 410 in the written lanes.
+async fn pause_gone_endpoints(
+    transaction: &Transaction<'_>,
+    batch: &Batch,
+    previous_seq: &HashMap<i64, i64>,
+) -> Result<(), DatabaseError> {
+    for (lane_id, endpoint_id, reason) in &batch.pauses {
+        if !previous_seq.contains_key(lane_id) {
+            continue;
+        }
+
         statement!(
             PAUSE_GONE_ENDPOINT = "
             UPDATE endpoints SET state = 'paused', state_reason = $2, gone_reason = $2, updated_at = clock_timestamp()
@@ -236,10 +276,7 @@ pub(crate) async fn record_in(
         );
         transaction.run(&PAUSE_GONE_ENDPOINT, &[endpoint_id, reason]).await?;
     }
-    point("record.written");
-    transaction.commit().await?;
-    point("record.committed");
-    Ok(recorded)
+    Ok(())
 }
 
 /// Writes lanes and attempts. Also returns the previous `done_seq` of each lane that the worker still held.
@@ -252,6 +289,7 @@ async fn write(
     let lanes = &batch.lanes;
     let attempts = &batch.attempts;
     let extra = |a: &Attempt| extras.get(&(a.lane_id, a.seq, a.attempt));
+
     statement!(RECORD_WITH_EXTRAS = RECORD_TEMPLATE, CAUSES = "$25", HEADERS = "$26", CODES = "$27");
     let rows = sql
         .fetch_all(
@@ -287,6 +325,12 @@ async fn write(
             ],
         )
         .await?;
+
+    Ok(read_recorded(&rows))
+}
+
+/// Reads the result of `record.sql`.
+fn read_recorded(rows: &[Row]) -> (Recorded, HashMap<i64, i64>) {
     let mut recorded = Recorded::default();
     let mut previous_seq = HashMap::new();
     for row in rows {
@@ -306,7 +350,7 @@ async fn write(
             recorded.lost.push(lane_id);
         }
     }
-    Ok((recorded, previous_seq))
+    (recorded, previous_seq)
 }
 
 async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) -> Result<(), DatabaseError> {
@@ -320,6 +364,7 @@ async fn insert_dead_letter(transaction: &Transaction<'_>, letter: &DeadLetter) 
         FORMAT = "e.format",
         NAME = "$6::text"
     );
+
     transaction
         .run(
             &INSERT_DEAD_LETTER,

@@ -1,4 +1,17 @@
 //! Worker heartbeats, and the release of a dead worker's lanes.
+//!
+//! # When a worker dies after its request
+//!
+//! Worker A sends delivery 5 of a lane, gets a 200, and is killed before `record` stores that. The lane's `done_seq` is
+//! still 4, and A is still its owner.
+//!
+//! 1. Worker B reads A's counter with each of its own heartbeats, and sees it unchanged for three seconds.
+//! 2. B calls `declare_dead`, which ends A's leases. Without that, the lane would become due when its lease expires.
+//! 3. The next `claim` finds a due lane that has an owner. It counts a crash, and notes that 5 may have arrived.
+//! 4. B sends 5 again, under the same id, by which the receiver recognizes the duplicate.
+//!
+//! Any later delivery that A had sent but not recorded is repeated too. After three crashes without progress, 5 becomes a
+//! dead letter instead, so that it cannot kill workers forever.
 
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -59,6 +72,7 @@ pub(crate) async fn beat_with_start(
 ) -> Result<Beat, DatabaseError> {
     statement!(RECORD_HEARTBEAT = include_str!("sql/workers_heartbeat.sql"));
     let row = session.fetch_one(&RECORD_HEARTBEAT, &[&worker, &node, &stalled, &env!("CARGO_PKG_VERSION")]).await?;
+
     let ids: Vec<Uuid> = row.get("other_ids");
     let counts: Vec<i64> = row.get("other_counts");
     let others = ids.into_iter().zip(counts).map(|(worker_id, count)| Heartbeat { worker_id, count }).collect();
@@ -83,6 +97,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
     if found == 0 {
         return Ok(None);
     }
+
     transaction.run(&FORGET_REPLACED, &[&dead.worker_id]).await?;
     // Keep a record for alerts, because the worker's row is about to be deleted.
     statement!(
@@ -92,6 +107,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
         ON CONFLICT (worker_id) DO UPDATE SET heartbeat_at = excluded.heartbeat_at, lost_at = excluded.lost_at"
     );
     transaction.run(&RECORD_LOST_WORKER, &[&dead.worker_id]).await?;
+
     let freed = transaction.run(&EXPIRE_LEASES, &[&dead.worker_id]).await?;
     statement!(
         DELETE_IF_WITHOUT_LEASES = "
@@ -100,6 +116,7 @@ pub async fn declare_dead(session: &mut Session, dead: Heartbeat) -> Result<Opti
                             WHERE ready_at IS NOT NULL AND owner = $1 AND leased_until > clock_timestamp())"
     );
     transaction.run(&DELETE_IF_WITHOUT_LEASES, &[&dead.worker_id]).await?;
+
     transaction.commit().await?;
     Ok(Some(freed))
 }
@@ -193,8 +210,10 @@ pub async fn count_alive(database: &Database) -> Result<i64, DatabaseError> {
 /// notice the missing heartbeat and release them.
 pub async fn leave(session: &Session, worker: Uuid) -> Result<(), DatabaseError> {
     session.run(&FORGET_REPLACED, &[&worker]).await?;
+
     statement!(DELETE_CONCURRENCY_STATES = "DELETE FROM outbox_windows WHERE worker_id = $1");
     session.run(&DELETE_CONCURRENCY_STATES, &[&worker]).await?;
+
     statement!(
         DELETE_IF_WITHOUT_LANES = "
         DELETE FROM outbox_workers AS w WHERE worker_id = $1

@@ -90,22 +90,27 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
     while !shared.stops.graceful.is_cancelled() {
         shared.progress.claims.mark_busy();
         shared.liveness.claims.beat();
+
         // Registered before claiming, so that work arriving meanwhile is not missed.
         let notified = shared.wake.notified();
         let room = shared.limiter.room();
-        let mut round = Round::Satisfied { lanes: 0 };
+
         let result = claim_round(&shared, &reports, &feed, &mut state, &workloads).await;
-        match tracker.record_work(result, |round| matches!(round, Round::Again | Round::Satisfied { lanes: 1.. })) {
-            Ok(found) => {
+        let result =
+            tracker.record_work(result, |round| matches!(round, Round::Again | Round::Satisfied { lanes: 1.. }));
+        let round = match result {
+            Ok(round) => {
                 log.reset();
-                round = found;
+                round
             }
             Err(error) => {
                 if log.record_failure() {
                     tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot claim work; retrying");
                 }
+                Round::Satisfied { lanes: 0 }
             }
-        }
+        };
+
         // The wake-up may concern an endpoint that is not in the workload yet.
         let woken = state.trigger == Trigger::WakeUp;
         if woken && round == (Round::Satisfied { lanes: 0 }) {
@@ -113,6 +118,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
         } else if woken {
             shared.poller.request_poll_soon();
         }
+
         shared.progress.claims.mark_idle();
         shared.liveness.claims.mark_idle();
         state.trigger = tokio::select! {
@@ -127,6 +133,7 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
             () = tokio::time::sleep(shared.settings.poll) => Trigger::Other,
             () = shared.stops.graceful.cancelled() => Trigger::Other,
         };
+
         if state.trigger == Trigger::WakeUp {
             shared.unrecorded.urge();
         }
@@ -134,6 +141,8 @@ pub(super) async fn run(shared: Arc<Shared>, reports: Reports, feed: Feed) {
             log_join_error(ended);
         }
     }
+
+    // The recorder stops last, when no lane can report any more.
     while !state.lanes.is_empty() {
         join_one_lane(&mut state).await;
     }
@@ -168,6 +177,7 @@ async fn claim_round(
     if !Arc::ptr_eq(&workload, &state.workload) {
         state.update(Arc::clone(&workload));
     }
+
     let is_full =
         shared.limiter.active() >= shared.settings.lanes_in_flight_max.saturating_mul(2) || shared.is_buffer_full();
     shared.limiter.set_exhausted(is_full);
@@ -175,27 +185,42 @@ async fn claim_round(
         return Ok(Round::MoreIsDue);
     }
     shared.held.set_isolated(false);
+
     // Read before claiming: a takeover after this point also takes the lanes claimed now.
     let Some(generation) = shared.fence.generation() else { return Ok(Round::Satisfied { lanes: 0 }) };
     let session = shared.database.claim_session().await?;
-    if !std::mem::replace(&mut state.is_planned, true) && shared.database.has_claim_connection() {
-        // An empty claim loads the catalog entries of all partitions, which would delay the first real one.
-        let reading = Reading { deliveries_max: 1, not_before: feed::recent(shared), only_native: true };
-        claim::claim(&session, shared.id, &[], reading).await?;
-    }
+    plan_once(shared, &session, state).await?;
     orphans::clear(shared, &session).await?;
+
     let claimer = Claimer { shared, reports, feed, workload: &workload, generation };
     let suspect_at = workload.endpoints.values().find(|known| known.has_suspect);
     let kind = state.isolation.next_kind(suspect_at.is_some(), Instant::now());
     shared.held.set_draining(kind == LaneKind::Suspect);
     if kind == LaneKind::Suspect {
-        let Some(known) = suspect_at.filter(|_| shared.limiter.active() == 0) else { return Ok(Round::MoreIsDue) };
-        return claimer.take_suspect(state, &session, known).await;
+        return match suspect_at {
+            Some(known) if shared.limiter.active() == 0 => claimer.take_suspect(state, &session, known).await,
+            _ => Ok(Round::MoreIsDue),
+        };
     }
+
     if state.trigger == Trigger::Poll && state.due.is_empty() {
         return Ok(Round::Satisfied { lanes: 0 });
     }
     claimer.take(state, &session).await
+}
+
+/// Runs one empty claim. It loads the catalog entries of all partitions, which would delay the first real one.
+async fn plan_once(shared: &Shared, session: &Session, state: &mut State) -> Result<(), DatabaseError> {
+    if state.is_planned {
+        return Ok(());
+    }
+    state.is_planned = true;
+
+    if shared.database.has_claim_connection() {
+        let reading = Reading { deliveries_max: 1, not_before: feed::recent(shared), only_native: true };
+        claim::claim(session, shared.id, &[], reading).await?;
+    }
+    Ok(())
 }
 
 /// The context of one round of claims.
@@ -214,6 +239,7 @@ impl Claimer<'_> {
             return Ok(if some_are_full { Round::MoreIsDue } else { Round::Satisfied { lanes: 0 } });
         }
         self.aim_probes(session, &mut quotas).await?;
+
         let claimed_at = Instant::now();
         let requested_at = self.shared.clock.now();
         let reading = Reading {
@@ -224,14 +250,36 @@ impl Claimer<'_> {
         point("claim.chosen");
         let bytes_max = self.shared.bytes_per_read(quotas.iter().map(|quota| quota.lanes).sum());
         let claimed = claim::claim_of(session, self.shared.id, &quotas, reading, false, bytes_max).await;
-        let claim::Claimed { lanes: claimed, some_changed } =
-            claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
-        let mut is_more = some_changed;
+        let claimed = claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
+
+        let is_more = self.note_claimed(state, &quotas, &claimed, requested_at, some_are_full);
+        let lanes = claimed.lanes.len();
+        self.begin(state, session, claimed.lanes, claimed_at).await?;
+
+        Ok(match (is_more, some_are_full) {
+            (true, _) => Round::Again,
+            (false, true) => Round::MoreIsDue,
+            (false, false) => Round::Satisfied { lanes },
+        })
+    }
+
+    /// Notes which endpoints have due lanes left, and advances the watermarks of the others. Returns whether another
+    /// claim may find more.
+    fn note_claimed(
+        &self,
+        state: &mut State,
+        quotas: &[Quota],
+        claimed: &claim::Claimed,
+        requested_at: Timestamp,
+        some_are_full: bool,
+    ) -> bool {
         let mut taken: HashMap<Uuid, usize> = HashMap::new();
-        for lane in &claimed {
+        for lane in &claimed.lanes {
             *taken.entry(lane.endpoint_id).or_default() += 1;
         }
-        for quota in &quotas {
+
+        let mut is_more = claimed.some_changed;
+        for quota in quotas {
             let is_whole = taken.get(&quota.endpoint_id) == Some(&quota.lanes);
             if is_whole {
                 state.due.insert(quota.endpoint_id);
@@ -241,17 +289,12 @@ impl Claimer<'_> {
                 is_more |= some_are_full;
             }
             self.shared.limiter.crowded(quota.endpoint_id, is_whole);
-            if !is_whole && !some_changed {
+
+            if !is_whole && !claimed.some_changed {
                 state.after.insert(quota.endpoint_id, quota.after.max(requested_at - COMMITTED_WITHIN));
             }
         }
-        let lanes = claimed.len();
-        self.begin(state, session, claimed, claimed_at).await?;
-        Ok(match (is_more, some_are_full) {
-            (true, _) => Round::Again,
-            (false, true) => Round::MoreIsDue,
-            (false, false) => Round::Satisfied { lanes },
-        })
+        is_more
     }
 
     /// Probes an open circuit with the newest untried delivery. A receiver can hang or be busy for some events only, and
@@ -273,7 +316,8 @@ impl Claimer<'_> {
     fn quotas(&self, state: &State) -> (Vec<Quota>, bool) {
         let Shared { limiter, settings, .. } = &**self.shared;
         let endpoints: Vec<&PolledEndpoint> = self.workload.endpoints.values().collect();
-        let demands: Vec<Demand> = (endpoints.iter())
+        let demands: Vec<Demand> = endpoints
+            .iter()
             .map(|known| {
                 let demand = limiter.demand(&known.target);
                 let is_due = demand.is_due || state.due.contains(&known.target.endpoint_id);
@@ -281,6 +325,7 @@ impl Claimer<'_> {
             })
             .collect();
         let granted = quotas::divide(&demands, limiter.active(), settings.lanes_in_flight_max);
+
         let mut quotas = Vec::new();
         let mut some_are_full = false;
         for ((known, demand), lanes) in endpoints.into_iter().zip(demands).zip(granted) {
@@ -306,6 +351,7 @@ impl Claimer<'_> {
         self.shared.held.set_isolated(true);
         self.shared.held.set_draining(false);
         state.isolation.begin(Instant::now());
+
         let claimed_at = Instant::now();
         let endpoint_id = known.target.endpoint_id;
         let mut claimed = contended::claim_one_suspect(self.shared, session, known).await;
@@ -316,6 +362,7 @@ impl Claimer<'_> {
             }
         }
         let claimed = claimed.inspect_err(|_| self.shared.orphans.scan_all())?;
+
         // The workload is stale now: this worker or another holds the lane.
         self.shared.poller.request_poll();
         let lanes = usize::from(claimed.is_some());
@@ -335,13 +382,17 @@ impl Claimer<'_> {
             return Ok(());
         }
         point("claim.committed");
+
         let leases: Vec<_> = claimed.iter().map(|lane| self.shared.held.add(lane, claimed_at)).collect();
         if let Err(error) = self.read_gaps(session, &mut claimed).await {
             // The lanes are released unchanged as soon as the database is available again.
-            claimed.iter().for_each(|lane| self.reports.send(Report::release(lane)));
+            for lane in &claimed {
+                self.reports.send(Report::release(lane));
+            }
             return Err(error);
         }
         point("claim.read");
+
         for (lane, lease) in claimed.into_iter().zip(leases) {
             let Some(known) = self.workload.endpoints.get(&lane.endpoint_id) else { continue };
             let held = HeldLane { target: Arc::clone(&known.target), lane, lease, generation: self.generation };
@@ -359,13 +410,15 @@ impl Claimer<'_> {
             .filter(|lane| lane.deliveries.first().is_none_or(|first| first.seq != lane.done_seq + 1))
             .filter_map(|lane| {
                 let format = self.workload.endpoints.get(&lane.endpoint_id)?.target.format.clone();
-                let until_seq = lane.last_seq.min(lane.done_seq + if lane.crashes > 0 { 1 } else { read_max });
+                let deliveries_max = if lane.crashes > 0 { 1 } else { read_max };
+                let until_seq = lane.last_seq.min(lane.done_seq + deliveries_max);
                 Some(Range { lane_id: lane.lane_id, after_seq: lane.done_seq, until_seq, format })
             })
             .collect();
         if ranges.is_empty() {
             return Ok(());
         }
+
         let mut found = feed::read_ranges(self.shared, session, &ranges).await?;
         for lane in claimed {
             if let Some(deliveries) = found.remove(&lane.lane_id) {

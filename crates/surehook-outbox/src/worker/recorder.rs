@@ -1,8 +1,12 @@
 //! The recorder: writes the lanes' reports in batches, or immediately when idle. If the database is unavailable or a
 //! lane is locked, the report waits for the next flush.
+//!
+//! For example, a lane delivers 5, 6 and 7 while the recorder is busy. Its three reports merge into one, so a single
+//! statement moves the lane's cursor to 7 and inserts the three attempts, along with the results of other lanes.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -57,8 +61,7 @@ struct Locked {
 
 impl Default for Waiting {
     fn default() -> Self {
-        let (lanes, locked, successes_recorded) = Default::default();
-        Self { lanes, group_max: GROUP_MAX, locked, successes_recorded }
+        Self { lanes: HashMap::new(), group_max: GROUP_MAX, locked: HashMap::new(), successes_recorded: HashMap::new() }
     }
 }
 
@@ -66,10 +69,10 @@ impl Waiting {
     fn add(&mut self, report: Report) {
         let Some(state) = &report.lane else { return };
         match self.lanes.entry(state.lane_id) {
-            std::collections::hash_map::Entry::Vacant(entry) => {
+            Entry::Vacant(entry) => {
                 entry.insert(report);
             }
-            std::collections::hash_map::Entry::Occupied(mut entry) => {
+            Entry::Occupied(mut entry) => {
                 let old = entry.get_mut();
                 match old.lane.as_ref().map_or(Ordering::Less, |old| old.epoch.cmp(&state.epoch)) {
                     Ordering::Equal => merge(old, report),
@@ -93,7 +96,8 @@ impl Waiting {
     fn back_off(&mut self, reports: HashMap<i64, Report>, now: Instant) {
         for (lane_id, report) in reports {
             let since = self.locked.get(&lane_id).map_or(now, |locked| locked.since);
-            self.locked.insert(lane_id, Locked { since, retry_at: now + ((now - since) / 2).min(LOCKED_RETRY_MAX) });
+            let delay = ((now - since) / 2).min(LOCKED_RETRY_MAX);
+            self.locked.insert(lane_id, Locked { since, retry_at: now + delay });
             self.add(report);
         }
         self.locked.retain(|id, _| self.lanes.contains_key(id));
@@ -105,6 +109,7 @@ impl Waiting {
         let mut ids: Vec<i64> = self.lanes.keys().copied().filter(is_due).collect();
         ids.sort_by_cached_key(|id| (Some(*id) != first, self.locked.contains_key(id), self.lanes[id].since()));
         ids.truncate(self.group_max);
+
         let mut taken = HashMap::new();
         let mut bytes = 0;
         for id in ids {
@@ -115,6 +120,7 @@ impl Waiting {
                 break;
             }
         }
+
         let mut batch = Batch::default();
         for report in taken.values() {
             batch.lanes.extend(report.lane.clone());
@@ -134,6 +140,7 @@ pub(super) async fn run(shared: Arc<Shared>, inbox: mpsc::Receiver<Report>) {
         () = gather(&shared, inbox, &waiting, &found_locked) => {}
         () = Box::pin(queue_for_locks(&shared, &waiting, &found_locked)) => {}
     }
+
     shared.liveness.recorder.mark_idle();
     let lanes = waiting.into_inner().lanes.len();
     if lanes > 0 {
@@ -150,6 +157,7 @@ async fn gather(shared: &Shared, mut inbox: mpsc::Receiver<Report>, waiting: &Mu
     let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("recorder");
     let mut gather_until = Instant::now();
+
     loop {
         shared.liveness.recorder.mark_idle();
         shared.progress.recorder.mark_idle();
@@ -165,26 +173,39 @@ async fn gather(shared: &Shared, mut inbox: mpsc::Receiver<Report>, waiting: &Mu
         if first.is_none() && due_at.is_none() {
             return;
         }
+
         let mut reports = Vec::from_iter(first);
         if due_at.is_none() {
             gather_finished(shared, &mut inbox, &mut reports, gather_until).await;
         }
         gather_until = Instant::now() + GATHER_FINISHED;
+
         shared.liveness.recorder.beat();
         shared.progress.recorder.mark_busy();
         let mut waiting = waiting.lock().await;
-        reports.into_iter().chain(std::iter::from_fn(|| inbox.try_recv().ok())).for_each(|report| waiting.add(report));
+        for report in reports {
+            waiting.add(report);
+        }
+        while let Ok(report) = inbox.try_recv() {
+            waiting.add(report);
+        }
+
         let result = tracker.record(flush(shared, &mut waiting, None).await);
         let lanes = waiting.lanes.len();
         if !waiting.locked.is_empty() {
             found_locked.notify_one();
         }
         drop(waiting);
-        if let Err(error) = result.inspect(|_| log.reset())
-            && log.record_failure()
-        {
-            tracing::warn!(error = %error_chain(&error), lanes, failures = log.failures(), "cannot record delivery results; retrying");
+
+        match result {
+            Ok(()) => log.reset(),
+            Err(error) => {
+                if log.record_failure() {
+                    tracing::warn!(error = %error_chain(&error), lanes, failures = log.failures(), "cannot record delivery results; retrying");
+                }
+            }
         }
+
         // Under load, let a batch fill. An idle recorder writes the next report immediately.
         if lanes > 0 || !inbox.is_empty() {
             tokio::time::sleep(if log.failures() == 0 { GATHER } else { RETRY_AFTER }).await;
@@ -224,6 +245,7 @@ async fn queue_for_locks(shared: &Shared, waiting: &Mutex<Waiting>, found_locked
         }
         locked.retain(|_, locked| locked.since.elapsed() >= QUEUE_AFTER);
         let lanes: Vec<i64> = locked.into_keys().collect();
+
         let queue = async {
             let mut permit = shared.lock_wait.acquire(&shared.database).await?;
             let Some((transaction, lane)) = permit.lock_one(&lanes).await? else { return Ok(()) };
@@ -246,49 +268,68 @@ async fn flush(
 ) -> Result<(), DatabaseError> {
     let began = Instant::now();
     let (transaction, lane_id) = granted.unzip();
-    let (batch, mut taken) = waiting.take(lane_id.map_or(began, |_| began + LOCKED_RETRY_MAX), lane_id);
+    let due_by = if lane_id.is_some() { began + LOCKED_RETRY_MAX } else { began };
+    let (batch, mut taken) = waiting.take(due_by, lane_id);
     let extras: Extras = taken.values().flat_map(|report| report.extras.clone()).collect();
+
     let written = match transaction {
         _ if taken.is_empty() => Ok(record::Recorded::default()),
         Some(transaction) => in_time(record::record_in(transaction, shared.id, &batch, &extras)).await,
         None => write(shared, &batch, &extras).await,
     };
-    match written {
-        Ok(recorded) => {
-            let was_full = shared.unrecorded.is_full();
-            let mut successes: Vec<Uuid> = Vec::new();
-            for written in &recorded.done {
-                let Some(report) = taken.remove(&written.lane_id) else { continue };
-                if report.succeeded {
-                    successes.push(report.endpoint_id);
-                }
-                update_claim(shared, &report, written, began);
-            }
-            for report in recorded.ended.iter().filter_map(|lane_id| taken.remove(lane_id)) {
-                with_lane(&report, |lane| shared.held.remove(lane.lane_id, lane.epoch));
-            }
-            for report in recorded.lost.iter().filter_map(|lane_id| taken.remove(lane_id)) {
-                with_lane(&report, |lane| {
-                    let lane_id = lane.lane_id;
-                    shared.held.lose(lane_id, lane.epoch);
-                    tracing::warn!(lane_id, "the lane was taken over; discarding this worker's results");
-                });
-            }
-            // The remaining lanes were locked, and wait for the next flush.
-            waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
-            waiting.back_off(taken, Instant::now());
-            shared.unrecorded.notify_written();
-            if recorded.more_is_due() || was_full {
-                shared.wake.wake_here();
-            }
-            note_success(shared, &mut waiting.successes_recorded, successes).await
-        }
-        Err(error) if error.is_data_error() => isolate_rejected(shared, waiting, taken, &error).await,
+
+    let recorded = match written {
+        Ok(recorded) => recorded,
+        Err(error) if error.is_data_error() => return isolate_rejected(shared, waiting, taken, &error).await,
         Err(error) => {
             taken.into_values().for_each(|report| waiting.add(report));
-            Err(error)
+            return Err(error);
         }
+    };
+
+    let was_full = shared.unrecorded.is_full();
+    let successes = settle_claims(shared, &recorded, &mut taken, began);
+    waiting.group_max = (waiting.group_max * 2).min(GROUP_MAX);
+
+    // The remaining lanes were locked, and wait for the next flush.
+    waiting.back_off(taken, Instant::now());
+
+    shared.unrecorded.notify_written();
+    if recorded.more_is_due() || was_full {
+        shared.wake.wake_here();
     }
+    note_success(shared, &mut waiting.successes_recorded, successes).await
+}
+
+/// Removes from `taken` each report that needs no further write, and updates the local claim of its lane. Returns the
+/// endpoints that had a success.
+fn settle_claims(
+    shared: &Shared,
+    recorded: &record::Recorded,
+    taken: &mut HashMap<i64, Report>,
+    began: Instant,
+) -> Vec<Uuid> {
+    let mut successes: Vec<Uuid> = Vec::new();
+    for written in &recorded.done {
+        let Some(report) = taken.remove(&written.lane_id) else { continue };
+        if report.succeeded {
+            successes.push(report.endpoint_id);
+        }
+        update_claim(shared, &report, written, began);
+    }
+
+    for report in recorded.ended.iter().filter_map(|lane_id| taken.remove(lane_id)) {
+        with_lane(&report, |lane| shared.held.remove(lane.lane_id, lane.epoch));
+    }
+
+    for report in recorded.lost.iter().filter_map(|lane_id| taken.remove(lane_id)) {
+        with_lane(&report, |lane| {
+            let lane_id = lane.lane_id;
+            shared.held.lose(lane_id, lane.epoch);
+            tracing::warn!(lane_id, "the lane was taken over; discarding this worker's results");
+        });
+    }
+    successes
 }
 
 /// Bisects a batch with a value that PostgreSQL rejects, so that the valid reports are written. The offending lane
@@ -304,6 +345,7 @@ async fn isolate_rejected(
         taken.into_values().for_each(|report| waiting.add(report));
         return Ok(());
     }
+
     for report in taken.into_values() {
         let Some((lane_id, epoch)) = report.lane.as_ref().map(|lane| (lane.lane_id, lane.epoch)) else { continue };
         let freed = shared.end_claim(lane_id, epoch).await;
@@ -370,6 +412,7 @@ async fn note_success(
     if endpoints.is_empty() {
         return Ok(());
     }
+
     let session = shared.database.worker_session().await?;
     record::note_success(&session, &endpoints).await?;
     recorded_at.extend(endpoints.into_iter().map(|endpoint_id| (endpoint_id, now)));
@@ -385,6 +428,7 @@ async fn leave(shared: &Shared) {
         shared.stops.heartbeat_ended.cancelled().await;
         workers::leave(&session, shared.id).await
     };
+
     match tokio::time::timeout(Duration::from_secs(2), left).await {
         Ok(Ok(())) => {}
         // Other workers will detect the missing heartbeat.

@@ -56,15 +56,18 @@ impl Connection {
                 notify.notify_one();
             }
         };
+
         let client = database.connect_dedicated("fan-out", on_message).await?;
         client.run_batch(&guarantees::configure_session(None)).await?;
         client.run_batch(&plans::CONFIGURE_WORKER).await?;
+
         statement!(WARM_UP = include_str!("sql/connection_warm_up.sql"));
         if let Err(error) = client.run_batch(&WARM_UP).await {
             tracing::debug!(%error, "cannot plan the fan-out in advance");
         }
         statement!(ROLLBACK = "ROLLBACK");
         client.run_batch(&ROLLBACK).await?;
+
         // A transaction that has notified cannot be prepared, so producers are never asked to where two-phase
         // commit is enabled.
         statement!(
@@ -99,6 +102,7 @@ impl Connection {
             self.client.run_batch(&LISTEN).await?;
             self.role = Role::Polling;
         }
+
         if self.role == Role::Polling && self.client.query_one(&self.try_lock, &[]).await?.get(0) {
             self.role = Role::Listening;
         }
@@ -156,6 +160,7 @@ impl Connection {
         if !crash::is_watched() {
             return Ok(self.client.query(statement, params).await?);
         }
+
         // Tests stop the process between the statement and its commit. After an error, COMMIT rolls back.
         statement!(BEGIN = "BEGIN");
         self.client.run_batch(&BEGIN).await?;
@@ -163,6 +168,7 @@ impl Connection {
         if rows.iter().flatten().any(|row| row.get::<_, i32>("events") > 0) {
             point("fan_out.written");
         }
+
         statement!(COMMIT = "COMMIT");
         self.client.run_batch(&COMMIT).await?;
         Ok(rows?)

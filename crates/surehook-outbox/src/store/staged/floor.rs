@@ -3,6 +3,10 @@
 //! Scans start there. Otherwise each would step over the backlog of every skipped ordering key, and over every deleted row
 //! that an old snapshot, such as a backup's, keeps from VACUUM.
 //!
+//! For example, the last id is 900, and an open transaction has drawn 850, which no scan can see yet. So 900 becomes only
+//! a candidate, noted with the transactions that are writing to the table. Once all of those have ended, the floor rises
+//! to 850 if that event is still staged, and to 900 if no lower one is.
+//!
 //! Ids can repeat after a failover, so a floor applies only to the server that it was found on. They can also repeat after
 //! a crash, which ends a dedicated connection but can go unnoticed in a pool.
 
@@ -63,29 +67,31 @@ impl Floor {
     /// have ended. `skipped` is sorted.
     pub(crate) async fn advance(&mut self, via: Via<'_>, skipped: Vec<String>) -> Result<(), DatabaseError> {
         self.advanced_at = Instant::now();
+
         statement!(READ_LAST_ID = "SELECT coalesce(pg_sequence_last_value('outbox_staged_events_staged_id_seq'), 0)");
         let last_id: i64 = via.fetch_one(&READ_LAST_ID, &[]).await?.get(0);
-        if last_id < self.candidate.as_ref().map_or(self.id, |candidate| candidate.id).max(self.durable_id) {
+        let known_id = self.candidate.as_ref().map_or(self.id, |candidate| candidate.id);
+        if last_id < known_id.max(self.durable_id) {
             // The sequence was restarted.
             *self = Self::new();
         }
+
         if self.verified_at.elapsed() > VERIFY_EVERY {
-            self.id = lowest_id(via, 0, self.id, &[]).await?;
-            if let Some((id, keys)) = &mut self.except {
-                *id = lowest_id(via, self.id, *id, keys).await?;
-            }
-            self.verified_at = Instant::now();
+            self.verify(via).await?;
         }
+
         let next_id = if matches!(via, Via::Dedicated(_)) { last_id } else { self.durable_id };
         if next_id - self.id < STEP_MIN {
             return Ok(());
         }
+
         // From then on, `outbox_check_staged_id` gives new events a higher id, even if the sequence is reset.
         statement!(
             RESERVE_IDS =
                 "WITH raised AS (UPDATE outbox_identity SET staged_floor = $1 WHERE staged_floor < $1) SELECT true"
         );
         via.fetch_one(&RESERVE_IDS, &[&next_id]).await?;
+
         // An INSERT takes this lock before it draws an id. A prepared transaction has no pid, and yields NULL.
         statement!(
             LIST_WRITERS = "
@@ -94,18 +100,31 @@ impl Floor {
                             AND database = (SELECT oid FROM pg_database WHERE datname = current_database()))"
         );
         let writers: Vec<Option<String>> = via.fetch_one(&LIST_WRITERS, &[]).await?.get(0);
+
         if let Some(candidate) = &self.candidate {
-            if writers.iter().any(|writer| writer.is_none() || candidate.writers.contains(writer)) {
+            let may_still_commit = writers.iter().any(|writer| writer.is_none() || candidate.writers.contains(writer));
+            if may_still_commit {
                 return Ok(());
             }
             self.id = lowest_id(via, self.id, candidate.id, &[]).await?;
             self.except = if skipped.is_empty() {
                 None
             } else {
-                Some((lowest_id(via, self.id(&skipped), candidate.id, &skipped).await?, skipped))
+                let id = lowest_id(via, self.id(&skipped), candidate.id, &skipped).await?;
+                Some((id, skipped))
             };
         }
         self.candidate = Some(Candidate { id: next_id, writers });
+        Ok(())
+    }
+
+    /// Lowers both floors to any row that was loaded below them.
+    async fn verify(&mut self, via: Via<'_>) -> Result<(), DatabaseError> {
+        self.id = lowest_id(via, 0, self.id, &[]).await?;
+        if let Some((id, keys)) = &mut self.except {
+            *id = lowest_id(via, self.id, *id, keys).await?;
+        }
+        self.verified_at = Instant::now();
         Ok(())
     }
 

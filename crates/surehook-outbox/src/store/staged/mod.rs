@@ -1,4 +1,14 @@
 //! Fanning out staged events: the Rust side of `outbox_fan_out_staged`.
+//!
+//! Producers only insert staged rows; see `publish`. A worker takes the locks that they avoid. In one short transaction,
+//! it deletes a batch of those rows, locks their lanes, and appends the deliveries in the order of `staged_id`.
+//!
+//! For example, transaction A stages event 41 and stays open, while B stages 42 for the same new lane and commits. A batch
+//! sees only 42, and makes it delivery 1. Once A commits, a later batch finds 41 and makes it delivery 2. Nobody has
+//! waited for A, and the lane's numbers have no gap even if A rolls back.
+//!
+//! - `connection` lets producers wake an idle worker.
+//! - `floor` finds the id at which a scan can start without missing a late commit.
 
 mod connection;
 mod floor;
@@ -131,19 +141,21 @@ pub(crate) async fn fan_out(
     offer: Offer<'_>,
 ) -> Result<Batch, DatabaseError> {
     let (only, skipped, until_id, events_max) = match selection {
-        Selection::Except { keys, .. } => {
-            (None, Some(keys).filter(|keys| !keys.is_empty()), i64::MAX, BATCH_EVENTS_MAX)
-        }
+        Selection::Except { keys: [], .. } => (None, None, i64::MAX, BATCH_EVENTS_MAX),
+        Selection::Except { keys, .. } => (None, Some(keys), i64::MAX, BATCH_EVENTS_MAX),
         Selection::Only { keys, until_id, events_max } => (Some(keys), None, until_id, events_max),
     };
     let (from_id, server) = match selection {
         Selection::Except { keys, floor, .. } => (floor.id(keys), floor.server()),
         Selection::Only { .. } => (0, None),
     };
+
     let endpoints = column(offer.targets, |(target, _)| target.endpoint_id);
     let versions = column(offer.targets, |(_, version)| *version);
     let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1)));
-    if let (Via::Dedicated(connection), Selection::Except { keys: [], expects_single: true, .. }) = (via, selection)
+
+    if let Via::Dedicated(connection) = via
+        && let Selection::Except { keys: [], expects_single: true, .. } = selection
         && offer.lanes_max > 0
     {
         let rows =
@@ -152,6 +164,7 @@ pub(crate) async fn fan_out(
             return read_batch(&rows, offer);
         }
     }
+
     let params: Params<'_> = &[
         &from_id,
         &until_id,
@@ -222,6 +235,7 @@ fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
         headers: "{}".into(),
         body: Some(Bytes::copy_from_slice(row.get("payload"))),
     };
+
     Some(ClaimedLane {
         lane_id: row.get("lane_id"),
         endpoint_id,

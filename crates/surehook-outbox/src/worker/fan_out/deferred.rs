@@ -1,6 +1,9 @@
 //! Ordering keys that cannot be fanned out now, because a lane is locked or the database rejects an event.
 //!
 //! Batches skip all events of such a key, which keeps their order and lets other keys proceed. Each is retried by itself.
+//!
+//! For example, an open transaction has locked the lane of `order-17`, so a batch of 64 keys times out. `isolate` tries
+//! them in eight groups, and splits the group that fails again. That fans out 63 keys, and defers only `order-17`.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -66,12 +69,19 @@ impl Deferred {
         if skipped.len() >= KEYS_MAX {
             return Err(DatabaseError::Unsuitable(format!("fan-out is blocked for {} ordering keys", skipped.len())));
         }
+
         let (keys, until_id) = staged::next_keys(&shared.database.worker_session().await?, &skipped).await?;
         self.reach(until_id);
+
         let mut groups: Vec<&[String]> = split(&keys).collect();
-        while let Some(group) = groups.pop().filter(|_| !shared.stops.graceful.is_cancelled()) {
+        while let Some(group) = groups.pop() {
+            if shared.stops.graceful.is_cancelled() {
+                break;
+            }
+
             let session = shared.database.worker_session().await?;
-            match (self.fan_out(shared, &session, group, BATCH_EVENTS_MAX, PROBE_TIMEOUT).await, group) {
+            let result = self.fan_out(shared, &session, group, BATCH_EVENTS_MAX, PROBE_TIMEOUT).await;
+            match (result, group) {
                 (Ok(batch), _) if batch.outcome != BatchOutcome::Locked => {}
                 (Err(error), _) if !may_concern_one_event(&error) => return Err(error),
                 (_, [key]) => {
@@ -104,6 +114,7 @@ impl Deferred {
     async fn round(&self, shared: &Shared, log: &mut LogThrottle) -> Result<bool, DatabaseError> {
         let keys = self.keys();
         let timeout = ROUND_TIMEOUT / u32::try_from(keys.len().max(1)).unwrap_or(u32::MAX);
+
         let mut has_progressed = false;
         for keys in keys.chunks(KEYS_PER_PERMIT) {
             let permit = shared.lock_wait.acquire(&shared.database).await?;
@@ -127,6 +138,7 @@ impl Deferred {
                         return Err(error);
                     }
                 };
+
                 if log.record_failure() {
                     tracing::warn!(ordering_key = key, cause, "published events of this ordering key are delayed");
                 }
@@ -148,6 +160,7 @@ impl Deferred {
         if oldest.events == 0 {
             return Ok(oldest);
         }
+
         match self.fan_out(shared, session, &keys, BATCH_EVENTS_MAX, lock_timeout).await {
             // If a later event is blocked, the following rounds advance to it.
             Ok(rest) if rest.outcome == BatchOutcome::Locked => Ok(oldest),

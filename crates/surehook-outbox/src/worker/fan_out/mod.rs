@@ -67,6 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
         busy_batches: 0,
         claimed_each_event: true,
     };
+
     // A soft stop lets the current batch finish, because it may claim lanes.
     tokio::select! {
         () = fan_out.run() => {}
@@ -98,17 +99,25 @@ impl FanOut<'_> {
         let shared = self.shared;
         let mut tracker = shared.settings.pulse.track_failures("fan_out");
         let mut log = LogThrottle::default();
+
         while shared.stops.graceful.run_until_cancelled(self.connect()).await.is_some() {
             let result = tracker.record(self.iterate().await);
-            let pause = result.inspect(|_| log.reset()).unwrap_or_else(|error| {
-                if log.record_failure() {
-                    tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot fan out published events; retrying");
+            let pause = match result {
+                Ok(pause) => {
+                    log.reset();
+                    pause
                 }
-                // Lets another worker lead.
-                self.connection = None;
-                self.floor = Floor::new();
-                shared.settings.poll.min(RETRY_AFTER)
-            });
+                Err(error) => {
+                    if log.record_failure() {
+                        tracing::warn!(error = %error_chain(&error), failures = log.failures(), "cannot fan out published events; retrying");
+                    }
+                    // Lets another worker lead.
+                    self.connection = None;
+                    self.floor = Floor::new();
+                    shared.settings.poll.min(RETRY_AFTER)
+                }
+            };
+
             let began = Instant::now();
             if !pause.is_zero() {
                 shared.stops.graceful.run_until_cancelled(self.wait(pause)).await;
@@ -174,30 +183,46 @@ impl FanOut<'_> {
         let began = Instant::now();
         let batch = match self.batch().await {
             Ok(batch) => batch,
-            Err(error) => return self.recover(error).await.map(|()| POLL_MIN),
+            Err(error) => {
+                self.recover(error).await?;
+                return Ok(POLL_MIN);
+            }
         };
         self.floor.observe(&batch);
+
         // Pauses grow with the duration of batches. A single slow one, as after a slow disk flush, must not multiply its delay.
-        let took = std::mem::replace(&mut self.took, began.elapsed()).min(self.took);
+        let previous_took = self.took;
+        self.took = began.elapsed();
+        let took = self.took.min(previous_took);
+
         let pause = match batch.outcome {
-            BatchOutcome::Locked => self.deferred.isolate(self.shared).await.map(|()| Duration::ZERO)?,
+            BatchOutcome::Locked => {
+                self.deferred.isolate(self.shared).await?;
+                Duration::ZERO
+            }
             BatchOutcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
             BatchOutcome::Done if batch.events == 0 => self.after_empty_batch(took).await?,
             BatchOutcome::Done | BatchOutcome::More => self.after_batch(&batch, took).await?,
         };
+
         if let Some(connection) = &mut self.connection {
             connection.maintain().await?;
         }
         if self.floor.is_due() {
-            let skipped = self.deferred.keys();
-            if let Some(connection) = &self.connection {
-                self.floor.advance(Via::Dedicated(connection), skipped).await?;
-            } else {
-                let session = self.shared.database.worker_session().await?;
-                self.floor.advance(Via::Pool(&session), skipped).await?;
-            }
+            self.advance_floor().await?;
         }
         Ok(pause)
+    }
+
+    async fn advance_floor(&mut self) -> Result<(), DatabaseError> {
+        let skipped = self.deferred.keys();
+        if let Some(connection) = &self.connection {
+            self.floor.advance(Via::Dedicated(connection), skipped).await?;
+        } else {
+            let session = self.shared.database.worker_session().await?;
+            self.floor.advance(Via::Pool(&session), skipped).await?;
+        }
+        Ok(())
     }
 
     async fn batch(&mut self) -> Result<Batch, DatabaseError> {
@@ -209,9 +234,11 @@ impl FanOut<'_> {
             session = shared.database.worker_session().await?;
             Via::Pool(&session)
         };
+
         let open = self.link.open();
         let skipped = self.deferred.keys();
         let offer = open.as_ref().map(Open::offer).unwrap_or_default();
+
         let _claiming = shared.orphans.claiming.lock().await;
         let claimed_at = Instant::now();
         let expects_single = self.claimed_each_event && self.role() == Role::Listening;
@@ -221,10 +248,12 @@ impl FanOut<'_> {
             shared.orphans.scan_all();
         }
         let mut batch = result?;
+
         if batch.events > 0 {
             point("fan_out.committed");
             self.claimed_each_event = !batch.has_unclaimed && i32::try_from(batch.claimed.len()) == Ok(batch.events);
         }
+
         if let Some(open) = open {
             open.hold(std::mem::take(&mut batch.claimed), claimed_at).committed();
         }
@@ -251,6 +280,7 @@ impl FanOut<'_> {
         self.last_event_at = Instant::now();
         let is_busy = batch.events > 1 || self.waited < NO_WAIT;
         self.busy_batches = if is_busy { self.busy_batches.saturating_add(1) } else { 0 };
+
         if self.role() == Role::Listening && batch.outcome == BatchOutcome::Done && self.busy_batches < BUSY_BATCHES {
             return Ok(self.shared.settings.poll);
         }
@@ -264,6 +294,7 @@ impl FanOut<'_> {
         if self.role() == Role::Listening {
             return Ok(self.shared.settings.poll);
         }
+
         if let Some(connection) = &mut self.connection {
             connection.try_listen().await?;
         }

@@ -27,9 +27,7 @@ impl LaneRun {
             Ok(body) => return ControlFlow::Continue(body),
             Err(release) => release,
         };
-        if !self.lease.is_lost() {
-            self.report(delivery.seq - 1, head, None, Report::default(), Some(release));
-        }
+        self.release_unless_lost(delivery.seq - 1, head, release);
         ControlFlow::Break(Step::Released)
     }
 
@@ -38,6 +36,7 @@ impl LaneRun {
         let key = BodyKey::new(delivery, &self.target.format);
         let progress = LoadProgress::default();
         let mut loading = pin!(shared.bodies.load(&shared.database, self.target.endpoint_id, &key, &progress));
+
         loop {
             tokio::select! {
                 loaded = &mut loading => return loaded.map_err(|error| {
@@ -50,6 +49,7 @@ impl LaneRun {
                 () = tokio::time::sleep(RENEW_EVERY) => {}
                 () = shared.stops.graceful.cancelled() => {}
             }
+
             if self.should_release(0) {
                 return Err(Release::Now);
             }
@@ -57,6 +57,7 @@ impl LaneRun {
             if progress.lacks_memory() && shared.limiter.should_yield(self.target.endpoint_id) {
                 return Err(Release::After(RETRY_AFTER));
             }
+
             // The lane keeps its place in the queue for memory, which it would lose with its claim.
             self.report(delivery.seq - 1, head, None, Report::default(), None);
         }

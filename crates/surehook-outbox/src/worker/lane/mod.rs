@@ -1,4 +1,8 @@
 //! The task of one claimed lane: sends its deliveries in order until one fails, and reports to the recorder.
+//!
+//! For example, a lane has deliveries 5 to 7. The receiver accepts 5, so the task reports that and sends 6, without
+//! waiting for the report to be written. Delivery 6 gets a 503. The task reports the attempt, releases the lane until the
+//! retry is due, and ends. The next claim, by any worker, starts at 6, and 7 waits behind it.
 
 mod body;
 mod overtaking;
@@ -22,7 +26,7 @@ use super::feed::{Feed, Prefetched};
 use super::fence::Generation;
 use super::held::Lease;
 use super::log::log;
-use super::reports::{Report, Reports};
+use super::reports::Reports;
 use super::unrecorded::LaneAccount;
 use crate::crash::point;
 use crate::error::error_chain;
@@ -123,6 +127,7 @@ impl LaneRun {
         let HeldLane { target, mut lane, lease, generation } = held;
         let buffer = VecDeque::from(std::mem::take(&mut lane.deliveries));
         shared.held.add_body_bytes(buffer.iter().map(size).sum());
+
         let read_to = lane.done_seq;
         let read_max = shared.deliveries_per_read();
         let mut run = Self {
@@ -149,6 +154,7 @@ impl LaneRun {
         let mut head = self.lane.head;
         let mut done = self.lane.done_seq;
         let mut sent = 0;
+
         while self.wait_for_recorder().await && !self.should_release(sent) {
             let found = match self.next(done).await {
                 // The next claim has the current settings.
@@ -158,10 +164,12 @@ impl LaneRun {
                 NextItem::Nothing => break,
             };
             let _counted = self.shared.held.count_unbuffered(found.as_slice());
+
             // A delivery without a body waits for its turn once that has been loaded.
             if found.as_ref().is_some_and(|delivery| delivery.body.is_some()) && !self.may_send().await {
                 break;
             }
+
             match self.step(done + 1, found, &mut head).await {
                 Some(Step::Continue) => {
                     done += 1;
@@ -174,9 +182,8 @@ impl LaneRun {
                 None => break,
             }
         }
-        if !self.lease.is_lost() {
-            self.report(done, head, None, Report::default(), Some(Release::Now));
-        }
+
+        self.release_unless_lost(done, head, Release::Now);
     }
 
     /// Waits while too many results are unrecorded. Returns whether the lane may continue.
@@ -242,6 +249,7 @@ impl LaneRun {
         if done >= last_seq {
             return NextItem::Nothing;
         }
+
         if self.buffer.is_empty() && self.prefetch.is_none() && !self.start_prefetch(last_seq) {
             return NextItem::Nothing;
         }
@@ -251,8 +259,10 @@ impl LaneRun {
             let Ok(read) = prefetch.await else { return NextItem::Nothing };
             self.extend_buffer(read.deliveries);
         }
+
         let Some(delivery) = self.buffer.pop_front() else { return NextItem::Missing };
         self.shared.held.take_body_bytes(size(&delivery));
+
         if self.buffer.len() <= self.read_max / PREFETCH_DIVISOR
             && self.prefetch.is_none()
             && self.lane.crashes == 0
@@ -268,12 +278,14 @@ impl LaneRun {
         // The settings may have changed since the claim.
         let Some(target) = self.shared.poller.target(self.target.endpoint_id) else { return false };
         self.target = target;
+
         self.read_max = if self.shared.held.body_bytes() < READ_GROWS_BELOW {
             let most = self.shared.settings.deliveries_per_read.saturating_mul(READ_GROWS_TO);
             self.read_max.saturating_mul(2).min(most)
         } else {
             self.read_max.min(self.shared.deliveries_per_read())
         };
+
         let read_max = i64::try_from(self.read_max).unwrap_or(i64::MAX);
         let after_seq = self.read_to;
         let until_seq = last_seq.min(self.read_to.saturating_add(read_max));
@@ -301,14 +313,10 @@ impl LaneRun {
     /// Handles one delivery. Returns `None` if it was abandoned, which counts no attempt.
     async fn step(&mut self, seq: i64, found: Option<Delivery>, head: &mut Head) -> Option<Step> {
         let Some(mut delivery) = found else {
-            return Some(self.dead_letter_unsent(
-                missing(seq),
-                seq,
-                *head,
-                DeathReason::RowMissing,
-                "its row is missing",
-            ));
+            let message = "its row is missing";
+            return Some(self.dead_letter_unsent(missing(seq), seq, *head, DeathReason::RowMissing, message));
         };
+
         if self.may_withhold(&delivery) {
             if let ControlFlow::Break(step) = Box::pin(self.withhold_unless_requested(&delivery, *head)).await {
                 return Some(step);
@@ -317,6 +325,7 @@ impl LaneRun {
                 return None;
             }
         }
+
         if self.lane.crashes >= CRASHES_MAX && seq == self.lane.done_seq + 1 {
             let message = "three workers crashed while handling it";
             return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::CrashedWorker, message));
@@ -324,6 +333,7 @@ impl LaneRun {
         if let Some(error) = rendering_error(&delivery) {
             return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::MaxAttempts, &error));
         }
+
         let mut loaded = None;
         if delivery.body.is_none() {
             // Boxed so that this rare path does not enlarge the task of every lane.
@@ -331,7 +341,8 @@ impl LaneRun {
                 ControlFlow::Continue(body) => body,
                 ControlFlow::Break(step) => return Some(step),
             };
-            delivery.body = loaded.insert(body).bytes();
+            delivery.body = body.bytes();
+            loaded = Some(body);
             if delivery.body.is_none() {
                 let message = "its body is missing";
                 return Some(self.dead_letter_unsent(delivery, seq, *head, DeathReason::RowMissing, message));
@@ -340,6 +351,7 @@ impl LaneRun {
                 return None;
             }
         }
+
         point("send.ready");
         let (sent, details) = self.attempt(&delivery, head).await?;
         if loaded.take().is_some() {
@@ -347,9 +359,11 @@ impl LaneRun {
             delivery.body = None;
         }
         point("send.answered");
+
         let attempted = self.assess(&delivery, *head, sent, details).await;
         self.previous_was_new = attempted.verdict.outcome == AttemptOutcome::Success;
         log(&self.target.name, &delivery, &attempted.verdict, &attempted.sent);
+
         if attempted.may_be_overtaken {
             return Some(Box::pin(self.conclude_or_overtake(delivery, attempted)).await);
         }
@@ -362,6 +376,7 @@ impl LaneRun {
         let shared = Arc::clone(&self.shared);
         let target = Arc::clone(&self.target);
         let sending = pin!(AssertUnwindSafe(Self::send(&shared, &target, delivery, *head)).catch_unwind());
+
         tokio::select! {
             biased;
             ended = self.wait_for(sending) => Some(ended.unwrap_or_else(|_| {
@@ -391,6 +406,7 @@ impl LaneRun {
         let lane_id = self.lane.lane_id;
         let epoch = self.lane.epoch;
         tracing::error!(endpoint = %self.target.name, lane_id, "a lane task panicked (this is a bug; please report it); its delivery will be retried");
+
         let free = async move {
             match shared.end_claim(lane_id, epoch).await {
                 Ok(Freed::Yes) => shared.wake.wake_here(),

@@ -28,6 +28,7 @@ impl LaneRun {
         if self.target.block_on_dead || head.seq >= self.lane.last_seq || !self.unrecorded.is_empty() {
             return self.conclude(head, failed);
         }
+
         let withheld = self.withheld_behind(&head).await;
         if !withheld.is_empty() {
             if !self.move_to_head(&head, Passing::Withheld(&withheld)).await {
@@ -36,12 +37,14 @@ impl LaneRun {
             let done_seq = self.withhold_all(&withheld);
             return self.conclude_overtaken(Delivery { seq: done_seq + 1, ..head }, failed);
         }
+
         for seq in self.choose_overtakers(&head, failed.verdict.head.attempts).await {
             let Some((later, attempted)) = self.send_out_of_turn(seq).await else { continue };
             if attempted.verdict.next != Next::Published {
                 annotate(&mut failed.sent, "a later delivery also failed");
                 continue;
             }
+
             if !self.move_to_head(&head, Passing::Accepted(seq)).await {
                 return Step::Released;
             }
@@ -49,6 +52,7 @@ impl LaneRun {
             annotate(&mut failed.sent, "a later delivery was accepted");
             return self.conclude_overtaken(Delivery { seq: head.seq + 1, ..head }, failed);
         }
+
         self.conclude(head, failed)
     }
 
@@ -80,6 +84,7 @@ impl LaneRun {
         {
             return None;
         }
+
         let mut loaded = None;
         if delivery.body.is_none() {
             let key = BodyKey::new(&delivery, &self.target.format);
@@ -88,12 +93,14 @@ impl LaneRun {
             let body = self.assessment(&delivery).bounded("read the body of a later delivery", loading).await?;
             delivery.body = Some(loaded.insert(body).bytes()?);
         }
+
         if self.should_release(0) || !self.may_send().await {
             return None;
         }
         let (sent, details) = self.attempt(&delivery, &mut Head::default()).await?;
         delivery.body = None;
         drop(loaded);
+
         // A lost worker may have sent it out of turn too.
         let head = Head { may_have_arrived: self.lane.crashes > 0, ..Head::default() };
         let attempted = self.assess(&delivery, head, sent, details).await;

@@ -41,11 +41,13 @@ impl LaneRun {
     pub(super) async fn assess(&self, delivery: &Delivery, head: Head, mut sent: Sent, details: Details) -> Attempted {
         let assessment = self.assessment(delivery);
         let mut verdict = assessment.evaluate(head, &mut sent, &details, jitter).await;
+
         assessment.update_limiter(&verdict, &sent);
         self.shared.results.note(&self.shared.clock, &self.target, verdict.outcome, &sent, &details);
         if let Some(observer) = &self.shared.settings.observer {
             observer(&ObservedAttempt { outcome: verdict.outcome, duration: sent.duration });
         }
+
         let mut may_be_overtaken = false;
         if head.attempts > 0
             && let Some(failed) = Box::pin(assessment.failed_retry(head, &verdict, &sent)).await
@@ -60,20 +62,11 @@ impl LaneRun {
     pub(super) fn conclude(&self, delivery: Delivery, attempted: Attempted) -> Step {
         let Attempted { verdict, sent, details, .. } = attempted;
         let seq = delivery.seq;
-        let (ends, stays) = match verdict.next {
-            Next::Published => (Some(Ends::Published), None),
-            // The URL changed during this attempt, so the new one has not been tried yet.
-            Next::Retry(_) if self.shared.limiter.has_moved(self.target.endpoint_id, &self.target.url) => {
-                (None, Some(Release::Now))
-            }
-            Next::Retry(delay) => (None, Some(Release::After(delay))),
-            Next::PauseEndpoint => (None, Some(Release::Now)),
-            // A blocking dead letter stays at the head until an operator replays or skips it.
-            Next::Dead(_) if self.target.block_on_dead => (Some(Ends::Failed), Some(Release::Blocked)),
-            Next::Dead(_) => (Some(Ends::Failed), None),
-        };
+        let (ends, stays) = self.consequences(&verdict);
+
+        let succeeded = ends == Some(Ends::Published);
         let mut report = Report {
-            succeeded: ends == Some(Ends::Published),
+            succeeded,
             attempts: vec![Attempt {
                 lane_id: self.lane.lane_id,
                 seq,
@@ -82,19 +75,21 @@ impl LaneRun {
                 outcome: verdict.outcome,
                 ends,
                 status_code: sent.status_code,
-                error: sent.error.clone().filter(|_| ends != Some(Ends::Published)),
+                error: if succeeded { None } else { sent.error.clone() },
                 response_body: sent.response_body,
                 started_at: self.shared.clock.at(sent.started),
                 duration: sent.duration,
             }],
             ..Report::default()
         };
-        let cause = (sent.status_code.is_none() && !report.succeeded).then_some(details.cause);
+
+        let cause = (sent.status_code.is_none() && !succeeded).then_some(details.cause);
         if cause.is_some() || details.stored_headers.is_some() {
             let extra = Extra { cause, code: cause.and(details.code), response_headers: details.stored_headers };
             report.extras.insert((self.lane.lane_id, seq, verdict.head.attempts), extra);
         }
-        if ends == Some(Ends::Published) && delivery.replay {
+
+        if succeeded && delivery.replay {
             report.replays_delivered.push((self.lane.lane_id, delivery.delivery_id));
         }
         if verdict.next == Next::PauseEndpoint {
@@ -112,11 +107,28 @@ impl LaneRun {
                 last_error: sent.error.clone(),
             });
         }
+
         if stays.is_some() {
             self.report(seq - 1, verdict.head, sent.error, report, stays);
             return Step::Released;
         }
         self.advance(seq, report)
+    }
+
+    /// How the delivery ends, if it does, and when the lane is due again, if the delivery stays at its head.
+    fn consequences(&self, verdict: &Verdict) -> (Option<Ends>, Option<Release>) {
+        match verdict.next {
+            Next::Published => (Some(Ends::Published), None),
+            // The URL changed during this attempt, so the new one has not been tried yet.
+            Next::Retry(_) if self.shared.limiter.has_moved(self.target.endpoint_id, &self.target.url) => {
+                (None, Some(Release::Now))
+            }
+            Next::Retry(delay) => (None, Some(Release::After(delay))),
+            Next::PauseEndpoint => (None, Some(Release::Now)),
+            // A blocking dead letter stays at the head until an operator replays or skips it.
+            Next::Dead(_) if self.target.block_on_dead => (Some(Ends::Failed), Some(Release::Blocked)),
+            Next::Dead(_) => (Some(Ends::Failed), None),
+        }
     }
 
     /// Reports a finished delivery. After the last known one, the same report releases the lane.
@@ -182,6 +194,7 @@ impl LaneRun {
             endpoint = %self.target.name, delivery_id = %delivery.delivery_id, event_id = %delivery.event_id,
             lane_id = self.lane.lane_id, seq, reason = reason.as_str(), "delivery dead-lettered: {message}"
         );
+
         let extra = Extra { cause: Some(FailureCause::NotSent), code: None, response_headers: None };
         let report = Report {
             attempts: vec![self.unsent_attempt(seq, delivery.delivery_id, head, Ends::Failed, message)],
@@ -197,11 +210,19 @@ impl LaneRun {
             }],
             ..Report::default()
         };
+
         if self.target.block_on_dead {
             self.report(seq - 1, head, Some(message.to_owned()), report, Some(Release::Blocked));
             return Step::Released;
         }
         self.advance(seq, report)
+    }
+
+    /// Releases the lane without an attempt, if this worker still holds it.
+    pub(super) fn release_unless_lost(&self, done_seq: i64, head: Head, release: Release) {
+        if !self.lease.is_lost() {
+            self.report(done_seq, head, None, Report::default(), Some(release));
+        }
     }
 
     pub(super) fn report(
@@ -212,8 +233,11 @@ impl LaneRun {
         mut report: Report,
         release: Option<Release>,
     ) {
+        let first_tried_at = match report.attempts.first() {
+            Some(attempt) if head.attempts > 0 => Some(attempt.started_at),
+            _ => None,
+        };
         report.endpoint_id = self.target.endpoint_id;
-        let first_tried_at = report.attempts.first().map(|attempt| attempt.started_at).filter(|_| head.attempts > 0);
         report.lane = Some(LaneState {
             lane_id: self.lane.lane_id,
             epoch: self.lane.epoch,
@@ -224,6 +248,7 @@ impl LaneRun {
             release,
             lease: claim::lease(self.target.timeout, self.shared.settings.deliveries_per_read),
         });
+
         report.charges = vec![self.shared.unrecorded.charge(&self.unrecorded, report.content_bytes())];
         self.reports.send(report);
     }

@@ -11,7 +11,6 @@ use crate::model::send_mode::SendMode;
 use crate::store::failing_lanes::{self, OrdinaryDelivery};
 use crate::store::operate::redeliver::has_new_id;
 use crate::store::record::Release;
-use crate::worker::reports::Report;
 
 /// The pause of a lane whose delivery could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -29,11 +28,13 @@ impl LaneRun {
         if mode == SendMode::Always {
             return Vec::new();
         }
+
         let assessment = self.assessment(head);
         let query = async {
             let mut candidates = failing_lanes::ordinary_deliveries(&assessment.session().await?, &self.lane).await?;
             candidates.retain(|later| mode.withholds(&later.event_type));
             candidates.truncate(PASSING_MAX);
+
             let mut withheld = Vec::new();
             for later in candidates {
                 if !has_new_id(&self.shared.database, self.lane.lane_id, later.seq).await? {
@@ -56,9 +57,7 @@ impl LaneRun {
                     endpoint = %self.target.name, delivery_id = %delivery.delivery_id, error = %error_chain(&error),
                     "cannot read whether a delivery is withheld; retrying"
                 );
-                if !self.lease.is_lost() {
-                    self.report(delivery.seq - 1, head, None, Report::default(), Some(Release::After(RETRY_AFTER)));
-                }
+                self.release_unless_lost(delivery.seq - 1, head, Release::After(RETRY_AFTER));
                 ControlFlow::Break(Step::Released)
             }
         }
