@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 use surehook_core::model::alerts::problem::OpenProblem;
 use surehook_core::model::alerts::problem::page::{Page, PageMessage};
+use surehook_outbox::internal::clock;
 use surehook_outbox::internal::{dead_alerts, replay_alert};
 use surehook_outbox::{DatabaseError, Transaction};
 use surehook_store::alerts::{self, changes, pages, scopes};
@@ -19,7 +20,7 @@ pub(crate) async fn update(transaction: &Transaction<'_>, mute: &[String]) -> Re
     if problems.is_empty() && !pages.iter().any(Page::is_open) {
         return Ok(Vec::new());
     }
-    let now = pages::now(transaction).await?;
+    let now = clock::now(transaction).await?;
     let known: HashSet<_> = problems.iter().map(|open| (open.problem.kind, open.problem.subject.clone())).collect();
     for problem in scopes::early_failures(transaction).await? {
         if !known.contains(&(problem.kind, problem.subject.clone())) {

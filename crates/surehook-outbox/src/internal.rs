@@ -63,10 +63,10 @@ pub mod sql {
     pub use crate::store::sql::{RunStatement, Statement, fragment, statement};
 }
 
-/// The correction of stored times after the database's clock was set back.
+/// The database's clock, and the correction of stored times after it was set back.
 pub mod clock {
     pub use crate::store::clock::{
-        CHECK_TIMES, OUTBOX_TIMES, TimeColumns, TimeRule, UPDATE_TIMES, correct_outbox_times, correct_times,
+        CHECK_TIMES, OUTBOX_TIMES, TimeColumns, TimeRule, UPDATE_TIMES, correct_outbox_times, correct_times, now,
     };
 }
 

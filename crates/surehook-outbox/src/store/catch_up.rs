@@ -10,6 +10,7 @@ use super::endpoint_rows;
 use super::jobs::outdated::OutdatedPushes;
 use super::jobs::{Backfill, BackfillError, Job, backfill};
 use super::operate::{ReplaySettings, SubjectOf, replay_in};
+use super::planned::disable_jit;
 use super::scoped_events::IS_BUILT_IN;
 use super::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, Transaction, column};
@@ -40,9 +41,7 @@ pub async fn catch_up(
 ) -> Result<CaughtUp, BackfillError> {
     let mut session = database.session().await?;
     let transaction = session.transaction().await?;
-    // Compiling a plan that covers every partition takes longer than running it.
-    statement!(DISABLE_JIT = "SET LOCAL jit = off");
-    transaction.run_batch(&DISABLE_JIT).await?;
+    disable_jit(&transaction).await?;
     let missed_since = take_missed_range(&transaction, endpoint_id).await?;
     let endpoint =
         endpoint_rows::set_state(&transaction, &endpoint_id.to_string(), EndpointState::Active, None).await?;

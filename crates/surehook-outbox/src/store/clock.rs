@@ -1,10 +1,12 @@
-//! Corrects the stored times that are in the future because the database's clock was set back.
+//! Reads the database's clock, and corrects the stored times that are in the future because it was set back.
 //!
 //! The queries that find due work compare with the clock and nothing else. A periodic task applies the rules here instead,
 //! so that none of those queries needs a case for a wrong clock.
 
+use jiff::Timestamp;
+
 use super::sql::{RunStatement as _, Statement, statement};
-use super::{DatabaseError, Session, conditions};
+use super::{DatabaseError, Session, Sql, conditions};
 
 /// The subquery is evaluated once and after the statement's snapshot, so no visible row was written later.
 const NOW: &str = "(SELECT clock_timestamp())";
@@ -156,6 +158,12 @@ statement! {
     fn update_times(times: &TimeColumns) = UPDATE_TIMES,
         table = times.table, assignments = times.assignments(), broken_rows = times.broken_rows();
     shapes = OUTBOX_TIMES.iter().map(update_times);
+}
+
+/// The database's current time, which decides what is due.
+pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
+    statement!(READ_CLOCK = "SELECT clock_timestamp()");
+    Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
 }
 
 /// Applies [`OUTBOX_TIMES`], as [`correct_times`] does.

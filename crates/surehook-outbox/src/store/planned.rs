@@ -4,7 +4,7 @@ use tokio_postgres::Row;
 
 use super::session::Params;
 use super::sql::{RunStatement as _, Statement, statement};
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, Transaction};
 
 /// The settings of [`Plan::Indexed`], for one transaction.
 pub(super) const INDEXED_SETTINGS: &str = "
@@ -56,4 +56,10 @@ pub async fn fetch_planned(
     params: Params<'_>,
 ) -> Result<Vec<Row>, DatabaseError> {
     plan.query(database, statement.text(), params).await
+}
+
+/// Call before a statement that covers every partition: compiling its plan takes longer than running it.
+pub(super) async fn disable_jit(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
+    statement!(DISABLE_JIT = "SET LOCAL jit = off");
+    transaction.run_batch(&DISABLE_JIT).await
 }

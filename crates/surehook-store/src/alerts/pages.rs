@@ -14,11 +14,6 @@ use super::{ALERT_COLUMNS, read_alert, scopes};
 
 const PRUNED_MAX: i64 = 1_000;
 
-pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
-    statement!(READ_CLOCK = "SELECT clock_timestamp()");
-    Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
-}
-
 /// The open pages and those that resolved within `history`, oldest first. Omits the kinds of a later release.
 pub async fn list_recent(client: &impl Sql, history: SignedDuration) -> Result<Vec<Page>, DatabaseError> {
     // The `coalesce` is the expression of the index `alert_pages_by_end`.

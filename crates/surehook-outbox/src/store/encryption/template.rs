@@ -10,7 +10,7 @@ use super::cipher::{Cipher, NO_KEY, damaged};
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::HIDDEN_TEMPLATE;
 use crate::store::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Sql};
+use crate::store::{DatabaseError, Sql, clock};
 
 /// The format of the endpoints that can have a URL template.
 pub(in crate::store) const FORMAT: &str = "template";
@@ -80,8 +80,7 @@ impl TemplateSecrets {
     }
 
     pub(super) async fn add_key(&mut self, client: &impl Sql) -> Result<(), DatabaseError> {
-        statement!(READ_CLOCK = "SELECT clock_timestamp()");
-        let now = client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?;
+        let now = clock::now(client).await?;
         self.path_keys.add(now).map_err(DatabaseError::Unsuitable)
     }
 }

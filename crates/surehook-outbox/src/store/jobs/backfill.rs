@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::fragments::{self, MISSING_DELIVERIES};
+use super::fragments::MISSING_DELIVERIES;
 use super::late::{self, LateEvents};
 use super::outdated::{self, OutdatedPushes};
 use super::scan::Scanner;
@@ -11,6 +11,7 @@ use super::{COLUMNS, Job, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
 use crate::store::endpoint_rows;
 use crate::store::endpoints::{self, EndpointError, NewEndpoint};
+use crate::store::planned::disable_jit;
 use crate::store::retention::LOCK_RETENTION;
 use crate::store::routing::Router;
 use crate::store::sql::{RunStatement as _, statement};
@@ -142,7 +143,7 @@ async fn count(
         let keys = hold::missing(transaction, &hold::Selection::endpoint(endpoint), since, None).await?.keys;
         return Ok(routed::count(transaction, &scanner, &keys, since).await?);
     }
-    fragments::disable_jit(transaction).await?;
+    disable_jit(transaction).await?;
     statement!(COUNT_BY_TYPE = include_str!("sql/backfill_count.sql"), MISSING_DELIVERIES);
     let rows = transaction.fetch_all(&COUNT_BY_TYPE, &[&endpoint.endpoint_id, &endpoint.format, &since]).await?;
     rows.iter()

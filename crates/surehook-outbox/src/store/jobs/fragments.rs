@@ -4,15 +4,7 @@
 //! `(SELECT true ... LIMIT 1)` replaces `EXISTS`, which the planner could turn into a join of whole partitions.
 
 use crate::store::scoped_events::{IN_SCOPES, IS_SELECTED};
-use crate::store::sql::{RunStatement as _, fragment, statement};
-use crate::store::{DatabaseError, Transaction};
-
-/// Call before running [`MISSING_DELIVERIES`]: compiling a plan that covers every partition takes longer than running it.
-pub(super) async fn disable_jit(transaction: &Transaction<'_>) -> Result<(), DatabaseError> {
-    statement!(DISABLE_JIT = "SET LOCAL jit = off");
-    transaction.run(&DISABLE_JIT, &[]).await?;
-    Ok(())
-}
+use crate::store::sql::fragment;
 
 /// The webhooks of `e` in the endpoint's format, as rows of `webhook_name`. The native format has one, which is named
 /// after the event's type. Another format has one for each stored rendering, and so can have none.

@@ -3,8 +3,9 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::fragments::{self, ENQUEUED_WEBHOOKS, IS_WANTED, MISSING_DELIVERIES};
+use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED, MISSING_DELIVERIES};
 use crate::model::endpoint::Endpoint;
+use crate::store::planned::disable_jit;
 use crate::store::scoped_events::IN_SCOPES;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, routing};
@@ -55,7 +56,7 @@ pub(super) async fn missing(
         RANGE = "e.created_at >= $2::timestamptz",
         IS_WANTED
     );
-    fragments::disable_jit(transaction).await?;
+    disable_jit(transaction).await?;
     let rows = if routing::subscription(transaction, of.endpoint_id).await?.routing.is_some() {
         transaction.fetch_all(&COUNT_CANDIDATES, &[&of.endpoint_id, &since, &until]).await?
     } else {

@@ -6,8 +6,9 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::fragments::{self, ENQUEUED_WEBHOOKS, EVENT_ORDER, IS_WANTED, PUSH_SUBJECT};
+use super::fragments::{ENQUEUED_WEBHOOKS, EVENT_ORDER, IS_WANTED, PUSH_SUBJECT};
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OUTDATING_CHANGES, OutdatedRule, SubjectKind};
+use crate::store::planned::disable_jit;
 use crate::store::scoped_events::IN_SCOPES;
 use crate::store::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Transaction};
@@ -28,7 +29,7 @@ pub(super) async fn find_newest(
     since: Timestamp,
 ) -> Result<String, DatabaseError> {
     let rule = OutdatedRule::read(transaction).await?;
-    fragments::disable_jit(transaction).await?;
+    disable_jit(transaction).await?;
     Ok(transaction.fetch_one(&find_newest_events(rule), &[&endpoint_id, &since]).await?.try_get(0)?)
 }
 

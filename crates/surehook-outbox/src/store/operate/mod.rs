@@ -42,11 +42,9 @@ pub use redeliver::redeliver;
 pub(in crate::store) use replay::replay_in;
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 
-use super::sql::{RunStatement as _, statement};
-use super::{Database, DatabaseError};
+use super::{Database, DatabaseError, clock};
 
 /// Returns the database's current time, which decides what is due.
 pub async fn database_time(database: &Database) -> Result<jiff::Timestamp, DatabaseError> {
-    statement!(READ_CLOCK = "SELECT clock_timestamp()");
-    Ok(database.session().await?.fetch_one(&READ_CLOCK, &[]).await?.get(0))
+    clock::now(&database.session().await?).await
 }

@@ -8,6 +8,7 @@ use super::owner;
 use super::payloads::PayloadCounts;
 use crate::error::error_chain;
 use crate::store::jobs::FAILURES_MAX;
+use crate::store::planned::disable_jit;
 use crate::store::retention::LOCK_RETENTION;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Session, Transaction, maintenance, read_row};
@@ -111,9 +112,7 @@ async fn lock_due(transaction: &Transaction<'_>, only: Option<Uuid>) -> Result<O
 
 async fn work(transaction: &Transaction<'_>, purge: &DuePurge, worked_by: &str) -> Result<PurgeStep, DatabaseError> {
     let job_id = &purge.job_id;
-    // Compiling a plan that covers every partition takes longer than running it.
-    statement!(DISABLE_JIT = "SET LOCAL jit = off");
-    transaction.run_batch(&DISABLE_JIT).await?;
+    disable_jit(transaction).await?;
     if let Some(obstacle) = obstacle(transaction, purge).await? {
         // Polls at a twentieth of the job's age, within bounds.
         statement!(

@@ -4,18 +4,17 @@
 use jiff::Timestamp;
 
 use crate::store::operate::outdated::expired;
+use crate::store::planned::disable_jit;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};
 
 /// Summarizes the partitions that end by `until`. Call it after their pins are saved, and before any row is removed.
 /// Deliveries that ended at or after `ended_since` are kept, and are left to a later run. Idempotent.
 pub(crate) async fn save(session: &mut Session, until: Timestamp, ended_since: Timestamp) -> Result<(), DatabaseError> {
-    // Compiling a plan that covers every partition takes longer than running it.
-    statement!(DISABLE_JIT = "SET LOCAL jit = off");
     statement!(SAVE_SUCCESSES = include_str!("sql/summaries_successes.sql"));
 
     let transaction = session.transaction().await?;
-    transaction.run_batch(&DISABLE_JIT).await?;
+    disable_jit(&transaction).await?;
     expired::save_subjects(&transaction, until).await?;
     transaction.run(&SAVE_SUCCESSES, &[&until, &ended_since]).await?;
     transaction.commit().await
