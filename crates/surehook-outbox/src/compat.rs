@@ -26,7 +26,17 @@ pub(crate) mod in_retry {
 }
 
 pub(crate) mod in_store {
-    pub use crate::store::{concurrency as windows, maintenance as upkeep};
+    pub use self::maintenance as upkeep;
+    pub use crate::store::concurrency as windows;
+
+    /// The SQL of periodic maintenance and of the gauges.
+    pub mod maintenance {
+        pub use crate::store::cancellation::{Cancelled, cancel_removed};
+        pub use crate::store::clock::{fix_ready_times, fix_ready_times as mend_times};
+        pub use crate::store::gauges::{Bloat, Gauges, bloat, gauges, ping};
+        pub use crate::store::retention::ensure_partitions;
+        pub use crate::store::workers::forget_lost_workers;
+    }
 }
 
 pub(crate) mod in_claim {
@@ -48,10 +58,6 @@ pub(crate) mod in_listen {
     pub use crate::store::listen::{
         ListenEvent as Heard, NotificationReceiver as Hearing, NotificationSender as Speaking, notify as tell,
     };
-}
-
-pub(crate) mod in_store_maintenance {
-    pub use crate::store::maintenance::fix_ready_times as mend_times;
 }
 
 pub(crate) mod in_operate {

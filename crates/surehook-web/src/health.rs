@@ -18,7 +18,7 @@ use surehook_core::model::alerts::problem::{Kind, LocalProblems};
 use surehook_core::telemetry::metrics::{BUSY_TABLES, CONTENT_TYPE, Metrics, Retention};
 use surehook_core::telemetry::{builds, endpoints, problems, storage, unmatched};
 use surehook_outbox::internal::unmatched_events;
-use surehook_outbox::store::{endpoint_gauges, maintenance, retention};
+use surehook_outbox::store::{endpoint_gauges, gauges, retention};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alerts;
 use surehook_store::builds::start_times;
@@ -92,7 +92,7 @@ async fn ready(State(health): State<Health>) -> Response {
     }
     let ping = async {
         let session = with_timeout(health.database.session()).await?;
-        with_timeout(maintenance::ping(&session)).await
+        with_timeout(gauges::ping(&session)).await
     };
     let (ping, storage) = tokio::join!(ping, check_storage(health.storage.clone()));
     let mut reasons = Vec::new();
@@ -157,8 +157,8 @@ async fn scrape(health: &Health) -> Result<Vec<u8>, String> {
     let session = with_timeout(health.database.session()).await?;
     let held = with_timeout(retention::count_pinned(&session)).await?;
     let lag_s = with_timeout(retention::read_status(&session)).await?.lag_s;
-    let gauges = with_timeout(maintenance::gauges(&session)).await?;
-    let bloat = with_timeout(maintenance::bloat(&session, &BUSY_TABLES)).await?;
+    let gauges = with_timeout(gauges::gauges(&session)).await?;
+    let bloat = with_timeout(gauges::bloat(&session, &BUSY_TABLES)).await?;
     let starts = with_timeout(start_times::read(&session, builds::PERIOD_S, None)).await?;
     let watches = with_timeout(watches::gauges(&session)).await?;
     let remotes = with_timeout(remotes::polls::gauges(&session)).await?;

@@ -14,7 +14,7 @@ pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
-use crate::store::{Database, maintenance, migrate};
+use crate::store::{Database, gauges, migrate};
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
 ///
@@ -68,7 +68,7 @@ impl Outbox {
     /// The number of unfinished deliveries, plus committed events that no worker has picked up yet. Dead letters do not
     /// count.
     pub async fn pending(&self) -> Result<u64, Error> {
-        Ok(maintenance::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
+        Ok(gauges::gauges(&self.database.session().await?).await?.pending.unsigned_abs())
     }
 
     /// The connection pool, for your own transactions.

@@ -6,7 +6,8 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use crate::store::{
-    Database, DatabaseError, clock, concurrency, maintenance, partition_roles, pause, repeats, sequences, unmatched,
+    Database, DatabaseError, cancellation, clock, concurrency, partition_roles, pause, repeats, retention, sequences,
+    unmatched, workers,
 };
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
@@ -79,16 +80,16 @@ impl PeriodicTask for Sweep {
 pub async fn sweep(database: &Database) -> Result<(), DatabaseError> {
     let mut session = database.session().await?;
     let corrected = clock::correct_outbox_times(&mut session).await;
-    let created = maintenance::ensure_partitions(&session).await?;
+    let created = retention::ensure_partitions(&session).await?;
     if created > 0 {
         tracing::info!(partitions = created, "created upcoming partitions");
     }
     repeats::detect_restore(&session).await?;
     sequences::advance_lagging(&session).await?;
     concurrency::sweep(&session).await?;
-    maintenance::forget_lost_workers(&session).await?;
+    workers::forget_lost_workers(&session).await?;
     unmatched::merge(&session).await?;
-    let cancelled = maintenance::cancel_removed(&session, None).await?.deliveries;
+    let cancelled = cancellation::cancel_removed(&session, None).await?.deliveries;
     if cancelled > 0 {
         tracing::info!(deliveries = cancelled, "cancelled pending deliveries to removed endpoints");
     }

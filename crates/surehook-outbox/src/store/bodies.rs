@@ -1,16 +1,15 @@
 //! Reads stored bodies that may be large: within the memory of a request, in pages, or only their start.
 
-use jiff::Timestamp;
 use uuid::Uuid;
 
+use super::body_keys::{BodyKey, length};
 use super::claim::{self, Range};
 use super::metered::refused;
 use super::operate::events::{Event, find_event, show_event};
 use super::operate::{DeadLetter, show_dead_letter};
 use super::planned::fetch_planned;
-use super::session::{LARGE_MESSAGE_BYTES, expect_large_message};
-use super::sql::{RunStatement as _, fragment, statement};
-use super::{Database, DatabaseError, Plan, Session, Sql};
+use super::sql::statement;
+use super::{Database, DatabaseError, Plan, Session};
 use crate::model::admission;
 use crate::model::delivery::Delivery;
 use crate::model::routing;
@@ -19,86 +18,10 @@ use crate::model::routing;
 const PAGE_EVENTS: usize = 64;
 const PAGE_BYTES: i64 = 2 * 1024 * 1024;
 
-/// The body of a delivery: that of the dead letter `{LETTER}`, or else the payload of `{EVENT}` from `{CREATED_AT}`, or
-/// its rendering `{NAME}` in `{FORMAT}`. The values cannot use the aliases `q`, `v` and `b`.
-pub(super) const STORED_BODY: &str = "
-    coalesce((SELECT q.body FROM outbox_dlq AS q WHERE q.delivery_id = {LETTER}),
-             CASE WHEN {FORMAT} = 'native'
-                  THEN (SELECT v.payload FROM outbox_events AS v
-                         WHERE NOT v.is_erased AND v.event_id = {EVENT} AND v.created_at = {CREATED_AT})
-                  ELSE (SELECT b.body FROM outbox_bodies AS b
-                         WHERE b.event_id = {EVENT} AND b.created_at = {CREATED_AT}
-                           AND b.format = {FORMAT} AND b.webhook_name = {NAME}) END)";
-
 /// Whether the `{PAYLOAD}` of an `{EVENT_TYPE}` is read to find its ref or subject. A forge's webhook can have 25 MiB,
 /// but none that large is a push or an alert.
 pub(super) const IS_INSPECTED: &str =
     "(octet_length({PAYLOAD}) <= 1048576 OR NOT starts_with({EVENT_TYPE}, 'surehook.relay.'))";
-
-/// [`STORED_BODY`], with the fields of a [`BodyKey`] as `$1` to `$5`.
-const BODY_OF_KEY: &str = fragment!(
-    STORED_BODY,
-    LETTER = "$1::uuid",
-    EVENT = "$2::uuid",
-    CREATED_AT = "$3::timestamptz",
-    FORMAT = "$4::text",
-    NAME = "$5::text"
-);
-
-/// Identifies a stored body. The deliveries of one event to endpoints of one format have the same key.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct BodyKey {
-    /// Set for a replay, whose body is in its dead letter.
-    letter: Option<Uuid>,
-    event_id: Uuid,
-    event_created_at: Timestamp,
-    format: String,
-    webhook_name: String,
-}
-
-impl BodyKey {
-    pub(crate) fn new(delivery: &Delivery, format: &str) -> Self {
-        Self {
-            letter: delivery.replay.then_some(delivery.delivery_id),
-            event_id: delivery.event_id,
-            event_created_at: delivery.event_created_at,
-            format: format.to_owned(),
-            webhook_name: delivery.webhook_name.clone(),
-        }
-    }
-
-    /// `None` if the body is no longer stored.
-    pub(crate) async fn size(&self, client: &impl Sql) -> Result<Option<usize>, DatabaseError> {
-        let Self { letter, event_id, event_created_at, format, webhook_name } = self;
-        statement!(READ_SIZE = "SELECT octet_length({BODY_OF_KEY})", BODY_OF_KEY);
-        let row = client.fetch_one(&READ_SIZE, &[letter, event_id, event_created_at, format, webhook_name]).await?;
-        Ok(row.try_get::<_, Option<i32>>(0)?.map(length))
-    }
-
-    /// The whole body, which may have been replaced since it had `expected_bytes`. If this is cancelled, a connection that
-    /// is still receiving a large body is not reused.
-    pub(crate) async fn load_whole(
-        &self,
-        client: &impl Sql,
-        expected_bytes: usize,
-    ) -> Result<Option<Vec<u8>>, DatabaseError> {
-        if expected_bytes > LARGE_MESSAGE_BYTES {
-            expect_large_message(client);
-        }
-        self.load(client, usize::MAX).await
-    }
-
-    /// The first `bytes_max` bytes. It takes two copies of them while it runs.
-    pub(crate) async fn load(&self, client: &impl Sql, bytes_max: usize) -> Result<Option<Vec<u8>>, DatabaseError> {
-        let Self { letter, event_id, event_created_at, format, webhook_name } = self;
-        let bytes_max = i32::try_from(bytes_max).unwrap_or(i32::MAX - 1);
-        statement!(LOAD_BODY = "SELECT substr({BODY_OF_KEY}, 1, $6)", BODY_OF_KEY);
-        let row = client
-            .fetch_one(&LOAD_BODY, &[letter, event_id, event_created_at, format, webhook_name, &bytes_max])
-            .await?;
-        Ok(row.try_get(0)?)
-    }
-}
 
 /// A delivery whose body may be cut.
 #[derive(Debug)]
@@ -188,9 +111,4 @@ pub async fn inspect_payloads(
 
 async fn make_room(body_bytes: i32) -> Result<(), DatabaseError> {
     admission::make_room(admission::cost(length(body_bytes), 0)).await.map_err(refused)
-}
-
-/// Converts the result of `octet_length`.
-pub(super) fn length(bytes: i32) -> usize {
-    usize::try_from(bytes).unwrap_or(0)
 }

@@ -25,7 +25,7 @@ use surehook_webhook::secret::Secret;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::bodies::BodyKey;
+use super::body_keys::BodyKey;
 pub(crate) use super::claim_statements::POLL_DUE_ENDPOINTS;
 pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
 use super::claim_statements::{
@@ -128,7 +128,7 @@ pub(crate) async fn poll_readable_endpoints(
     let mut large_bytes = HashMap::new();
     for row in &rows {
         if let Some(bytes) = row.get::<_, Option<i32>>("large_bytes") {
-            large_bytes.insert(row.get("endpoint_id"), super::bodies::length(bytes));
+            large_bytes.insert(row.get("endpoint_id"), super::body_keys::length(bytes));
         }
         match target(session, row) {
             Ok(target) => endpoints.push(ActiveEndpoint {

@@ -43,7 +43,7 @@ const BEFORE_EVERY_WORKER: TimeRule =
     TimeRule::PastOr("least(clock_timestamp(), (SELECT min(w.started_at) FROM outbox_workers AS w))");
 
 /// The lanes that wait for an attempt.
-pub(super) const WAITING_LANES: TimeColumns = TimeColumns {
+const WAITING_LANES: TimeColumns = TimeColumns {
     table: "outbox_lanes",
     rows: "t.ready_at IS NOT NULL AND t.owner IS NULL",
     columns: &[
@@ -166,6 +166,12 @@ pub async fn now(client: &impl Sql) -> Result<Timestamp, DatabaseError> {
     Ok(client.fetch_one(&READ_CLOCK, &[]).await?.try_get(0)?)
 }
 
+/// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
+/// Returns their number.
+pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
+    WAITING_LANES.correct(session).await
+}
+
 /// Applies [`OUTBOX_TIMES`], as [`correct_times`] does.
 pub async fn correct_outbox_times(session: &mut Session) -> Result<(), DatabaseError> {
     correct_times(session, OUTBOX_TIMES, check_times, update_times).await
@@ -203,7 +209,7 @@ pub async fn correct_times(
 
 impl TimeColumns {
     /// Returns the number of corrected rows.
-    pub(super) async fn correct(&self, session: &Session) -> Result<u64, DatabaseError> {
+    async fn correct(&self, session: &Session) -> Result<u64, DatabaseError> {
         session.run(&update_times(self), &[]).await
     }
 

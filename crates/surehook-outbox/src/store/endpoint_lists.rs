@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::claim_statements::{COLUMNS_WITHOUT_AUTHORITIES, SETTINGS_COLUMNS, SUBSCRIPTION_COLUMNS};
+use super::endpoint_columns::{COLUMNS_WITHOUT_AUTHORITIES, SETTINGS_COLUMNS, SUBSCRIPTION_COLUMNS};
 use super::endpoint_rows::{OTHER_COLUMNS, from_row};
 use super::metered::refused;
 use super::sql::{RunStatement as _, statement};

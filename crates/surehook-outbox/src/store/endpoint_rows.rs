@@ -8,15 +8,14 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-use super::claim_statements::SETTINGS_COLUMNS;
-use super::encryption::{Cipher, EndpointSecrets};
-use super::maintenance::{self, Cancelled};
+use super::cancellation::{self, Cancelled};
+use super::encryption::{Cipher, EndpointSecrets, new_secret};
+use super::endpoint_columns::SETTINGS_COLUMNS;
 use super::sql::{RunStatement as _, Statement, statement};
-use super::{Database, DatabaseError, Sql, column, purges};
+use super::{Database, DatabaseError, Sql, column, purge_conditions};
 use crate::model::client_identity::ClientIdentity;
 use crate::model::delivery::parse_headers;
 use crate::model::endpoint::{EndpointState, InvalidSetting, invalid};
-use crate::model::random::generate_secret;
 use crate::model::ranges::AddressRanges;
 use crate::model::setting_error::SettingError;
 use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
@@ -191,7 +190,7 @@ pub async fn remove(database: &Database, name_or_id: &str) -> Result<(StoredEndp
     // If this fails, the sweep cancels them later.
     let mut cancelled = 0;
     for _ in 0..CANCEL_RETRIES.0 {
-        match maintenance::cancel_removed(&session, Some(endpoint.endpoint_id)).await {
+        match cancellation::cancel_removed(&session, Some(endpoint.endpoint_id)).await {
             Ok(Cancelled { deliveries, all }) => {
                 cancelled += deliveries;
                 if all {
@@ -322,7 +321,7 @@ async fn check_owned(client: &impl Sql, owner: &str, name: &str, endpoint_id: Uu
         return Err(EndpointError::NameTaken(name.into()).into());
     }
     // The fan-out would give them to this endpoint, because it does not read purges.
-    if purges::has_staged_events_of_erased(client, owner).await? {
+    if purge_conditions::has_staged_events_of_erased(client, owner).await? {
         let problem = "events of an erased owner with this name still wait for a worker; try again when one has run";
         return Err(invalid("owner", problem).into());
     }
@@ -334,12 +333,6 @@ async fn is_id_of_another_endpoint(client: &impl Sql, name: &str, own_id: Uuid) 
     let Ok(id) = Uuid::parse_str(name) else { return Ok(false) };
     statement!(IS_ID_OF_ANOTHER = "SELECT FROM endpoints WHERE endpoint_id = $1 AND endpoint_id <> $2");
     Ok(client.fetch_optional(&IS_ID_OF_ANOTHER, &[&id, &own_id]).await?.is_some())
-}
-
-pub(super) fn new_secret() -> Result<SecretString, DatabaseError> {
-    let secret = generate_secret()
-        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
-    Ok(secret.expose_text().into())
 }
 
 /// Credentials are stored apart from the URL, which is displayed in many places.

@@ -10,16 +10,4 @@ macro_rules! __read_row {
     };
 }
 
-/// Lists migrations by name. Each is the file `migrations/NAME.sql` of the calling crate.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __migrations {
-    ($($name:literal),+ $(,)?) => {
-        &[$($crate::store::migrate::Migration {
-            name: $name,
-            sql: include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/migrations/", $name, ".sql")),
-        }),+]
-    };
-}
-
-pub use {__migrations as migrations, __read_row as read_row};
+pub use __read_row as read_row;

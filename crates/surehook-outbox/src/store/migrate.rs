@@ -1,5 +1,6 @@
 //! Applies pending migrations in order, in one transaction, under an advisory lock.
 
+pub(crate) mod list;
 mod locks;
 mod plan;
 mod script;
@@ -8,10 +9,11 @@ mod statements;
 use sha2::{Digest as _, Sha256};
 use tokio_postgres::error::SqlState;
 
+use self::list::migrations;
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
 use super::sql::{RunStatement as _, statement};
-use super::{Database, DatabaseError, migrations};
+use super::{Database, DatabaseError};
 
 /// One schema change. Its text must not change once it is applied, because its hash is checked.
 #[derive(Clone, Copy, Debug)]

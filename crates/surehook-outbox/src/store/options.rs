@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::claim_statements::{TIMEOUT_IS_ADAPTIVE, TIMEOUT_MS};
+use super::endpoint_columns::{TIMEOUT_IS_ADAPTIVE, TIMEOUT_MS};
 use super::endpoints::EndpointError;
 use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, Sql};

@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::bodies::STORED_BODY;
+use super::body_keys::STORED_BODY;
 use super::sql::{RunStatement as _, fragment, statement};
 use super::{DatabaseError, Session, Sql, Transaction, column};
 use crate::crash::{self, point};

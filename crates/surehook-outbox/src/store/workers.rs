@@ -222,3 +222,9 @@ pub async fn leave(session: &Session, worker: Uuid) -> Result<(), DatabaseError>
     session.run(&DELETE_IF_WITHOUT_LANES, &[&worker]).await?;
     Ok(())
 }
+
+/// Deletes the records of workers that were lost more than a day ago.
+pub async fn forget_lost_workers(session: &Session) -> Result<u64, DatabaseError> {
+    statement!(FORGET_LOST_WORKERS = "DELETE FROM outbox_workers_lost WHERE lost_at < now() - interval '1 day'");
+    session.run(&FORGET_LOST_WORKERS, &[]).await
+}

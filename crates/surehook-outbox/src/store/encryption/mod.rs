@@ -9,12 +9,15 @@ pub(crate) mod rekey;
 mod renderings;
 pub(super) mod template;
 
+use secrecy::SecretString;
+
 pub use self::cipher::Cipher;
 pub(super) use self::endpoint::EndpointSecrets;
 pub use self::rekey::{IfUnreadable, Rekey};
 pub use self::template::has_plain_templates;
 use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Sql};
+use crate::model::random::generate_secret;
 
 /// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
 pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {
@@ -25,4 +28,11 @@ pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> 
 /// Fails if the database's secrets are encrypted with a key that this connection does not have.
 pub async fn require_key(client: &impl Sql) -> Result<(), DatabaseError> {
     key_id(client).await?.map_or(Ok(()), |id| Cipher::with_key(client, &id).map(drop))
+}
+
+/// A random signing secret.
+pub(super) fn new_secret() -> Result<SecretString, DatabaseError> {
+    let secret = generate_secret()
+        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
+    Ok(secret.expose_text().into())
 }

@@ -8,12 +8,11 @@ use uuid::Uuid;
 
 use super::cipher::{Cipher, NO_KEY};
 use super::endpoint::{COLUMNS, EndpointSecrets};
-use super::renderings;
 use super::template::{self, TemplateSecrets};
+use super::{new_secret, renderings};
 use crate::model::mask;
 use crate::model::path_keys::PathKeys;
 use crate::model::routing::private_name;
-use crate::store::endpoint_rows::new_secret;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction, column, lock_holders};
 

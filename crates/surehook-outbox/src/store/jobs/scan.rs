@@ -9,7 +9,7 @@ use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED};
 use crate::model::admission;
 use crate::model::memory::{Reservation, Share};
 use crate::model::routing::{Decision, Event, Subscription, Webhook};
-use crate::store::bodies::length;
+use crate::store::body_keys::length;
 use crate::store::routing::Router;
 use crate::store::session::Params;
 use crate::store::sql::{RunStatement as _, statement};

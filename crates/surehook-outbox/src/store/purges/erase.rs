@@ -5,8 +5,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::ERASED_URL;
-use super::conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
+use crate::store::purge_conditions::{IS_OF_ENDPOINT, IS_PURGED};
 use crate::store::scoped_events::{IN_SCOPES, WAS_PUBLISHED_BEFORE};
 use crate::store::sql::{RunStatement as _, Statement, statement};
 use crate::store::{DatabaseError, Transaction, column, read_row};

@@ -2,7 +2,6 @@
 //!
 //! They have their own table, because released programs fail on an unknown kind in `outbox_jobs`.
 
-mod conditions;
 mod erase;
 mod owner;
 mod payloads;
@@ -12,9 +11,9 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use self::conditions::{IS_OF_OWNER, STAGED_EVENTS};
 pub use self::step::{PurgeStep, step};
 use super::jobs::JobState;
+use super::purge_conditions::{IS_OF_OWNER, STAGED_EVENTS};
 use super::scoped_events::HAS_EARLIER_ID;
 use super::sql::{RunStatement as _, Statement, statement};
 use super::{Database, DatabaseError, Sql, column, read_row};
@@ -122,16 +121,6 @@ pub async fn erased_endpoint_ids(database: &Database, owner: &str) -> Result<Vec
             "SELECT ARRAY(SELECT DISTINCT unnest(owner_endpoint_ids) FROM outbox_purges WHERE owner = $1)"
     );
     Ok(database.session().await?.fetch_one(&LIST_ERASED_ENDPOINTS, &[&owner]).await?.try_get(0)?)
-}
-
-/// Whether an event of an erased owner with this name awaits fan-out.
-pub(super) async fn has_staged_events_of_erased(client: &impl Sql, owner: &str) -> Result<bool, DatabaseError> {
-    statement!(
-        HAS_STAGED_EVENTS =
-            "SELECT FROM outbox_purges AS j WHERE j.owner = $1 AND j.state <> 'done' AND EXISTS ({STAGED_EVENTS})",
-        STAGED_EVENTS
-    );
-    Ok(client.fetch_optional(&HAS_STAGED_EVENTS, &[&owner]).await?.is_some())
 }
 
 /// Finds a purge by its job id.

@@ -2,9 +2,9 @@
 
 use uuid::Uuid;
 
-use super::conditions::IS_OF_OWNER;
 use super::erase::{Cursor, ERASED_LETTER, ErasedPage, PAGE_ROWS};
 use super::payloads::{self, PayloadCounts, PurgeSubject};
+use crate::store::purge_conditions::IS_OF_OWNER;
 use crate::store::scoped_events::WAS_PUBLISHED_BEFORE;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column};

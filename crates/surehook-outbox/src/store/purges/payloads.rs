@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::conditions::IS_PURGED;
+use crate::store::purge_conditions::IS_PURGED;
 use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column, read_row};
 

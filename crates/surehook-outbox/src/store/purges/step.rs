@@ -2,16 +2,16 @@
 
 use uuid::Uuid;
 
-use super::conditions::STAGED_EVENTS;
 use super::erase::{self, Cursor, ErasedPage};
 use super::owner;
 use super::payloads::PayloadCounts;
 use crate::error::error_chain;
 use crate::store::jobs::FAILURES_MAX;
 use crate::store::planned::disable_jit;
+use crate::store::purge_conditions::STAGED_EVENTS;
 use crate::store::retention::LOCK_RETENTION;
 use crate::store::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Session, Transaction, maintenance, read_row};
+use crate::store::{Database, DatabaseError, Session, Transaction, cancellation, read_row};
 
 /// The result of [`step`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +82,7 @@ pub async fn step(database: &Database, only: Option<Uuid>, worked_by: &str) -> R
             transaction.commit().await?;
             // The removal has skipped the lanes that were locked, and the next sweep may be a minute away.
             if purge.endpoint_id.is_some() {
-                maintenance::cancel_removed(&session, purge.endpoint_id).await?;
+                cancellation::cancel_removed(&session, purge.endpoint_id).await?;
             }
             Ok(PurgeStep::Idle)
         }

@@ -120,6 +120,12 @@ pub async fn horizons(session: &Session, published_days: u16, responses_days: u1
     Ok(read_row!(row => Horizons { published, weeks, answers }))
 }
 
+/// Creates missing weekly partitions and returns their number.
+pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {
+    statement!(ENSURE_PARTITIONS = "SELECT outbox_ensure_partitions()");
+    Ok(session.fetch_one(&ENSURE_PARTITIONS, &[]).await?.get(0))
+}
+
 /// The partitions that are attached and end by `until`, oldest week first.
 pub async fn partitions(session: &Session, until: Timestamp) -> Result<Vec<Partition>, DatabaseError> {
     statement!(

@@ -22,7 +22,7 @@ use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::store::staged::{self, BATCH_KEYS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
-use crate::store::{DatabaseError, Pooler, conditions, maintenance};
+use crate::store::{DatabaseError, Pooler, conditions, retention};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.
@@ -269,7 +269,7 @@ impl FanOut<'_> {
         }
         // A check violation without a constraint is a missing partition: no sweep has run for weeks.
         if error.sqlstate() == Some("23514")
-            && maintenance::ensure_partitions(&self.shared.database.session().await?).await? > 0
+            && retention::ensure_partitions(&self.shared.database.session().await?).await? > 0
         {
             return Ok(());
         }

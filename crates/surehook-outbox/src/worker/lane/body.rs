@@ -8,7 +8,7 @@ use super::{LaneRun, Step};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
-use crate::store::bodies::BodyKey;
+use crate::store::body_keys::BodyKey;
 use crate::store::record::Release;
 use crate::worker::bodies::{LoadProgress, SharedBody};
 use crate::worker::reports::Report;

@@ -1,7 +1,8 @@
 //! The SQL conditions that decide which events a purge may erase. `e` is an event, and `j` the row of the purge.
 
-use crate::store::scoped_events::IS_BUILT_IN;
-use crate::store::sql::fragment;
+use super::scoped_events::IS_BUILT_IN;
+use super::sql::{RunStatement as _, fragment, statement};
+use super::{DatabaseError, Sql};
 
 /// Whether `e` belongs to the customer of endpoint `own`, even without a delivery. An endpoint that has no owner or no
 /// scope says nothing about that. `outbox_is_excluded` tests whether any element of a list of scopes matches.
@@ -43,3 +44,13 @@ pub(super) const STAGED_EVENTS: &str = fragment!(
        AND e.staged_at <= j.published_until"#,
     IS_OF_ENDPOINT
 );
+
+/// Whether an event of an erased owner with this name awaits fan-out.
+pub(super) async fn has_staged_events_of_erased(client: &impl Sql, owner: &str) -> Result<bool, DatabaseError> {
+    statement!(
+        HAS_STAGED_EVENTS =
+            "SELECT FROM outbox_purges AS j WHERE j.owner = $1 AND j.state <> 'done' AND EXISTS ({STAGED_EVENTS})",
+        STAGED_EVENTS
+    );
+    Ok(client.fetch_optional(&HAS_STAGED_EVENTS, &[&owner]).await?.is_some())
+}

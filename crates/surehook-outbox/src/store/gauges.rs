@@ -1,57 +1,7 @@
-//! The SQL of periodic maintenance and of the gauges.
-
-use uuid::Uuid;
+//! The measurements behind the health check and the metrics of the whole outbox.
 
 use super::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, read_row};
-pub use crate::compat::in_store_maintenance::*;
-
-/// Creates missing weekly partitions and returns their number.
-pub async fn ensure_partitions(session: &Session) -> Result<i32, DatabaseError> {
-    statement!(ENSURE_PARTITIONS = "SELECT outbox_ensure_partitions()");
-    Ok(session.fetch_one(&ENSURE_PARTITIONS, &[]).await?.get(0))
-}
-
-/// The result of [`cancel_removed`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cancelled {
-    /// The number of cancelled deliveries.
-    pub deliveries: i64,
-    /// False if some lanes were skipped because they were locked.
-    pub all: bool,
-}
-
-/// Cancels the pending deliveries of all removed endpoints, or `of` one. Skips locked lanes. May be repeated.
-pub async fn cancel_removed(session: &Session, of: Option<Uuid>) -> Result<Cancelled, DatabaseError> {
-    statement!(CANCEL_DELIVERIES = include_str!("sql/maintenance_cancel_deliveries.sql"));
-    let deliveries: i64 = session.fetch_one(&CANCEL_DELIVERIES, &[&of]).await?.get(0);
-    // Cancelled replays become dead letters again.
-    statement!(
-        CANCEL_REPLAYS = "
-        UPDATE outbox_dlq AS q SET state = 'dead', updated_at = now() FROM endpoints AS e
-         WHERE e.endpoint_id = q.endpoint_id AND e.state = 'removed' AND q.state = 'replaying'"
-    );
-    session.run(&CANCEL_REPLAYS, &[]).await?;
-    statement!(
-        HAS_UNCANCELLED_LANES = "
-        SELECT EXISTS (SELECT FROM endpoints AS e JOIN outbox_lanes AS l ON l.endpoint_id = e.endpoint_id
-                        WHERE e.state = 'removed' AND l.ready_at IS NOT NULL
-                          AND ($1::uuid IS NULL OR e.endpoint_id = $1))"
-    );
-    Ok(Cancelled { deliveries, all: !session.fetch_one(&HAS_UNCANCELLED_LANES, &[&of]).await?.get::<_, bool>(0) })
-}
-
-/// Makes lanes due whose wait is longer than any retry rule allows, which happens when the database clock is set back.
-/// Returns their number.
-pub async fn fix_ready_times(session: &Session) -> Result<u64, DatabaseError> {
-    super::clock::WAITING_LANES.correct(session).await
-}
-
-/// Deletes the records of workers that were lost more than a day ago.
-pub async fn forget_lost_workers(session: &Session) -> Result<u64, DatabaseError> {
-    statement!(FORGET_LOST_WORKERS = "DELETE FROM outbox_workers_lost WHERE lost_at < now() - interval '1 day'");
-    session.run(&FORGET_LOST_WORKERS, &[]).await
-}
 
 /// Checks that the database responds.
 pub async fn ping(session: &Session) -> Result<(), DatabaseError> {
@@ -91,7 +41,7 @@ pub struct Gauges {
 
 /// Reads the gauges; its cost grows with the lanes that have work and the staged events, not with deliveries or history.
 pub async fn gauges(session: &Session) -> Result<Gauges, DatabaseError> {
-    statement!(READ_GAUGES = include_str!("sql/maintenance_gauges.sql"));
+    statement!(READ_GAUGES = include_str!("sql/gauges.sql"));
     let row = session.fetch_one(&READ_GAUGES, &[]).await?;
     Ok(read_row!(row => Gauges {
         pending, lanes_with_work, dead_letters, endpoints_paused, workers_alive, workers_stuck, lanes_due,
