@@ -9,7 +9,7 @@
 --
 -- Not shown: weekly partitions, initial rows, the surehook_migrations table, lz4 compression of payloads (used if the
 -- server supports it), and the search_path and privileges that are set on functions after migrating by
--- crates/surehook-outbox/src/store/migrate/functions.sql.
+-- crates/surehook-outbox/src/store/installation/migrate/functions.sql.
 
 -- =====================================================================================================================
 -- Component: outbox

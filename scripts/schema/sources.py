@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/migrate/functions.sql"
+FUNCTION_SETTINGS = ROOT / "crates/surehook-outbox/src/store/installation/migrate/functions.sql"
 MIGRATION_LIST = re.compile(r"const (\w+): &\[Migration\] =\s*migrations!\[(.*?)\];", re.DOTALL)
 # The migrations up to release 0.5.0 have dates in their names. The numbers of later ones continue from this count.
 DATED_MIGRATIONS = 115

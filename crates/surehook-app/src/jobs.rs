@@ -11,8 +11,8 @@ use surehook_capture::routing::EventRouter;
 use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
 pub use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::jobs::{self, Job, JobKind, JobOutcome, Stepped};
+use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::DeadLetterReason;
-use surehook_outbox::store::workers;
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -63,16 +63,16 @@ fn capture_model_steps_name_product_functions() {
 fn delivery_model_steps_name_product_functions() {
     let steps = [
         (Step::Watch(0, true), "surehook-outbox/src/worker/heartbeat.rs"),
-        (Step::DeclareDead(0), "surehook-outbox/src/store/workers.rs"),
+        (Step::DeclareDead(0), "surehook-outbox/src/store/lanes/workers.rs"),
         (Step::ClaimRound(0), "surehook-outbox/src/worker/claims.rs"),
-        (Step::Claim(0, true), "surehook-outbox/src/store/claim.rs"),
-        (Step::OwnedLanes(0), "surehook-outbox/src/store/workers.rs"),
-        (Step::GiveBack(0), "surehook-outbox/src/store/workers.rs"),
+        (Step::Claim(0, true), "surehook-outbox/src/store/lanes/claim.rs"),
+        (Step::OwnedLanes(0), "surehook-outbox/src/store/lanes/workers.rs"),
+        (Step::GiveBack(0), "surehook-outbox/src/store/lanes/workers.rs"),
         (Step::Open(0), "surehook-outbox/src/worker/handover.rs"),
-        (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/enqueue.rs"),
+        (Step::EnqueueAndClaim(0, 0, true), "surehook-outbox/src/store/publishing/enqueue.rs"),
         (Step::MaySend(0, 0), "surehook-outbox/src/worker/lane/mod.rs"),
         (Step::Send(0, 0, Response::Ok), "surehook-outbox/src/worker/lane/mod.rs"),
-        (Step::Record(0, 0, true), "surehook-outbox/src/store/record.rs"),
+        (Step::Record(0, 0, true), "surehook-outbox/src/store/lanes/record.rs"),
     ];
     for (step, file) in steps {
         assert_function_exists(&function_name(&step), file);
@@ -80,8 +80,8 @@ fn delivery_model_steps_name_product_functions() {
     for (name, file) in [
         ("record_heartbeat", "surehook-outbox/src/worker/fence.rs"),
         ("generation", "surehook-outbox/src/worker/fence.rs"),
-        ("beat_with_start", "surehook-outbox/src/store/workers.rs"),
-        ("others", "surehook-outbox/src/store/workers.rs"),
+        ("beat_with_start", "surehook-outbox/src/store/lanes/workers.rs"),
+        ("others", "surehook-outbox/src/store/lanes/workers.rs"),
         ("add", "surehook-outbox/src/worker/recorder.rs"),
         ("update_claim", "surehook-outbox/src/worker/recorder.rs"),
         ("release_unheld", "surehook-outbox/src/worker/orphans.rs"),
@@ -94,11 +94,11 @@ fn delivery_model_steps_name_product_functions() {
 fn staging_model_steps_name_product_functions() {
     for (step, file) in [
         (staging::Step::Publish, "../client/event.rs"),
-        (staging::Step::FanOut(0), "staged/mod.rs"),
-        (staging::Step::TryListen, "staged/connection.rs"),
-        (staging::Step::StopListening, "staged/connection.rs"),
-        (staging::Step::Wait, "staged/connection.rs"),
-        (staging::Step::Advance, "staged/floor.rs"),
+        (staging::Step::FanOut(0), "publishing/staged/mod.rs"),
+        (staging::Step::TryListen, "publishing/staged/connection.rs"),
+        (staging::Step::StopListening, "publishing/staged/connection.rs"),
+        (staging::Step::Wait, "publishing/staged/connection.rs"),
+        (staging::Step::Advance, "publishing/staged/floor.rs"),
     ] {
         assert_function_exists(&function_name(&step), &format!("surehook-outbox/src/store/{file}"));
     }

@@ -13,7 +13,7 @@ mod plain;
 use std::error::Error;
 use std::time::{Duration, Instant};
 
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, Wake, Worker, WorkerSettings};
 use surehook_testkit::postgres::{self, Client, Cluster, Settings};
 use surehook_testkit::receiver::{MockResponse, Receiver};

@@ -27,27 +27,34 @@ pub(crate) mod in_retry {
 
 pub(crate) mod in_store {
     pub use self::maintenance as upkeep;
-    pub use crate::store::concurrency as windows;
+    pub use crate::store::endpoints::{options, undelivered};
+    pub use crate::store::installation::{encryption, migrate};
+    pub use crate::store::lanes::concurrency as windows;
+    pub use crate::store::lanes::{claim, concurrency, record, repeats, workers};
+    pub use crate::store::monitoring::{diagnostics, endpoint_gauges, monitor};
+    pub use crate::store::operate::{audience, history};
+    pub use crate::store::postgres::{database, listen, pooler, session};
+    pub use crate::store::publishing::{enqueue, routing};
 
     /// The SQL of periodic maintenance and of the gauges.
     pub mod maintenance {
-        pub use crate::store::cancellation::{Cancelled, cancel_removed};
-        pub use crate::store::clock::{fix_ready_times, fix_ready_times as mend_times};
-        pub use crate::store::gauges::{Bloat, Gauges, bloat, gauges, ping};
+        pub use crate::store::endpoints::cancellation::{Cancelled, cancel_removed};
+        pub use crate::store::installation::clock::{fix_ready_times, fix_ready_times as mend_times};
+        pub use crate::store::lanes::workers::forget_lost_workers;
+        pub use crate::store::monitoring::gauges::{Bloat, Gauges, bloat, gauges, ping};
         pub use crate::store::retention::ensure_partitions;
-        pub use crate::store::workers::forget_lost_workers;
     }
 }
 
 pub(crate) mod in_claim {
     pub use crate::model::delivery::{Delivery, parse_headers};
-    pub use crate::store::claim::{
+    pub use crate::store::lanes::claim::{
         ActiveEndpoint as EndpointSeen, DueEndpoints as Scene, POLL_ENDPOINTS as SCENE, poll_endpoints as scene,
     };
 }
 
 pub(crate) mod in_concurrency {
-    pub use crate::store::concurrency::{ConcurrencyState as WindowState, StoredConcurrency as WindowShown};
+    pub use crate::store::lanes::concurrency::{ConcurrencyState as WindowState, StoredConcurrency as WindowShown};
 }
 
 pub(crate) mod in_store_jobs {
@@ -55,7 +62,7 @@ pub(crate) mod in_store_jobs {
 }
 
 pub(crate) mod in_listen {
-    pub use crate::store::listen::{
+    pub use crate::store::postgres::listen::{
         ListenEvent as Heard, NotificationReceiver as Hearing, NotificationSender as Speaking, notify as tell,
     };
 }
@@ -89,11 +96,11 @@ pub(crate) mod in_rows {
 }
 
 pub(crate) mod in_session {
-    pub use crate::store::session::Executor as Line;
+    pub use crate::store::postgres::session::Executor as Line;
 }
 
 pub(crate) mod in_workers {
-    pub use crate::store::workers::owned_lanes as named;
+    pub use crate::store::lanes::workers::owned_lanes as named;
 }
 
 pub(crate) mod in_liveness {

@@ -11,24 +11,26 @@ use crate::http::direct::Direct;
 use crate::http::{Exchange, Sender, Sent};
 pub use crate::model::random::{generate_secret, random_key};
 use crate::model::target::Target;
-pub use crate::store::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
-pub use crate::store::batch::RoutedBatch;
-pub use crate::store::catch_up::{CaughtUp, catch_up};
-pub use crate::store::contention::LONG_LOCKED_LANES;
-pub use crate::store::encryption::rekey::finish_encryption;
-pub use crate::store::history::deliveries::deliveries_except;
-pub use crate::store::history::feed::feed_cursor_at;
+pub use crate::store::installation::encryption::rekey::finish_encryption;
+pub use crate::store::installation::migrate::list::migrations;
+pub use crate::store::jobs::catch_up::{CaughtUp, catch_up};
 pub use crate::store::jobs::problems::job_problems;
-pub use crate::store::macros::read_row;
-pub use crate::store::migrate::list::migrations;
+pub use crate::store::lanes::contention::LONG_LOCKED_LANES;
+pub use crate::store::lanes::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};
+pub use crate::store::lanes::worker_records::{
+    forget_lost_workers, has_own_workers, has_worker_records, workers_before,
+};
+pub use crate::store::monitoring::alert_endpoints::{DeadAlert, dead_alerts, replay_alert};
 pub use crate::store::operate::causes::{Failure, attempt_causes, last_failures};
 pub use crate::store::operate::deliveries::response_headers;
 pub use crate::store::operate::explain::{Summary, summaries};
 pub use crate::store::operate::head::{retry_endpoint, retry_recovered};
+pub use crate::store::operate::history::deliveries::deliveries_except;
+pub use crate::store::operate::history::feed::feed_cursor_at;
 pub use crate::store::operate::outdated::marking::mark_outdated_letters;
-pub use crate::store::shared_lanes::{DELETE_SHARED_LANES, endpoints_with_shared_lanes};
-pub use crate::store::unmatched::unmatched_events;
-pub use crate::store::worker_records::{forget_lost_workers, has_own_workers, has_worker_records, workers_before};
+pub use crate::store::postgres::macros::read_row;
+pub use crate::store::publishing::batch::RoutedBatch;
+pub use crate::store::publishing::unmatched::unmatched_events;
 pub use crate::supervision::log_throttle::LogThrottle;
 pub use crate::tls::failure::connection_error_text;
 pub use crate::tls::{certificates_only, pem_section};
@@ -49,7 +51,7 @@ pub async fn send_direct_as(
 /// The code of the first I/O, TLS, connection or database error among an error and its sources.
 pub fn error_code(error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
     crate::error::sources(error).find_map(|error| {
-        crate::store::error_code::database_code(error).or_else(|| crate::http::connection_code(error))
+        crate::store::postgres::error_code::database_code(error).or_else(|| crate::http::connection_code(error))
     })
 }
 
@@ -60,26 +62,28 @@ pub fn exchange_code(exchange: &Exchange) -> Option<&'static str> {
 
 /// Declared SQL statements.
 pub mod sql {
-    pub use crate::store::planned::fetch_planned;
-    pub use crate::store::sql::{RunStatement, Statement, fragment, statement};
+    pub use crate::store::postgres::reader_plans::fetch_planned;
+    pub use crate::store::postgres::sql::{RunStatement, Statement, fragment, statement};
 }
 
 /// The database's clock, and the correction of stored times after it was set back.
 pub mod clock {
-    pub use crate::store::clock::{
+    pub use crate::store::installation::clock::{
         CHECK_TIMES, OUTBOX_TIMES, TimeColumns, TimeRule, UPDATE_TIMES, correct_outbox_times, correct_times, now,
     };
 }
 
 /// The conditions under which idle loops have work.
 pub mod conditions {
-    pub use crate::store::conditions::{Condition, HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
+    pub use crate::store::postgres::conditions::{
+        Condition, HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate,
+    };
 }
 
 /// Whether a running process may send from its database.
 pub mod pause {
     pub use crate::model::pause::PauseState;
-    pub use crate::store::pause::{refresh, watch};
+    pub use crate::store::installation::pause::{refresh, watch};
 }
 
 /// The runner for periodic tasks.
@@ -116,12 +120,12 @@ pub mod event_webhooks {
 
 /// The state of the receivers behind endpoints.
 pub mod receivers {
-    pub use crate::store::receivers::{ReceiverState, states};
+    pub use crate::store::monitoring::receivers::{ReceiverState, states};
 }
 
 /// A delivery that is rolled back, for the self-check.
 pub mod rehearsal {
-    pub use crate::store::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
+    pub use crate::store::monitoring::rehearsal::{EVENT_TYPE, RehearsedDelivery, TemporaryEndpoint};
 }
 
 /// Backfills that can skip outdated pushes.
@@ -133,8 +137,8 @@ pub mod backfill {
 
 /// The events of deliveries that fail or wait.
 pub mod failures {
-    pub use crate::store::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
-    pub use crate::store::failures::{FailureGroup, Undelivered, groups};
+    pub use crate::store::monitoring::aggregate_backlogs::{AggregateBacklog, aggregate_backlogs};
+    pub use crate::store::monitoring::failures::{FailureGroup, Undelivered, groups};
 }
 
 /// The admission rule of HTTP requests.
@@ -152,7 +156,7 @@ pub mod memory {
 
 /// Reads of events and dead letters whose memory use is bounded.
 pub mod bodies {
-    pub use crate::store::bodies::{
+    pub use crate::store::operate::bodies::{
         DeliveryExcerpt, inspect_payloads, load_event, load_letter_body, load_payload, read_excerpt,
     };
     pub use crate::store::operate::dead_letters::find_dead_letter;
@@ -170,32 +174,34 @@ pub mod endpoints {
     pub use crate::model::setting_error::SettingError;
     pub use crate::model::settings::{Settings, SettingsChange, StoredEndpoint, endpoint_options};
     pub use crate::model::shared_failure::SharedFailure;
-    pub use crate::store::alert_endpoints::{AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing};
-    pub use crate::store::endpoint_checks::{
+    pub use crate::store::endpoints::endpoint_failures::{shared_failure, with_owner};
+    pub use crate::store::endpoints::endpoint_lists::{
+        EndpointBatch, EndpointColumns, EndpointName, all_batches, batches, ca_subjects, names,
+    };
+    pub use crate::store::endpoints::endpoint_rows::{
+        EndpointError, SaveError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
+    };
+    pub use crate::store::endpoints::overlaps::{ScopeOverlap, has_overlap, overlaps};
+    pub use crate::store::monitoring::alert_endpoints::{
+        AlertEndpoint, alert_endpoints, are_all_alert_endpoints_failing,
+    };
+    pub use crate::store::monitoring::endpoint_checks::{
         BuildDeadline, BuildFilter, BuildFilterBatch, FailingEndpoint, build_deadlines, build_filter_batches,
         build_filters, expecting_builds, expecting_usual_builds, failing, has_alert_endpoint, has_application_events,
         named_event_types, recent_aggregates, retained_settings, url_receives_any, with_deliveries_of, with_filters,
     };
-    pub use crate::store::endpoint_failures::{shared_failure, with_owner};
-    pub use crate::store::endpoint_lists::{
-        EndpointBatch, EndpointColumns, EndpointName, all_batches, batches, ca_subjects, names,
-    };
-    pub use crate::store::endpoint_rows::{
-        EndpointError, SaveError, add, find, find_by_id, in_scope, remove, resubscribe, set_paused, update,
-    };
-    pub use crate::store::overlaps::{ScopeOverlap, has_overlap, overlaps};
 }
 
 /// Jobs that erase the history of a removed endpoint or of an owner.
 pub mod purges {
-    pub use crate::store::purges::{
+    pub use crate::store::jobs::purges::{
         Purge, PurgeStep, cancel, erased_endpoint_ids, find, list, resume, start, start_for_owner, step,
     };
 }
 
 /// Whether the role of any process can maintain partitions.
 pub mod partition_roles {
-    pub use crate::store::partition_roles::{MissingRole, of_workers};
+    pub use crate::store::retention::partition_roles::{MissingRole, of_workers};
 }
 
 /// The name of a rendering that only this endpoint gets.

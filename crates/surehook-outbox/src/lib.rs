@@ -39,7 +39,7 @@ pub use {
 pub use {
     compat::*,
     error::error_chain,
-    store::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
+    store::publishing::enqueue::{Enqueued, NewEvent, Rendering, enqueue, enqueue_many},
     store::{Sessions, Sql},
     supervision::{liveness::Liveness, loops::Loops},
     worker::{Handover, SupervisedWorker, Worker, WorkerSettings, subscriber::Subscribers, wake::Wake},

@@ -6,9 +6,9 @@ use std::time::Duration;
 use crate::common::{DEADLINE, Outbox, is_pooled, settings};
 use surehook_outbox::WorkerSettings;
 use surehook_outbox::model::retry::{AttemptOutcome, Head};
-use surehook_outbox::store::claim::{self, ClaimedLane, Quota, Reading};
-use surehook_outbox::store::record::{Attempt, Batch, Ends, LaneState, Release, record};
-use surehook_outbox::store::workers;
+use surehook_outbox::store::lanes::claim::{self, ClaimedLane, Quota, Reading};
+use surehook_outbox::store::lanes::record::{Attempt, Batch, Ends, LaneState, Release, record};
+use surehook_outbox::store::lanes::workers;
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;
 

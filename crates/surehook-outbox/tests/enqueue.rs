@@ -1,8 +1,8 @@
 //! Recording events: with the caller's transaction or not at all, without gaps, without deadlocks, once per key.
 
 use crate::common::Outbox;
-use surehook_outbox::store::enqueue::FORMAT_NOT_RENDERED;
-use surehook_outbox::store::migrate::{Migrated, OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{Migrated, OUTBOX, migrate};
+use surehook_outbox::store::publishing::enqueue::FORMAT_NOT_RENDERED;
 use surehook_outbox::{Database, DatabaseError, Enqueued, NewEvent, Rendering, enqueue, enqueue_many};
 use surehook_testkit::postgres;
 use uuid::Uuid;

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::internal::memory::Share;
-use surehook_outbox::store::claim::{self, Quota, Range, Reading};
+use surehook_outbox::store::lanes::claim::{self, Quota, Range, Reading};
 use surehook_outbox::store::operate::{ReplaySettings, replay, show_dead_letter, show_event};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use uuid::Uuid;

@@ -204,9 +204,13 @@ async fn database_restart_under_load_loses_no_event() {
     let url = cluster.url("outbox");
     let node = || Node::with(Database::connect(&url, "node", 8).unwrap());
     let (producer, other) = (node(), node());
-    surehook_outbox::store::migrate::migrate(&producer.database, "outbox", surehook_outbox::store::migrate::OUTBOX)
-        .await
-        .unwrap();
+    surehook_outbox::store::installation::migrate::migrate(
+        &producer.database,
+        "outbox",
+        surehook_outbox::store::installation::migrate::OUTBOX,
+    )
+    .await
+    .unwrap();
     let receiver = Receiver::start(|_| MockResponse::status(200).after(Duration::from_millis(5))).await;
     let sql = postgres::connect(&url).await;
     sql.execute(

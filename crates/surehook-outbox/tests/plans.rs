@@ -5,8 +5,10 @@ use std::time::Duration;
 use crate::common::{Outbox, settings};
 use jiff::Timestamp;
 use surehook_outbox::store::SETTINGS;
-use surehook_outbox::store::claim::{self, CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, Quota, READ, READ_NATIVE, Reading};
-use surehook_outbox::store::record::{Batch, LaneState, RECORD, Release, record};
+use surehook_outbox::store::lanes::claim::{
+    self, CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, Quota, READ, READ_NATIVE, Reading,
+};
+use surehook_outbox::store::lanes::record::{Batch, LaneState, RECORD, Release, record};
 use surehook_outbox::worker::subscriber::Message;
 use surehook_outbox::{Subscribers, WorkerSettings};
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! Migrations through pgbouncer, and the errors for a pooler that was not declared.
 
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, DatabaseError, Pooler};
 use surehook_testkit::postgres::{self, Pgbouncer};
 

@@ -3,7 +3,7 @@
 use surehook_outbox::Database;
 use surehook_outbox::internal::job_problems;
 use surehook_outbox::internal::purges::{self, Purge, PurgeStep};
-use surehook_outbox::store::encryption::{IfUnreadable, Rekey};
+use surehook_outbox::store::installation::encryption::{IfUnreadable, Rekey};
 use surehook_outbox::store::jobs::JobState;
 use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver};
 use surehook_outbox::store::{ConnectionSettings, MasterKeys, endpoints};

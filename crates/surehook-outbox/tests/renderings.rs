@@ -1,7 +1,7 @@
 //! How stored renderings are sent: forge headers, pseudo-headers, and inspection of a request.
 
 use surehook_outbox::http::Sender;
-use surehook_outbox::store::claim::{self, Range};
+use surehook_outbox::store::lanes::claim::{self, Range};
 use surehook_outbox::{NewEvent, Rendering, enqueue_many};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use surehook_webhook::envelope::check_custom_header_for;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_outbox::internal::endpoints::{self, Selector, SettingsChange};
 use surehook_outbox::model::endpoint::Scope;
-use surehook_outbox::store::monitor;
+use surehook_outbox::store::monitoring::monitor;
 
 use crate::common::Outbox;
 use crate::common::explain::{buffer_accesses, warm_plan};

@@ -1,7 +1,7 @@
 //! Isolation, durability and JIT do not depend on the database's defaults, with or without a pooler.
 
 use futures_util::FutureExt as _;
-use surehook_outbox::store::listen::{ListenEvent, listen};
+use surehook_outbox::store::postgres::listen::{ListenEvent, listen};
 use surehook_outbox::{Database, DatabaseError, Pooler, Sql};
 use surehook_testkit::postgres::{self, Pgbouncer, TestDatabase};
 

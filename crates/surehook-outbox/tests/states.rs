@@ -6,8 +6,8 @@ use crate::common::Outbox;
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::retry::{AttemptOutcome, DeathReason};
 use surehook_outbox::store::jobs::JobState;
+use surehook_outbox::store::lanes::record::Ends;
 use surehook_outbox::store::operate::{DeadLetterReason, DeadLetterState, DeliveryStatus};
-use surehook_outbox::store::record::Ends;
 
 const PAGE: &str = include_str!("../../../docs/reference/delivery.md");
 

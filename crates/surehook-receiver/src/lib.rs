@@ -29,7 +29,7 @@ use std::time::Duration;
 use surehook_core::listener::Share;
 use surehook_core::model::endpoints::filter::RefFilter;
 use surehook_git::owner::hand_over;
-use surehook_outbox::store::migrate::migrate;
+use surehook_outbox::store::installation::migrate::migrate;
 use surehook_outbox::store::{Database, DatabaseError};
 use surehook_store::postgres::data_directory;
 use surehook_webhook::{Secrets, Verifier};

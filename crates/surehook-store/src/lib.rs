@@ -21,7 +21,7 @@ pub mod pushes;
 pub mod repositories;
 
 use surehook_outbox::internal::migrations;
-use surehook_outbox::store::migrate::{Component, Migration, OUTBOX, migrate_all};
+use surehook_outbox::store::installation::migrate::{Component, Migration, OUTBOX, migrate_all};
 use surehook_outbox::store::{Database, DatabaseError};
 
 /// The migrations for repositories, ref cursors, tokens and alerts.

@@ -29,7 +29,7 @@ use surehook_outbox::http::Sender;
 use surehook_outbox::http::direct::Direct;
 use surehook_outbox::internal::endpoints::{AlertEndpoint, alert_endpoints};
 use surehook_outbox::model::clock::DatabaseClock;
-use surehook_outbox::store::encryption::require_key;
+use surehook_outbox::store::installation::encryption::require_key;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::alerts::outages::{self, Continuity};
 use surehook_store::alerts::{changes, pages, scopes};

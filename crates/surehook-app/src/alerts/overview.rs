@@ -7,8 +7,9 @@ use surehook_core::model::alerts::problem::Problem;
 use surehook_outbox::DatabaseError;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{self, EndpointBatch, EndpointColumns, StoredEndpoint};
-use surehook_outbox::store::monitor::{self, Backlog};
-use surehook_outbox::store::{jobs, workers};
+use surehook_outbox::store::jobs;
+use surehook_outbox::store::lanes::workers;
+use surehook_outbox::store::monitoring::monitor::{self, Backlog};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

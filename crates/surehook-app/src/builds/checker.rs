@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildTarget, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
 use surehook_outbox::internal::feed_cursor_at;
-use surehook_outbox::store::history::{self, FeedPage, RecordedAttempt};
+use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::{self, BuildCheck};
 use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};

@@ -2,8 +2,8 @@
 
 use surehook_core::model::builds::{SkipRequest, Update, UpdateKind};
 use surehook_outbox::internal::event_webhooks;
-use surehook_outbox::store::history::RecordedAttempt;
 use surehook_outbox::store::operate;
+use surehook_outbox::store::operate::history::RecordedAttempt;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::demands;
 

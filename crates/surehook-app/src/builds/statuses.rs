@@ -8,7 +8,7 @@ pub use surehook_capture::repository::commit::{CommitObject, CommitSignature};
 use surehook_core::blocking;
 pub use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_outbox::internal::admission::MemoryRefusal;
-use surehook_outbox::store::history::EventSelection;
+use surehook_outbox::store::operate::history::EventSelection;
 pub use surehook_store::builds::statuses::StatusRepository;
 use surehook_store::builds::statuses::{self, CONTEXTS_MAX, NewStatus, PER_CONTEXT_MAX};
 use surehook_store::pushes::search::{self, PushFilter};

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::history::{self, RecordedAttempt};
+use surehook_outbox::store::operate::history::{self, RecordedAttempt};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -4,10 +4,10 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::subject::subject_of;
 use surehook_core::model::alerts::problem::advice::unhandled_event_steps;
 use surehook_outbox::model::endpoint::EndpointState;
+use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::{
     self, Blocker, DeadLetter, DeadLetterReason, DeadLetterState, DeliveryStatus, Explanation, LaneStatus, Replayed,
 };
-use surehook_outbox::store::workers;
 use utoipa::ToSchema;
 
 use super::dead_letters;

@@ -3,7 +3,7 @@
 use surehook_outbox::http::SentRequest;
 use surehook_outbox::internal::bodies::read_excerpt;
 use surehook_outbox::internal::endpoints;
-use surehook_outbox::store::claim::{self, Range};
+use surehook_outbox::store::lanes::claim::{self, Range};
 
 use super::DeliveryView;
 use crate::endpoints::probe::TestRequest;

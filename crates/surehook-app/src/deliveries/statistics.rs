@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::history::statistics::{self, Series};
+use surehook_outbox::store::operate::history::statistics::{self, Series};
 use surehook_store::builds::rescues::{self, BuildCounts};
 use surehook_store::builds::start_times::{self, BuildStarts};
 use utoipa::ToSchema;

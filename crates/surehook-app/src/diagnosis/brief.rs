@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use surehook_outbox::internal::event_webhooks::withheld_among;
 use surehook_outbox::internal::{Summary, last_failures, summaries};
+use surehook_outbox::store::lanes::workers;
 use surehook_outbox::store::operate::{self, DeliveryStatus, Explanation};
-use surehook_outbox::store::workers;
 use uuid::Uuid;
 
 use super::cause::Cause;

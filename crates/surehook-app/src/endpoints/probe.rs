@@ -17,7 +17,7 @@ use surehook_outbox::internal::{admission, exchange_code, retry_recovered};
 use surehook_outbox::model::delivery::Delivery;
 use surehook_outbox::model::routing::{Decision, Webhook};
 use surehook_outbox::model::target::PAGERDUTY;
-use surehook_outbox::store::claim::target_of;
+use surehook_outbox::store::lanes::claim::target_of;
 use surehook_outbox::store::operate::database_time;
 use utoipa::ToSchema;
 use uuid::Uuid;

@@ -14,8 +14,8 @@ use surehook_outbox::internal::endpoints::{
 };
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
-use surehook_outbox::store::concurrency;
-use surehook_outbox::store::monitor::{Backlog, backlogs, endpoint_backlog};
+use surehook_outbox::store::lanes::concurrency;
+use surehook_outbox::store::monitoring::monitor::{Backlog, backlogs, endpoint_backlog};
 use surehook_store::builds::excuses;
 use surehook_store::builds::rescues::{self, BuildCounts};
 use surehook_store::endpoints::scopes;

@@ -14,8 +14,8 @@ use surehook_outbox::internal::backfill::{OutdatedPushes, create_in};
 use surehook_outbox::internal::endpoints::{self, Selector, SendMode, SettingsChange, StoredEndpoint};
 use surehook_outbox::model::endpoint::Scope;
 use surehook_outbox::model::target::PAGERDUTY;
+use surehook_outbox::store::endpoints::undelivered;
 use surehook_outbox::store::jobs::Backfill;
-use surehook_outbox::store::undelivered;
 use surehook_store::repositories::departures;
 use utoipa::ToSchema;
 

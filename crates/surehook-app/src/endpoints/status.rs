@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::concurrency::StoredConcurrency;
-use surehook_outbox::store::monitor::Backlog;
+use surehook_outbox::store::lanes::concurrency::StoredConcurrency;
+use surehook_outbox::store::monitoring::monitor::Backlog;
 use utoipa::ToSchema;
 
 use crate::health::alerts::AlertView;

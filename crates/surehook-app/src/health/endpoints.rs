@@ -8,7 +8,7 @@ use surehook_core::model::alerts::problem::{Kind, NOTICE, Problem, subject_id};
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
 use surehook_outbox::model::endpoint::EndpointState;
-use surehook_outbox::store::monitor::Backlog;
+use surehook_outbox::store::monitoring::monitor::Backlog;
 use surehook_store::endpoints::scopes::{self, UnmatchedEndpoint};
 use surehook_store::health as stored;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use surehook_core::model::message::Warning;
 use surehook_outbox::internal::finish_encryption;
 use surehook_outbox::internal::{admission, endpoints};
 use surehook_outbox::store::MasterKeys;
-use surehook_outbox::store::encryption::{self, IfUnreadable, Rekey};
+use surehook_outbox::store::installation::encryption::{self, IfUnreadable, Rekey};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::forges::remotes::secrets::{self as remote_secrets, Table};
 use utoipa::ToSchema;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use surehook_outbox::internal::{has_worker_records, workers_before};
 use surehook_outbox::store::Schema;
-use surehook_outbox::store::migrate::{self, Component, Migrated};
+use surehook_outbox::store::installation::migrate::{self, Component, Migrated};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_receiver::store::INBOX;
 use surehook_store as store;

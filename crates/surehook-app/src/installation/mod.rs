@@ -24,7 +24,7 @@ use surehook_core::manual;
 use surehook_outbox::Database;
 use surehook_outbox::internal::has_own_workers;
 use surehook_outbox::internal::pause::{self, PauseState};
-use surehook_outbox::store::workers;
+use surehook_outbox::store::lanes::workers;
 use surehook_store::installation::{self, rewinds};
 use uuid::Uuid;
 

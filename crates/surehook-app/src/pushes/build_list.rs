@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::{Ending, ExpectationState, QueuePlace};
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
-use surehook_outbox::store::history::EventSelection;
+use surehook_outbox::store::operate::history::EventSelection;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::list::{self, BuildSelection, BuildSubset};
 use surehook_store::builds::{keys, pull_request_changes};

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
-use surehook_outbox::store::history;
+use surehook_outbox::store::operate::history;
 use surehook_store::pushes::search::{self, PushFilter};
 use utoipa::ToSchema;
 

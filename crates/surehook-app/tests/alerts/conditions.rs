@@ -3,7 +3,7 @@
 use serde_json::json;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
 use surehook_outbox::internal::sql::Statement;
-use surehook_outbox::store::history::statistics::roll_up;
+use surehook_outbox::store::operate::history::statistics::roll_up;
 use surehook_store::conditions::{HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;

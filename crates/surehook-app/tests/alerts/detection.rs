@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use surehook_app::forges::listing;
-use surehook_outbox::store::workers::{self, Heartbeat};
+use surehook_outbox::store::lanes::workers::{self, Heartbeat};
 use surehook_store::alerts::blockers::{self, Blocker};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::{Dialect, Fault};

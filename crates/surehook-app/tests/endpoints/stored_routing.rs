@@ -1,7 +1,7 @@
 //! The migrations that find duplicate ids and default scopes in the data of 0.6.0.
 
 use surehook_outbox::Database;
-use surehook_outbox::store::migrate::{Component, migrate_all};
+use surehook_outbox::store::installation::migrate::{Component, migrate_all};
 use surehook_store::COMPONENTS;
 use surehook_store::alerts::duplicate_ids;
 use surehook_testkit::postgres::{self, TestDatabase};

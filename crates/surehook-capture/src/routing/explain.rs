@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::bodies::load_payload;
 use surehook_outbox::model::routing::{self, Decision};
-use surehook_outbox::store::audience::EndpointMatch;
 use surehook_outbox::store::operate::Event;
-use surehook_outbox::store::routing::subscriptions;
+use surehook_outbox::store::operate::audience::EndpointMatch;
+use surehook_outbox::store::publishing::routing::subscriptions;
 use surehook_outbox::{Database, DatabaseError};
 use uuid::Uuid;
 

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use surehook_outbox::Transaction;
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
-use surehook_outbox::store::routing::{Decisions, Router};
+use surehook_outbox::store::publishing::routing::{Decisions, Router};
 
 use self::rule::Rule;
 pub use self::settings::Routing;

@@ -7,7 +7,7 @@ use surehook_outbox::internal::bodies::load_event;
 use surehook_outbox::internal::endpoints::StoredEndpoint;
 use surehook_outbox::model::routing::{Decision, Event, Subscription, Webhook};
 use surehook_outbox::store::operate::database_time;
-use surehook_outbox::store::routing::subscription;
+use surehook_outbox::store::publishing::routing::subscription;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::endpoints::scopes;
 use surehook_store::repositories::identity;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use surehook_core::model::endpoints::filter::PushFilter;
-use surehook_outbox::store::routing;
+use surehook_outbox::store::publishing::routing;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -7,7 +7,7 @@ use surehook_core::model::message::{Message, Part, Setting};
 use surehook_outbox::internal::endpoints::{SendMode, StoredEndpoint, has_application_events};
 use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::model::target::NATIVE;
-use surehook_outbox::store::routing::subscription;
+use surehook_outbox::store::publishing::routing::subscription;
 use surehook_outbox::{DatabaseError, Sql};
 use surehook_store::endpoints::{routes, scopes};
 use surehook_store::forges::relay;

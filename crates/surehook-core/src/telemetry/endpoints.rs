@@ -1,7 +1,7 @@
 //! The gauges of individual endpoints.
 
 use prometheus::{Encoder as _, IntGaugeVec, Opts, Registry, TextEncoder};
-use surehook_outbox::store::endpoint_gauges::EndpointGauges;
+use surehook_outbox::store::monitoring::endpoint_gauges::EndpointGauges;
 
 use super::family::append_gauges;
 

@@ -11,8 +11,8 @@ use prometheus::{
     Encoder, GaugeVec, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry, TextEncoder,
 };
 use surehook_outbox::Liveness;
-use surehook_outbox::store::gauges::{Bloat, Gauges};
 use surehook_outbox::store::jobs::JobKind;
+use surehook_outbox::store::monitoring::gauges::{Bloat, Gauges};
 use surehook_outbox::worker::ObservedAttempt;
 use surehook_outbox::worker::notifications::ListenerState;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use surehook_outbox::Database;
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
 use surehook_testkit::postgres;
 
 use super::Result;

@@ -9,8 +9,8 @@ use crate::model::scope::Selector;
 use crate::model::settings::{SettingsChange, StoredEndpoint};
 use crate::model::target::NATIVE;
 use crate::store::Database;
-use crate::store::endpoint_rows::{self, EndpointError, SaveError};
-use crate::store::overlaps::has_overlap;
+use crate::store::endpoints::endpoint_rows::{self, EndpointError, SaveError};
+use crate::store::endpoints::overlaps::has_overlap;
 
 /// An endpoint's settings, created by [`Outbox::endpoint`](crate::Outbox::endpoint) or
 /// [`Outbox::subscriber`](crate::Outbox::subscriber). `store::endpoints::set` offers the less common ones.

@@ -4,8 +4,8 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::Error;
-use crate::store::enqueue::NewEvent;
-use crate::store::publish::stage;
+use crate::store::publishing::enqueue::NewEvent;
+use crate::store::publishing::publish::stage;
 use crate::store::{Schema, Transaction};
 
 /// Publishes an event, which is delivered if and only if the transaction commits. Returns its id, or the id of the event
@@ -132,7 +132,9 @@ impl TransactionRef<'_> {
             Driver::Tokio(transaction) => stage(transaction, schema, event).await?,
             Driver::Deadpool(transaction) => stage(transaction, schema, event).await?,
             #[cfg(feature = "sqlx")]
-            Driver::Sqlx(connection) => crate::store::publish::stage_sqlx(connection, schema, event).await?,
+            Driver::Sqlx(connection) => {
+                crate::store::publishing::publish::stage_sqlx(connection, schema, event).await?
+            }
         })
     }
 }

@@ -14,7 +14,9 @@ pub use self::error::Error;
 pub use self::event::{Event, TransactionRef, publish};
 pub use self::worker::{WorkerBuilder, WorkerHandle};
 use crate::model::endpoint::SUBSCRIBER_SCHEME;
-use crate::store::{Database, gauges, migrate};
+use crate::store::Database;
+use crate::store::installation::migrate;
+use crate::store::monitoring::gauges;
 
 /// An outbox in a PostgreSQL database. Clones share its connection pool.
 ///

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use crate::store::{
-    Database, DatabaseError, cancellation, clock, concurrency, partition_roles, pause, repeats, retention, sequences,
-    unmatched, workers,
-};
+use crate::store::endpoints::cancellation;
+use crate::store::installation::{clock, pause, sequences};
+use crate::store::lanes::{concurrency, repeats, workers};
+use crate::store::publishing::unmatched;
+use crate::store::retention::{self, partition_roles};
+use crate::store::{Database, DatabaseError};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
 

@@ -1,10 +1,10 @@
 //! The types with which an application filters and renders events per endpoint.
 //!
-//! An endpoint is *routed* once it has routing settings ([`crate::store::routing::set`]). A [`Router`] decides what it
-//! receives, either in the producer's transaction ([`crate::store::routing::enqueue_routed`]) or, for backfills and for
+//! An endpoint is *routed* once it has routing settings ([`crate::store::publishing::routing::set`]). A [`Router`] decides what it
+//! receives, either in the producer's transaction ([`crate::store::publishing::routing::enqueue_routed`]) or, for backfills and for
 //! producers without a router, in the job service ([`crate::admin::jobs::run_routed`]).
 //!
-//! [`Router`]: crate::store::routing::Router
+//! [`Router`]: crate::store::publishing::routing::Router
 
 use std::collections::BTreeMap;
 

@@ -1,89 +1,40 @@
-//! The outbox's SQL, by table. No other module of this crate may query PostgreSQL.
+//! The outbox's SQL. No other module of this crate may query PostgreSQL.
+//!
+//! An event enters through [`publishing`], waits in [`lanes`] until a worker has sent it, and leaves through
+//! [`retention`]. Each directory imports only those below it:
+//!
+//! | Directory | Holds |
+//! |---|---|
+//! | [`jobs`] | Long operations in steps: bulk replays, backfills, catch-ups, purges |
+//! | [`monitoring`] | The facts behind metrics, health checks and alerts |
+//! | [`retention`] | Creating and removing partitions |
+//! | [`operate`] | An operator's lists and actions: explain, retry, replay, dismiss |
+//! | [`publishing`] | Publishing an event, and its fan-out to deliveries |
+//! | [`lanes`] | Claiming deliveries, recording attempts, the workers' heartbeats |
+//! | [`endpoints`] | Receivers and their settings |
+//! | [`installation`] | Migrations, encryption, pauses, the clock |
+//! | [`postgres`] | Connections, sessions, errors, notifications |
 
-pub(crate) mod aggregate_backlogs;
-pub(crate) mod alert_endpoints;
-pub mod audience;
-pub(crate) mod batch;
-pub(crate) mod bodies;
-pub(crate) mod body_keys;
-pub(crate) mod cancellation;
-pub(crate) mod catch_up;
-pub mod claim;
-mod claim_statements;
-pub(crate) mod clock;
-pub mod concurrency;
-pub(crate) mod conditions;
-mod connection;
-pub(crate) mod contention;
-pub mod database;
-mod deadline;
-pub mod diagnostics;
-pub mod encryption;
-pub(crate) mod endpoint_checks;
-mod endpoint_columns;
-pub(crate) mod endpoint_failures;
-pub mod endpoint_gauges;
-pub(crate) mod endpoint_lists;
-pub(crate) mod endpoint_rows;
 pub mod endpoints;
-pub mod enqueue;
-mod error;
-pub(crate) mod error_code;
-pub(crate) mod failing_lanes;
-pub(crate) mod failures;
-pub mod gauges;
-mod guarantees;
-pub mod history;
+pub mod installation;
 pub mod jobs;
-pub mod listen;
-mod lock_holders;
-pub(crate) mod macros;
-mod master_keys;
-mod metered;
-pub mod migrate;
-pub mod monitor;
+pub mod lanes;
+pub mod monitoring;
 pub mod operate;
-pub mod options;
-pub(crate) mod overlaps;
-pub(crate) mod partition_roles;
-pub(crate) mod pause;
-pub(crate) mod planned;
-mod plans;
-mod pool;
-pub mod pooler;
-pub(crate) mod publish;
-mod purge_conditions;
-pub(crate) mod purges;
-pub(crate) mod receivers;
-pub mod record;
-pub(crate) mod rehearsal;
-mod remedy;
-pub mod repeats;
+pub mod postgres;
+pub mod publishing;
 pub mod retention;
-pub mod routing;
-mod schema;
-mod scoped_events;
-pub(crate) mod sequences;
-pub mod session;
-pub(crate) mod shared_lanes;
-mod shortage;
-pub(crate) mod sql;
-pub(crate) mod staged;
-pub mod undelivered;
-pub(crate) mod unmatched;
-pub(crate) mod worker_records;
-pub mod workers;
 
+pub use self::postgres::connection::{ConnectionSettings, SettingsError};
+pub use self::postgres::database::{Database, DatabaseError, Sessions};
+use self::postgres::macros::read_row;
+pub use self::postgres::master_keys::MasterKeys;
+pub use self::postgres::pooler::Pooler;
+pub use self::postgres::reader_plans::Plan;
+pub use self::postgres::schema::{Schema, SchemaError};
+pub use self::postgres::session::{Session, Sql, Transaction};
+pub use self::postgres::worker_plans::SETTINGS;
 pub use crate::compat::in_store::*;
-pub use connection::{ConnectionSettings, SettingsError};
-pub use database::{Database, DatabaseError, Sessions};
-use macros::read_row;
-pub use master_keys::MasterKeys;
-pub use planned::Plan;
-pub use plans::SETTINGS;
-pub use pooler::Pooler;
-pub use schema::{Schema, SchemaError};
-pub use session::{Session, Sql, Transaction};
 
 /// Builds an array parameter with one value per item, in order.
 fn column<'a, Item, Value>(items: &'a [Item], value: impl Fn(&'a Item) -> Value) -> Vec<Value> {

@@ -14,10 +14,11 @@ use crate::model::retry::{self, AttemptOutcome, AttemptResponse, Conflict, Head,
 use crate::model::target::Target;
 use crate::model::target::route::stored_path;
 use crate::model::waiting::FailedRetry;
-use crate::store::endpoint_failures::has_url_worked;
-use crate::store::options::{self, TimeoutChange};
-use crate::store::repeats::{self, Evidence};
-use crate::store::{DatabaseError, Session, failing_lanes};
+use crate::store::endpoints::endpoint_failures::has_url_worked;
+use crate::store::endpoints::options::{self, TimeoutChange};
+use crate::store::lanes::failing_lanes;
+use crate::store::lanes::repeats::{self, Evidence};
+use crate::store::{DatabaseError, Session};
 
 /// An adaptive timeout starts at the default of `endpoints.timeout_ms`.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);

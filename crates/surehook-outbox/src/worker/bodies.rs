@@ -15,7 +15,7 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use uuid::Uuid;
 
 use crate::model::memory::{Reservation, Share};
-use crate::store::body_keys::BodyKey;
+use crate::store::lanes::body_keys::BodyKey;
 use crate::store::{Database, DatabaseError};
 
 /// After this long, a lane joins no body whose memory others wait for. Overlapping retries could otherwise keep it for ever.

@@ -23,8 +23,10 @@ use super::{Shared, contended, orphans};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::target::NATIVE;
-use crate::store::claim::{self, ClaimedLane, Quota, Range, Reading};
-use crate::store::{DatabaseError, Session, contention, endpoint_failures};
+use crate::store::endpoints::endpoint_failures;
+use crate::store::lanes::claim::{self, ClaimedLane, Quota, Range, Reading};
+use crate::store::lanes::contention;
+use crate::store::{DatabaseError, Session};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// The state of the claim loop.

@@ -10,8 +10,9 @@ use super::lock_wait::in_time;
 use super::poller::{PolledEndpoint, Workload};
 use super::{Shared, feed};
 use crate::error::error_chain;
-use crate::store::claim::{ClaimedLane, Quota, Reading, claim_of};
-use crate::store::{DatabaseError, Sql, contention};
+use crate::store::lanes::claim::{ClaimedLane, Quota, Reading, claim_of};
+use crate::store::lanes::contention;
+use crate::store::{DatabaseError, Sql};
 
 /// How often to check while some lane is due.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

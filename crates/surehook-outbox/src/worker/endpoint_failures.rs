@@ -15,7 +15,7 @@ use crate::model::clock::DatabaseClock;
 use crate::model::retry::AttemptOutcome;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
-use crate::store::endpoint_failures::{self, FailedRequests, LatestResults};
+use crate::store::endpoints::endpoint_failures::{self, FailedRequests, LatestResults};
 use crate::supervision::log_throttle::LogThrottle;
 
 const STORE_EVERY: Duration = Duration::from_secs(1);

@@ -10,7 +10,7 @@ use super::Shared;
 use super::held::Unbuffered;
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
-use crate::store::claim::{self, Range};
+use crate::store::lanes::claim::{self, Range};
 use crate::store::{DatabaseError, Session};
 
 /// Up to this many active lanes show a light load.

@@ -17,9 +17,9 @@ use super::poller::PolledEndpoint;
 use super::reports::{Report, Reports, WeakReports};
 use super::signals::Signals;
 use crate::model::target::{NATIVE, Target};
-use crate::store::claim::ClaimedLane;
-use crate::store::enqueue::{self, Enqueued, NewEvent, enqueue_and_claim};
-use crate::store::staged::Offer;
+use crate::store::lanes::claim::ClaimedLane;
+use crate::store::publishing::enqueue::{self, Enqueued, NewEvent, enqueue_and_claim};
+use crate::store::publishing::staged::Offer;
 use crate::store::{DatabaseError, Sql};
 
 /// The maximum number of endpoints offered at once. The claim loop serves the rest.

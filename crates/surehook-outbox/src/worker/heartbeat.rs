@@ -11,8 +11,10 @@ use super::fence::FenceChange;
 use super::observations::Observations;
 use crate::error::error_chain;
 use crate::model::pause::PauseState;
-use crate::store::workers::{self, Beat, Heartbeat};
-use crate::store::{DatabaseError, Session, concurrency, pause};
+use crate::store::installation::pause;
+use crate::store::lanes::concurrency;
+use crate::store::lanes::workers::{self, Beat, Heartbeat};
+use crate::store::{DatabaseError, Session};
 use crate::supervision::liveness::Tracker;
 
 /// At this interval, a dead worker is detected within four seconds of its last heartbeat.

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use crate::model::delivery::Delivery;
-use crate::store::claim::ClaimedLane;
+use crate::store::lanes::claim::ClaimedLane;
 
 /// The lanes, by their ids.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use crate::model::memory::settings_bytes_max;
 use crate::model::target::Target;
-use crate::store::claim::{self, ActiveEndpoint};
+use crate::store::lanes::claim::{self, ActiveEndpoint};
 use crate::store::{DatabaseError, Session};
 
 /// An endpoint with due lanes keeps its settings for this long while others wait.

@@ -14,7 +14,7 @@ use super::concurrency::{Circuit, Concurrency, Feedback};
 use super::quotas::Demand;
 use crate::model::retry::{QUICK_RETRIES, owned_delay_max};
 use crate::model::target::Target;
-use crate::store::concurrency::ConcurrencyState;
+use crate::store::lanes::concurrency::ConcurrencyState;
 
 /// The limits of an endpoint are reset after it has been idle for this long.
 const FORGET_AFTER: Duration = Duration::from_secs(600);

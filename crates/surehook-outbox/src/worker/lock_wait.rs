@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{Mutex, MutexGuard};
 
-use crate::store::contention::{LockedLane, wait_for_lane};
+use crate::store::lanes::contention::{LockedLane, wait_for_lane};
 use crate::store::operate::find_blocker;
 use crate::store::{Database, DatabaseError, Session, Transaction};
 use crate::supervision::log_throttle::LogThrottle;

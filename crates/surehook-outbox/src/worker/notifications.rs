@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use crate::compat::in_notifications::*;
 use crate::error::error_chain;
-use crate::store::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
+use crate::store::postgres::listen::{self, ListenEvent, NotificationReceiver, NotificationSender};
 use crate::store::{Database, DatabaseError, Pooler};
 use crate::worker::wake::Wake;
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use super::fence::PRESUMED_ALIVE;
-use crate::store::workers::Heartbeat;
+use crate::store::lanes::workers::Heartbeat;
 
 /// A longer gap between our heartbeats indicates a stall of the process, the machine or the database.
 const LATE: Duration = Duration::from_secs(2);

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::Shared;
-use crate::store::{DatabaseError, Session, workers};
+use crate::store::lanes::workers;
+use crate::store::{DatabaseError, Session};
 
 /// How long such a claim may still commit. Broken connections end quickly, and statements are short.
 const SCAN_FOR: Duration = Duration::from_secs(15);

@@ -16,8 +16,8 @@ use super::large_settings::{LargeEndpoint, LargeSettings};
 use crate::error::error_chain;
 use crate::model::target::Target;
 use crate::store::DatabaseError;
-use crate::store::claim::{self, ActiveEndpoint, Polled};
-use crate::store::conditions::{self, HAS_PENDING_LANES};
+use crate::store::lanes::claim::{self, ActiveEndpoint, Polled};
+use crate::store::postgres::conditions::{self, HAS_PENDING_LANES};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// An endpoint stays in the workload for this long after its last delivery.

@@ -17,8 +17,8 @@ use super::lock_wait::in_time;
 use super::reports::{Report, merge};
 use super::{Shared, orphans};
 use crate::error::error_chain;
-use crate::store::record::{self, Batch, Extras, LaneState, Release, Written};
-use crate::store::workers::{self, Freed};
+use crate::store::lanes::record::{self, Batch, Extras, LaneState, Release, Written};
+use crate::store::lanes::workers::{self, Freed};
 use crate::store::{DatabaseError, Transaction};
 use crate::supervision::log_throttle::LogThrottle;
 

@@ -7,8 +7,8 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use super::unrecorded::{RESULTS_MAX, ResultCharge};
-use crate::store::claim::ClaimedLane;
-use crate::store::record::{Attempt, DeadLetter, Extras, LaneState, Release};
+use crate::store::lanes::claim::ClaimedLane;
+use crate::store::lanes::record::{Attempt, DeadLetter, Extras, LaneState, Release};
 
 /// Beyond the limit on unrecorded results, an active lane can report one attempt and its release.
 const REPORTS_PER_LANE: usize = 2;

@@ -22,8 +22,8 @@ use super::unrecorded::Unrecorded;
 use crate::http::Sender;
 use crate::model::clock::DatabaseClock;
 use crate::model::memory::connections_max;
-use crate::store::claim::READ_BYTES_MAX;
-use crate::store::workers::{self, Freed};
+use crate::store::lanes::claim::READ_BYTES_MAX;
+use crate::store::lanes::workers::{self, Freed};
 use crate::store::{Database, DatabaseError};
 use crate::supervision::liveness::LoopLiveness;
 

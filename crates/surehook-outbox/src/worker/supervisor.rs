@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use super::{Worker, WorkerSettings};
 use crate::error::error_chain;
-use crate::store::{Database, DatabaseError, workers};
+use crate::store::lanes::workers;
+use crate::store::{Database, DatabaseError};
 use crate::supervision::loops::{Backoff, Loops};
 use crate::worker::wake::Wake;
 

@@ -7,7 +7,7 @@ use tokio::sync::futures::Notified;
 
 use super::handover::{self, Handover, WorkerLink};
 use super::signals::Signals;
-use crate::store::enqueue::{Enqueued, NewEvent};
+use crate::store::publishing::enqueue::{Enqueued, NewEvent};
 use crate::store::{DatabaseError, Sql};
 
 /// Wakes the worker of this process, and those of other processes through [`super::notifications::run`]. Clones share it.

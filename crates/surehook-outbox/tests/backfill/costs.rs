@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use surehook_outbox::Database;
 use surehook_outbox::store::jobs::{Backfill, Job, Stepped, create_backfill, release_lane, step};
-use surehook_outbox::store::{endpoints, monitor, operate};
+use surehook_outbox::store::monitoring::monitor;
+use surehook_outbox::store::{endpoints, operate};
 use surehook_testkit::eventually;
 use uuid::Uuid;
 

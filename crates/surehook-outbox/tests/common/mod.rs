@@ -6,8 +6,8 @@ pub mod explain;
 use std::time::Duration;
 
 use surehook_outbox::model::routing::{Event, Subscription};
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
-use surehook_outbox::store::routing::{Decisions, Router, enqueue_routed};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::publishing::routing::{Decisions, Router, enqueue_routed};
 use surehook_outbox::{Database, NewEvent, Pooler, Transaction, Wake, Worker, WorkerSettings};
 use surehook_testkit::postgres::{self, Client, Pgbouncer, TestDatabase};
 use uuid::Uuid;

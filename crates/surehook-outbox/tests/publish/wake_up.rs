@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
 use surehook_outbox::{Database, Pooler, Sessions, Wake, Worker, WorkerSettings};
 use surehook_testkit::postgres::{self, Cluster, Pgbouncer, Settings};
 use surehook_testkit::receiver::Receiver;

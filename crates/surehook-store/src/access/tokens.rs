@@ -374,7 +374,7 @@ mod tests {
             let database = Database::connect(url, "test", 1).unwrap();
             // These migrations must keep working without the outbox's.
             let steps = crate::REPOSITORIES;
-            surehook_outbox::store::migrate::migrate(&database, "repositories", steps).await.unwrap();
+            surehook_outbox::store::installation::migrate::migrate(&database, "repositories", steps).await.unwrap();
             database.close().await;
         })
         .await;

@@ -4,7 +4,7 @@ use surehook_core::model::alerts::Alert;
 use surehook_core::model::alerts::problem::{Cause, Kind, Listing, OpenProblem, Problem, subject_id};
 use surehook_outbox::internal::receivers;
 use surehook_outbox::internal::sql::{RunStatement as _, Statement, fragment, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 
 use super::{ALERT_COLUMNS, members_json, partial_marker, read_alert};

@@ -23,7 +23,8 @@ use surehook_core::model::alerts::problem::{AdviceFacts, Cause, Kind, Listing, M
 pub use surehook_core::model::alerts::{Alert, AlertKind, KINDS, kind_names};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fragment, statement};
-use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction, monitor};
+use surehook_outbox::store::monitoring::monitor;
+use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 
 /// The effect of opening or resolving an alert.

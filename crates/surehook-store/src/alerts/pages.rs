@@ -5,7 +5,7 @@ use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageMessage
 use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::model::alerts::{Alert, kind_names};
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

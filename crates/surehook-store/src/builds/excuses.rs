@@ -7,7 +7,7 @@ use surehook_core::model::builds::excuses::{Excuses, MISSES_TO_EXCUSE, MissCount
 use surehook_core::model::builds::keys::{ChangeKey, UpdateKeys};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -9,7 +9,7 @@ use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -7,7 +7,7 @@ use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use surehook_core::model::builds::ExpectationState;
 use surehook_outbox::internal::sql::{fetch_planned, fragment, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan, Sql};
 use utoipa::ToSchema;
 use uuid::Uuid;

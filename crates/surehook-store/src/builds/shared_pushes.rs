@@ -7,7 +7,7 @@ use surehook_core::model::builds::{
 };
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

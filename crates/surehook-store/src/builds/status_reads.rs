@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use surehook_core::model::forges::schedule::Work;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

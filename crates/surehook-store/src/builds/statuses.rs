@@ -6,7 +6,7 @@ use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;

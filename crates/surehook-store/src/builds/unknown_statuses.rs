@@ -5,7 +5,7 @@
 
 use jiff::Timestamp;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
-use surehook_outbox::store::history::EventSelection;
+use surehook_outbox::store::operate::history::EventSelection;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

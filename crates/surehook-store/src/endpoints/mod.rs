@@ -4,7 +4,7 @@
 //! match nothing.
 //!
 //! The meaning of a scope is in the outbox's `model/scope.rs`, and in the SQL functions `outbox_find_by_scope`,
-//! `outbox_is_excluded` and `outbox_scope_omits_pushes`. The outbox's `store/scoped_events.rs` must find every event
+//! `outbox_is_excluded` and `outbox_scope_omits_pushes`. The outbox's `store/endpoints/scoped_events.rs` must find every event
 //! that they accept. `surehook_is_forge_name` decides which names ignore case.
 //!
 //! The meaning of an event type is in `outbox_subscribes_to`. `outbox_type_keys` and `outbox_unscoped_endpoints` must

@@ -4,7 +4,7 @@ use surehook_core::model::endpoints::filter::REVIEW_PREFIXES;
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::endpoints::in_scope;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::audience;
+use surehook_outbox::store::operate::audience;
 use surehook_outbox::{DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -1,7 +1,7 @@
 //! The table `forge_unselected_hooks`, which limits the storage for webhooks that only a later backfill could send.
 
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::enqueue::NewEvent;
+use surehook_outbox::store::publishing::enqueue::NewEvent;
 use surehook_outbox::store::{DatabaseError, Sql};
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::enqueue::NewEvent;
-use surehook_outbox::store::routing::{Router, enqueue_routed};
+use surehook_outbox::store::publishing::enqueue::NewEvent;
+use surehook_outbox::store::publishing::routing::{Router, enqueue_routed};
 use surehook_outbox::store::{Database, DatabaseError, Sql, Transaction};
 use uuid::Uuid;
 

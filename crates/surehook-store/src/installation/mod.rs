@@ -12,7 +12,8 @@ pub mod storages;
 
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::{Database, DatabaseError, diagnostics};
+use surehook_outbox::store::monitoring::diagnostics;
+use surehook_outbox::store::{Database, DatabaseError};
 use uuid::Uuid;
 
 /// Whether an embedded cluster was only ever opened by commands that stored nothing in it.

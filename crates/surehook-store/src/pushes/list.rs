@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{fetch_planned, fragment, statement};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

@@ -7,8 +7,8 @@ use surehook_core::model::pushes::payload::EVENT_TYPE;
 use surehook_core::model::repositories::cursor::HighWater;
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, Statement, fetch_planned, fragment, statement};
-use surehook_outbox::store::history::{EventKey, EventSelection};
-use surehook_outbox::store::session::Params;
+use surehook_outbox::store::operate::history::{EventKey, EventSelection};
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use uuid::Uuid;
 

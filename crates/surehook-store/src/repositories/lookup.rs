@@ -160,7 +160,7 @@ pub struct Health {
 
 /// Reads a consistent snapshot.
 pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
-    let health = surehook_outbox::store::diagnostics::health(database).await?;
+    let health = surehook_outbox::store::monitoring::diagnostics::health(database).await?;
     Ok(Health {
         server_version: health.server_version,
         schema_version: health.schema_version,
@@ -203,7 +203,8 @@ pub struct EndpointStatus {
 
 /// Reads it in one statement. A read: may be repeated.
 pub async fn endpoint_status(database: &Database, endpoint_id: Uuid) -> Result<EndpointStatus, DatabaseError> {
-    let backlog = surehook_outbox::store::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
+    let backlog =
+        surehook_outbox::store::monitoring::monitor::endpoint_backlog(&database.session().await?, endpoint_id).await?;
     Ok(EndpointStatus {
         pending: backlog.pending,
         oldest_pending_at: backlog.oldest_pending_at,

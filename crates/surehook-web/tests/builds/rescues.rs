@@ -6,7 +6,7 @@ use surehook_app::deliveries::replay::{self, ReplayOptions};
 use surehook_app::pushes::events;
 use surehook_app::pushes::progress::ProgressResult::{Failure, Pending, Success};
 use surehook_app::{AppError, endpoints, repositories};
-use surehook_outbox::store::history::statistics::{self, Series};
+use surehook_outbox::store::operate::history::statistics::{self, Series};
 use surehook_test_app::{TestApp, request, view};
 use surehook_testkit::receiver::{MockResponse, Receiver, Request};
 use uuid::Uuid;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surehook_outbox::internal::conditions::{Condition, NEEDS_STATISTICS};
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, PeriodicTask, TaskSpec};
-use surehook_outbox::store::history::statistics::roll_up;
+use surehook_outbox::store::operate::history::statistics::roll_up;
 use surehook_outbox::{Database, DatabaseError};
 
 use super::loops::{ProcessContext, RETRY_AFTER};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use surehook_outbox::store::Database;
-use surehook_outbox::store::migrate::migrate;
+use surehook_outbox::store::installation::migrate::migrate;
 use surehook_testkit::postgres::{self, TestDatabase};
 use surehook_webhook::statement::{Declaration, Shapes, inventory};
 use tokio_postgres::Client;

@@ -11,7 +11,7 @@ use surehook::receiver::store::{self, Build};
 use surehook::receiver::{BODY_BYTES_MAX, LOG_BYTES_MAX, Receiver, ReceiverError, ReceiverSettings};
 use surehook::store::INBOX;
 use surehook_outbox::store::Database;
-use surehook_outbox::store::migrate::migrate;
+use surehook_outbox::store::installation::migrate::migrate;
 use surehook_testkit::eventually;
 use surehook_testkit::postgres::{self, TestDatabase};
 use surehook_webhook::{Secret, Secrets, envelope};

@@ -2,7 +2,7 @@
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::Database;
-use surehook_outbox::store::diagnostics;
+use surehook_outbox::store::monitoring::diagnostics;
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;

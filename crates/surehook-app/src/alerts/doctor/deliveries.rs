@@ -5,7 +5,7 @@ use std::time::Duration;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_outbox::Database;
 use surehook_outbox::internal::{partition_roles, workers_before};
-use surehook_outbox::store::diagnostics;
+use surehook_outbox::store::monitoring::diagnostics;
 use surehook_store::repositories::lookup::Health;
 
 use super::{Finding, Purpose};

@@ -8,7 +8,7 @@ use surehook_core::model::forges::comparison::{
 };
 use surehook_forge::{PullDetails, parse_outline};
 use surehook_outbox::model::routing::{Decision, Event, Subscription};
-use surehook_outbox::store::routing::{Decisions, Router};
+use surehook_outbox::store::publishing::routing::{Decisions, Router};
 use surehook_outbox::{DatabaseError, Transaction};
 use surehook_store::builds::pull_request_changes;
 use surehook_store::forges::comparisons::ComparedRepository;

@@ -15,7 +15,7 @@ use surehook_capture::repository::backup::{Copied, copy_storage, coverage};
 use surehook_capture::repository::hosted::freeze_layout;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::{Owner, hand_over};
-use surehook_outbox::store::encryption;
+use surehook_outbox::store::installation::encryption;
 use surehook_outbox::store::operate::database_time;
 use surehook_outbox::{Database, Pooler, error_chain};
 use surehook_store::postgres::{EmbeddedError, dump};

@@ -6,9 +6,8 @@ use surehook_capture::routing::explain::Absence;
 use surehook_core::model::builds::Ending;
 use surehook_core::model::builds::status::{CommitStatus, StatusState};
 use surehook_core::model::state::{StateWord, UNCONFIRMED};
-use surehook_outbox::store::audience::EndpointMatch;
-use surehook_outbox::store::operate::DeliveryStatus;
-use surehook_outbox::store::operate::{Explanation, LaneStatus};
+use surehook_outbox::store::operate::audience::EndpointMatch;
+use surehook_outbox::store::operate::{DeliveryStatus, Explanation, LaneStatus};
 use utoipa::ToSchema;
 use uuid::Uuid;
 

@@ -2,8 +2,8 @@
 
 use surehook_outbox::Database;
 use surehook_outbox::internal::feed_cursor_at;
-use surehook_outbox::store::history::statistics::{self, Series};
-use surehook_outbox::store::history::{FeedCursor, feed};
+use surehook_outbox::store::operate::history::statistics::{self, Series};
+use surehook_outbox::store::operate::history::{FeedCursor, feed};
 use surehook_testkit::postgres;
 
 use super::seeded;

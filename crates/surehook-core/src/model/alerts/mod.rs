@@ -4,7 +4,7 @@
 //! the stored alert, `problem/page` what a person receives, and `problem/advice` and `runbook` the first steps.
 //!
 //! A decision that depends on why something failed compares a code from `problem/cause`, and never a text. The outbox's
-//! `error` and `store/error_code`, Git's `stderr` and the forges' `api` classify their failures.
+//! `error` and `store/postgres/error_code`, Git's `stderr` and the forges' `api` classify their failures.
 
 pub mod problem;
 pub mod runbook;

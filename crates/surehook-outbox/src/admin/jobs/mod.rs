@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use crate::store::Database;
 use crate::store::jobs::JobKind;
 use crate::store::operate::SubjectOf;
-use crate::store::routing::Router;
+use crate::store::publishing::routing::Router;
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::run_unsupervised;
 use crate::worker::wake::Wake;

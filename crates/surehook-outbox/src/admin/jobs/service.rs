@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use uuid::Uuid;
 
 use super::JobSettings;
-use crate::store::conditions::{Condition, HAS_JOB_WORK};
+use crate::store::jobs::purges::{self, PurgeStep};
 use crate::store::jobs::{Stepped, release_lane_routed, step_routed};
-use crate::store::purges::{self, PurgeStep};
-use crate::store::routing::Router;
+use crate::store::postgres::conditions::{Condition, HAS_JOB_WORK};
+use crate::store::publishing::routing::Router;
 use crate::store::{Database, DatabaseError};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnStall, OnStop, PeriodicTask, TaskSpec};

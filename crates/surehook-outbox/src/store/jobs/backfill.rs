@@ -9,12 +9,11 @@ use super::outdated::{self, OutdatedPushes};
 use super::scan::Scanner;
 use super::{COLUMNS, Job, from_row, hold, routed};
 use crate::model::endpoint::{Endpoint, EndpointState};
-use crate::store::endpoint_rows;
-use crate::store::endpoints::{self, EndpointError, NewEndpoint};
-use crate::store::planned::disable_jit;
+use crate::store::endpoints::{self, EndpointError, NewEndpoint, endpoint_rows};
+use crate::store::postgres::reader_plans::disable_jit;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::Router;
 use crate::store::retention::LOCK_RETENTION;
-use crate::store::routing::Router;
-use crate::store::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Sql, Transaction, read_row};
 
 /// The time range and rate of a backfill.

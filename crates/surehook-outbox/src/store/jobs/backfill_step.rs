@@ -26,8 +26,8 @@ use super::older_transactions::{self, OlderTransactions};
 use super::scan::Scanner;
 use super::step::Progress;
 use super::{Job, JobState, hold, outdated, routed};
-use crate::store::routing::Router;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::Router;
 use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// The maximum number of live events per step. They are not rate-limited, because only the job delayed them.

@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use super::fragments::{IS_WANTED, LACKS_DELIVERY, WEBHOOKS};
 use super::held_lanes::Lane;
 use super::hold::Selection;
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction, column};
 
 /// A locked lane, and how far this step has filled it.

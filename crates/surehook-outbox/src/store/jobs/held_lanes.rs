@@ -7,9 +7,9 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::Job;
-use crate::store::routing::is_unreadable;
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::is_unreadable;
 use crate::store::{DatabaseError, Transaction, column, read_row};
 
 /// The number of attempts to lock the job's current lane, and the delay between attempts. Switching lanes would lose

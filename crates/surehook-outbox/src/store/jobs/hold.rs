@@ -5,10 +5,11 @@ use uuid::Uuid;
 
 use super::fragments::{ENQUEUED_WEBHOOKS, IS_WANTED, MISSING_DELIVERIES};
 use crate::model::endpoint::Endpoint;
-use crate::store::planned::disable_jit;
-use crate::store::scoped_events::IN_SCOPES;
-use crate::store::sql::{RunStatement as _, statement};
-use crate::store::{DatabaseError, Transaction, routing};
+use crate::store::endpoints::scoped_events::IN_SCOPES;
+use crate::store::postgres::reader_plans::disable_jit;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing;
+use crate::store::{DatabaseError, Transaction};
 
 /// The endpoint settings that select its events.
 pub(super) struct Selection<'a> {

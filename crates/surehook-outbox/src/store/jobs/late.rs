@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use super::fragments::{IS_WANTED, LACKS_DELIVERY, WEBHOOKS};
 use super::scan::{Cursor, Scanner};
 use crate::model::endpoint::Endpoint;
-use crate::store::routing::Router;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::Router;
 use crate::store::{DatabaseError, Transaction};
 
 /// The most pages of events that are routed before a backfill starts.

@@ -1,10 +1,17 @@
 //! Creates, reads, cancels, resumes and runs the jobs in `outbox_jobs`.
 //!
-//! Each step is one transaction that locks the job's row, does a unit of work and advances the cursor. `step` runs it,
-//! and `backfill_step` and `replay_step` describe the work. Long statements are in `sql/`, and shared pieces in `fragments`.
+//! - `record` has the job's row. `step` locks it, does a unit of work and advances the cursor, in one transaction.
+//!   `problems` reports the jobs that have failed.
+//! - `replay_step` is the work of a bulk replay.
+//! - `backfill` creates a backfill, and `backfill_step` is its work: `scan` reads events, and `fill` or `routed` appends
+//!   their deliveries. `hold`, `held_lanes`, `older_transactions`, `late` and `outdated` protect their order, and
+//!   `fragments` has the shared SQL.
+//! - `catch_up` resumes an endpoint with both a replay and a backfill.
+//! - `purges` are the jobs that erase history.
 
 pub(crate) mod backfill;
 mod backfill_step;
+pub(crate) mod catch_up;
 mod fill;
 mod fragments;
 mod held_lanes;
@@ -13,6 +20,7 @@ pub(crate) mod late;
 mod older_transactions;
 pub(crate) mod outdated;
 pub(crate) mod problems;
+pub(crate) mod purges;
 mod record;
 mod replay_step;
 mod routed;
@@ -39,7 +47,7 @@ pub(super) use step::FAILURES_MAX;
 pub use step::{Stepped, step, step_routed};
 
 use super::operate::DeadLetterReason;
-use super::sql::{RunStatement as _, statement};
+use super::postgres::sql::{RunStatement as _, statement};
 use super::{Database, DatabaseError, read_row};
 use crate::model::sql_enum::impl_sql_enum;
 

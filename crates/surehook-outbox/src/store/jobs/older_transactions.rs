@@ -1,7 +1,7 @@
 //! Tracks the transactions that were open when a job started, whose writes become visible only when they end.
 
 use super::Job;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// The state of those transactions.

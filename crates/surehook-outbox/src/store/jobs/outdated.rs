@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::fragments::{ENQUEUED_WEBHOOKS, EVENT_ORDER, IS_WANTED, PUSH_SUBJECT};
+use crate::store::endpoints::scoped_events::IN_SCOPES;
 use crate::store::operate::outdated::rule::{COUNTED_DELIVERY, Counted, OUTDATING_CHANGES, OutdatedRule, SubjectKind};
-use crate::store::planned::disable_jit;
-use crate::store::scoped_events::IN_SCOPES;
-use crate::store::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::reader_plans::disable_jit;
+use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// How a backfill treats an outdated event of a ref or pull request.

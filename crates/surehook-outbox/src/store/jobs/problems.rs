@@ -1,7 +1,7 @@
 //! Finds the jobs that keep webhooks from being sent. Their events have no deliveries yet, so no backlog shows them.
 
-use crate::store::monitor::Problem;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::monitoring::monitor::Problem;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// Lists the failed jobs, the purges that wait for long, and the backfills whose lanes are neither filled nor released.

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::{BackfillError, COLUMNS, Job, JobKind, JobOutcome, JobState, backfill, from_row};
 use crate::store::operate::{DeadLetterFilter, DeadLetterReason, DeadLetterSelection, count_selected};
-use crate::store::sql::{RunStatement as _, Statement, statement};
+use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// A replay of many dead letters.

@@ -12,7 +12,7 @@ use super::older_transactions::{self, OlderTransactions};
 use super::step::Progress;
 use super::{Job, JobState};
 use crate::store::operate::{DeadLetterReason, ReplaySettings, SubjectOf, replay_in};
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
 
 pub(super) async fn work(

@@ -10,7 +10,7 @@ use super::held_lanes::{Lane, LaneEnd, move_ends};
 use super::scan::{Cursor, MissingWebhook, Scanned, Scanner};
 use super::step::Progress;
 use super::{BackfillCount, Job};
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Transaction};
 
 /// Counts the deliveries that a backfill of these ordering keys would create.

@@ -11,8 +11,8 @@ use crate::crash::point;
 use crate::error::error_chain;
 use crate::model::pace;
 use crate::store::operate::SubjectOf;
-use crate::store::routing::{Router, is_unreadable};
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::{Router, is_unreadable};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// The result of [`step`].

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Sql, read_row};
 
 /// A condition on a lane `l`, given the snapshot's `recent` transaction id. `pg_xact_status` needs the 64-bit id, and

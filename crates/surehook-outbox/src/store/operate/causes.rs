@@ -7,8 +7,8 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::redirect;
-use crate::store::planned::fetch_planned;
-use crate::store::sql::statement;
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::sql::statement;
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The dead letters of one endpoint that failed in the same way.

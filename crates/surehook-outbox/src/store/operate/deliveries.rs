@@ -9,7 +9,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::model::sql_enum::impl_sql_enum;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, read_row};
 
 /// The `status` column of `outbox_status`.

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use super::dead_letters::{DeadLetterFilter, DeadLetterSelection, DeadLetterState, MATCHES_FILTER, find_dead_letter};
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
 /// The outcome of [`dismiss`].

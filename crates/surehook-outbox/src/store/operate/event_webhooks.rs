@@ -8,9 +8,9 @@ use uuid::Uuid;
 
 use super::{Delivery, DeliveryStatus};
 use crate::model::routing::{Webhook, private_name};
-use crate::store::planned::fetch_planned;
-use crate::store::routing::subscription;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::subscription;
 use crate::store::{Database, DatabaseError, Plan, Sql, column, read_row};
 
 /// The latest delivery of one of an event's webhooks.

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use crate::store::planned::fetch_planned;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// A row of `outbox_events`, without the payload.

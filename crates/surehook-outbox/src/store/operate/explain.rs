@@ -7,8 +7,8 @@ use uuid::Uuid;
 use super::blocker::IS_LOCKED;
 use super::deliveries::{Attempt, COLUMNS, Delivery, VIEW_COLUMNS, attempts, from_row};
 use crate::model::endpoint::EndpointState;
-use crate::store::planned::fetch_planned;
-use crate::store::sql::statement;
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::sql::statement;
 use crate::store::{Database, DatabaseError, Plan, read_row};
 
 /// The state of a lane.

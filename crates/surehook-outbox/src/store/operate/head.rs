@@ -6,8 +6,9 @@ use uuid::Uuid;
 
 use super::deliveries::DeliveryStatus;
 use super::outdated::is_blocker_outdated;
-use crate::store::sql::{RunStatement as _, statement};
-use crate::store::{Database, DatabaseError, Transaction, undelivered};
+use crate::store::endpoints::undelivered;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError, Transaction};
 
 /// The outcome of [`retry_now`] or [`skip`].
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
 /// The kinds of record that [`ids_between`] searches.

@@ -8,12 +8,12 @@ use uuid::Uuid;
 use super::dead_letters::{self, COLUMNS, DeadLetter, DeadLetterFilter, DeadLetterSelection, MATCHES_FILTER};
 use super::deliveries::{Delivery, DeliveryFilter, DeliveryStatus};
 use super::events::{Event, EventFilter};
+use super::history::{self, DeliverySelection};
 use crate::model::endpoint::Endpoint;
-use crate::store::history::{self, DeliverySelection};
-use crate::store::planned::fetch_planned;
-use crate::store::scoped_events::{IN_SCOPES, IS_SELECTED};
-use crate::store::session::Params;
-use crate::store::sql::statement;
+use crate::store::endpoints::scoped_events::{IN_SCOPES, IS_SELECTED};
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::statement;
 use crate::store::{Database, DatabaseError, Plan};
 
 /// The largest page size. Paged lists allow one more row, which shows whether another page follows.

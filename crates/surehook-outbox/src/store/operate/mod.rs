@@ -1,9 +1,17 @@
 //! Operator queries and actions: list and explain events, deliveries and dead letters; retry, skip, replay and dismiss.
 //!
+//! - `events`, `deliveries` and `dead_letters` read single rows, and `bodies` their bodies. `lists`, `ids` and `history`
+//!   search them, and `event_webhooks` has those of one event.
+//! - `explain`, `blocker`, `causes` and `audience` say why something has not arrived.
+//! - `head` retries or skips the first delivery of a lane. `replay` and `redeliver` send one again unless it is
+//!   `outdated`, `preview` predicts that, and `dismiss` abandons a dead letter.
+//!
 //! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time, so these functions
 //! cannot deadlock with workers or producers.
 
+pub mod audience;
 mod blocker;
+pub(crate) mod bodies;
 pub(crate) mod causes;
 pub(crate) mod dead_letters;
 pub(crate) mod deliveries;
@@ -12,6 +20,7 @@ pub(crate) mod event_webhooks;
 pub(crate) mod events;
 pub(crate) mod explain;
 pub(crate) mod head;
+pub mod history;
 mod ids;
 mod lists;
 pub(crate) mod outdated;
@@ -42,7 +51,8 @@ pub use redeliver::redeliver;
 pub(in crate::store) use replay::replay_in;
 pub use replay::{ReplaySettings, Replayed, SubjectOf, replay};
 
-use super::{Database, DatabaseError, clock};
+use super::installation::clock;
+use super::{Database, DatabaseError};
 
 /// Returns the database's current time, which decides what is due.
 pub async fn database_time(database: &Database) -> Result<jiff::Timestamp, DatabaseError> {

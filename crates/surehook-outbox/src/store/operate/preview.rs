@@ -10,8 +10,8 @@ use super::dead_letters::{COLUMNS, DeadLetter, DeadLetterSelection, MATCHES_FILT
 use super::dismiss::BLOCKS_LANE;
 use super::outdated::{Original, Topic};
 use super::replay::{Replayed, SubjectOf};
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Sql};
 
 /// Dead letters read per query.

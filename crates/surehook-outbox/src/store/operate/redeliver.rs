@@ -5,8 +5,8 @@ use uuid::Uuid;
 use super::dead_letters::{DeadLetterState, find_dead_letter};
 use super::outdated::{Original, Topic};
 use super::replay::{ReplaySettings, Replayed, replay_in};
-use crate::store::planned::fetch_planned;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Plan, Transaction, read_row};
 
 /// Appends a finished delivery to its lane, with the same body. A dead letter is [replayed](super::replay()).

@@ -6,7 +6,7 @@ use super::dead_letters::{DeadLetter, DeadLetterState, find_dead_letter};
 use super::head::revive_head;
 use super::outdated::{Original, Topic};
 use crate::crash::point;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError, Transaction};
 
 /// Extracts a payload's subject, such as the ref of a push. An event is not replayed after a newer one with the same

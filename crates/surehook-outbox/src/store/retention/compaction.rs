@@ -9,8 +9,8 @@ use uuid::Uuid;
 
 use super::merging::PartitionGroup;
 use super::{LOCK_RETENTION, PARENTS, Partition, PartitionRange, pins};
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Session, Transaction, column};
 
 /// Attempts to lock the parent table, and the pause in which the work that queued behind an attempt runs.

@@ -1,10 +1,11 @@
 //! The SQL of retention: its lease, the list of partitions, and its status. [`pins`] finds partitions that must be
 //! kept, `merging` groups them, and `compaction` shrinks each group to one partition. [`removal`] drops the others, and
-//! [`rows`] deletes individual rows.
+//! [`rows`] deletes individual rows. `partition_roles` checks that some process is allowed to do so.
 //! `summaries` first stores what the kept rows need to know about the removed ones.
 
 pub(crate) mod compaction;
 pub(crate) mod merging;
+pub(crate) mod partition_roles;
 pub mod pins;
 pub mod removal;
 pub mod rows;
@@ -13,7 +14,7 @@ pub(crate) mod summaries;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::sql::{RunStatement as _, statement};
+use super::postgres::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, column, read_row};
 pub use crate::compat::in_retention::*;
 use pins::Pin;

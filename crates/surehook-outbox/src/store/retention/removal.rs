@@ -9,7 +9,7 @@ use tokio_postgres::error::SqlState;
 use super::pins::{self, Pins};
 use super::{LOCK_RETENTION, Partition, PartitionRange};
 pub use crate::compat::in_removal::*;
-use crate::store::sql::{RunStatement as _, Statement, statement};
+use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
 use crate::store::{DatabaseError, Session, column};
 
 /// The state of a partition that is marked for removal.

@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 
 pub use crate::compat::in_rows::*;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};
 
 /// Rows per statement.

@@ -4,8 +4,8 @@
 use jiff::Timestamp;
 
 use crate::store::operate::outdated::expired;
-use crate::store::planned::disable_jit;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::reader_plans::disable_jit;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Session};
 
 /// Summarizes the partitions that end by `until`. Call it after their pins are saved, and before any row is removed.

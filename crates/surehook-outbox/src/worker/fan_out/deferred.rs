@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 
 use super::wake_for;
 use crate::error::error_chain;
-use crate::store::staged::{self, BATCH_EVENTS_MAX, Batch, BatchOutcome, Offer, Selection, Via};
+use crate::store::publishing::staged::{self, BATCH_EVENTS_MAX, Batch, BatchOutcome, Offer, Selection, Via};
 use crate::store::{DatabaseError, Session};
 use crate::supervision::log_throttle::LogThrottle;
 use crate::worker::Shared;

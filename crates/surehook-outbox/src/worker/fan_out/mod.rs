@@ -21,8 +21,11 @@ use super::Shared;
 use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
-use crate::store::staged::{self, BATCH_KEYS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
-use crate::store::{DatabaseError, Pooler, conditions, retention};
+use crate::store::postgres::conditions;
+use crate::store::publishing::staged::{
+    self, BATCH_KEYS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via,
+};
+use crate::store::{DatabaseError, Pooler, retention};
 use crate::supervision::log_throttle::LogThrottle;
 
 /// How long a batch waits for one lock. Claims and the recorder hold theirs for much less.

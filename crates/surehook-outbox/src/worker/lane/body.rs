@@ -8,8 +8,8 @@ use super::{LaneRun, Step};
 use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
-use crate::store::body_keys::BodyKey;
-use crate::store::record::Release;
+use crate::store::lanes::body_keys::BodyKey;
+use crate::store::lanes::record::Release;
 use crate::worker::bodies::{LoadProgress, SharedBody};
 use crate::worker::reports::Report;
 

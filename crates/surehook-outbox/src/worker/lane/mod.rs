@@ -36,9 +36,9 @@ use crate::model::endpoint::subscriber_name;
 use crate::model::retry::{AttemptOutcome, AttemptResponse, DeathReason, Head};
 use crate::model::target::Target;
 use crate::model::target::route::rendering_error;
-use crate::store::claim::{ClaimedLane, Range};
-use crate::store::record::Release;
-use crate::store::workers::Freed;
+use crate::store::lanes::claim::{ClaimedLane, Range};
+use crate::store::lanes::record::Release;
+use crate::store::lanes::workers::Freed;
 
 /// A delivery is dead-lettered after this many worker crashes.
 const CRASHES_MAX: i32 = 3;

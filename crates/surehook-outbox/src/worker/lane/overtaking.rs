@@ -12,9 +12,9 @@ use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::{Head, Next};
 use crate::model::target::route::rendering_error;
-use crate::store::body_keys::BodyKey;
-use crate::store::claim::Range;
-use crate::store::failing_lanes::{self, Overtaker, Passing};
+use crate::store::lanes::body_keys::BodyKey;
+use crate::store::lanes::claim::Range;
+use crate::store::lanes::failing_lanes::{self, Overtaker, Passing};
 use crate::worker::assess::annotate;
 use crate::worker::bodies::LoadProgress;
 

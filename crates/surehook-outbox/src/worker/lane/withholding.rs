@@ -8,9 +8,9 @@ use crate::error::error_chain;
 use crate::model::delivery::Delivery;
 use crate::model::retry::Head;
 use crate::model::send_mode::SendMode;
-use crate::store::failing_lanes::{self, OrdinaryDelivery};
+use crate::store::lanes::failing_lanes::{self, OrdinaryDelivery};
+use crate::store::lanes::record::Release;
 use crate::store::operate::redeliver::has_new_id;
-use crate::store::record::Release;
 
 /// The pause of a lane whose delivery could not be read.
 const RETRY_AFTER: Duration = Duration::from_secs(2);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use secrecy::{ExposeSecret as _, SecretString};
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
-use surehook_outbox::store::encryption::{Cipher, IfUnreadable};
+use surehook_outbox::store::installation::encryption::{Cipher, IfUnreadable};
 use surehook_outbox::store::{DatabaseError, Sql};
 use tokio_postgres::Row;
 use uuid::Uuid;

@@ -12,7 +12,7 @@ use surehook_core::config::input::displayed_secret_path;
 use surehook_core::model::endpoints::filter::Pattern;
 use surehook_outbox::internal::endpoints::{IDENTITY_BYTES_MAX, SendMode};
 use surehook_outbox::model::endpoint::OnDead;
-use surehook_outbox::store::options::CA_BYTES_MAX;
+use surehook_outbox::store::endpoints::options::CA_BYTES_MAX;
 
 use crate::cli::filter::RefFilterArgs;
 use crate::cli::output::{cell, span_words};

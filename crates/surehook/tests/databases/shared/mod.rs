@@ -6,7 +6,7 @@ mod privileges;
 mod schemas;
 
 use surehook_outbox::Database;
-use surehook_outbox::store::migrate::{OUTBOX, migrate};
+use surehook_outbox::store::installation::migrate::{OUTBOX, migrate};
 use surehook_testkit::postgres::{self, Client};
 use surehook_testkit::receiver::Receiver;
 

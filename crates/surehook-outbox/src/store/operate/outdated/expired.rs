@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::Original;
 use super::rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// A query for the expired delivery that outdates `own`. It contains the subject query `{SUBJECT}`.

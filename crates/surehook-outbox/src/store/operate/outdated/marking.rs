@@ -4,7 +4,7 @@ use super::rule::{COUNTED_DELIVERY, Counted, OutdatedRule, SubjectKind};
 use super::{Original, Topic};
 use crate::store::operate::SubjectOf;
 use crate::store::operate::dismiss::BLOCKS_LANE;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// The newest dead letters of an endpoint that are checked. An endpoint with more that are not outdated keeps its alert

@@ -11,11 +11,11 @@ use jiff::Timestamp;
 use rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
 use uuid::Uuid;
 
+use super::bodies::IS_INSPECTED;
 use super::dead_letters::{DeadLetter, find_dead_letter};
 use super::replay::{Replayed, SubjectOf};
-use crate::store::bodies::IS_INSPECTED;
-use crate::store::session::Params;
-use crate::store::sql::{RunStatement as _, statement};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{DatabaseError, Sql};
 
 /// A replay is compared with at most this many of the lane's newest deliveries. In a surehook server's database, a push

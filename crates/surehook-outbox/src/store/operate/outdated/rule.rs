@@ -12,7 +12,7 @@ use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::expired::{EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
-use crate::store::sql::{RunStatement as _, fragment, statement};
+use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
 /// A query for up to `{LIMIT}` deliveries that outdate the push `own`, among the newest `{EXAMINED_MAX}` events. It

@@ -1,0 +1,53 @@
+//! The SQL fragments that select an endpoint's settings, with or without the large ones.
+
+use crate::model::settings::endpoint_options;
+use crate::store::postgres::sql::fragment;
+
+/// Whether the timeout of endpoint `e` adapts. A value other than the default is explicit, however it was stored.
+pub(super) const TIMEOUT_IS_ADAPTIVE: &str = "(NOT e.timeout_fixed AND e.timeout_ms = 10000)";
+
+/// The timeout in force at endpoint `e`.
+pub(crate) const TIMEOUT_MS: &str = fragment!(
+    "coalesce(CASE WHEN {TIMEOUT_IS_ADAPTIVE} THEN e.adaptive_timeout_ms END, e.timeout_ms)",
+    TIMEOUT_IS_ADAPTIVE
+);
+
+/// The names in `endpoint_options` as columns of `e`, each after a comma.
+macro_rules! option_columns {
+    ($($(#[$doc:meta])* $name:ident($input:ty) -> $stored:ty { $($rules:tt)* })*) => {
+        concat!($(", e.", stringify!($name)),*)
+    };
+}
+
+/// The columns of endpoint `e`. `{LARGE_SETTINGS}` selects those that can be large, or substitutes for them.
+pub(crate) const SETTINGS_TEMPLATE: &str = fragment!(
+    "e.endpoint_id, e.name, e.format, e.updated_at, e.key_id, e.template_secrets, e.url, e.url_credentials,
+     e.secret, e.secret_next, e.aggregate_id, e.aggregate_group, e.allowed_ranges::text[] AS allowed_ranges,
+     e.timeout_fixed, {LARGE_SETTINGS}, {TIMEOUT_MS} AS current_timeout_ms{OPTIONS}",
+    TIMEOUT_MS,
+    OPTIONS = endpoint_options!(option_columns),
+);
+
+/// The identity and the settings of endpoint `e`.
+pub(crate) const SETTINGS_COLUMNS: &str = fragment!(
+    SETTINGS_TEMPLATE,
+    LARGE_SETTINGS = "
+    e.ciphertext, e.headers::text AS headers, e.ca_certificates, e.client_certificate, e.client_key,
+    array_remove(e.event_types, NULL) AS event_types"
+);
+
+/// [`SETTINGS_COLUMNS`] without the CA certificates, the headers, the client key, and anything that must be decrypted.
+pub(super) const SUBSCRIPTION_COLUMNS: &str = fragment!(
+    SETTINGS_TEMPLATE,
+    LARGE_SETTINGS = "
+    NULL::text AS ciphertext, '{}'::text AS headers, NULL::text AS ca_certificates, e.client_certificate,
+    ''::text AS client_key, array_remove(e.event_types, NULL) AS event_types"
+);
+
+/// [`SETTINGS_COLUMNS`] without the CA certificates.
+pub(super) const COLUMNS_WITHOUT_AUTHORITIES: &str = fragment!(
+    SETTINGS_TEMPLATE,
+    LARGE_SETTINGS = "
+    e.ciphertext, e.headers::text AS headers, NULL::text AS ca_certificates, e.client_certificate, e.client_key,
+    array_remove(e.event_types, NULL) AS event_types"
+);

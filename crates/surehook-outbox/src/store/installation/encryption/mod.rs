@@ -1,0 +1,38 @@
+//! Encryption of stored secrets with a master key.
+//!
+//! The database records which key is in use, and a foreign key ties every secret to that record. A process therefore
+//! cannot store a secret unencrypted or with another key, whatever its configuration.
+
+mod cipher;
+mod endpoint;
+pub(crate) mod rekey;
+mod renderings;
+pub(crate) mod template;
+
+use secrecy::SecretString;
+
+pub use self::cipher::Cipher;
+pub(in crate::store) use self::endpoint::EndpointSecrets;
+pub use self::rekey::{IfUnreadable, Rekey};
+pub use self::template::has_plain_templates;
+use crate::model::random::generate_secret;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Sql};
+
+/// The id of the key that encrypts the database's secrets, or `None` if they are not encrypted.
+pub async fn key_id(client: &impl Sql) -> Result<Option<String>, DatabaseError> {
+    statement!(READ_KEY_ID = "SELECT nullif(key_id, 'none') FROM outbox_master_key");
+    Ok(client.fetch_one(&READ_KEY_ID, &[]).await?.try_get(0)?)
+}
+
+/// Fails if the database's secrets are encrypted with a key that this connection does not have.
+pub async fn require_key(client: &impl Sql) -> Result<(), DatabaseError> {
+    key_id(client).await?.map_or(Ok(()), |id| Cipher::with_key(client, &id).map(drop))
+}
+
+/// A random signing secret.
+pub(crate) fn new_secret() -> Result<SecretString, DatabaseError> {
+    let secret = generate_secret()
+        .map_err(|error| DatabaseError::Unsuitable(format!("cannot generate a random secret: {error}")))?;
+    Ok(secret.expose_text().into())
+}

@@ -1,0 +1,237 @@
+//! Applies pending migrations in order, in one transaction, under an advisory lock.
+
+pub(crate) mod list;
+mod locks;
+mod plan;
+mod script;
+mod statements;
+
+use sha2::{Digest as _, Sha256};
+use tokio_postgres::error::SqlState;
+
+use self::list::migrations;
+use self::plan::Plan;
+pub use self::script::{pending_script, script};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError};
+
+/// One schema change. Its text must not change once it is applied, because its hash is checked.
+#[derive(Clone, Copy, Debug)]
+pub struct Migration {
+    /// A unique name that starts with a date. The position in the list, not the name, determines the order.
+    pub name: &'static str,
+    /// The statements.
+    pub sql: &'static str,
+}
+
+/// The outbox's migrations, in application order. The repository's `schema.sql` shows the result.
+pub const OUTBOX: &[Migration] = migrations![
+    "20261202_outbox",
+    "20261202_windows",
+    "20261202_retention",
+    "20261202_workers_lost",
+    "20261202_jobs",
+    "20261202_subscribers",
+    "20261203_backfill",
+    "20261203_enqueue",
+    "20261203_events_by_aggregate",
+    "20261221_attempts_by_place",
+    "20261221_enqueue_and_claim",
+    "20261221_enqueue",
+    "20261221_replays_wait",
+    "20261221_lanes_by_turn",
+    "20261222_weeks_unvacuumed",
+    "20261222_event_places",
+    "20261222_cheap_under_old_snapshots",
+    "20261222_letters_rest",
+    "20261223_letters_by_endpoint",
+    "20261223_claims_the_last",
+    "20261225_lanes_replica_identity",
+    "20261225_delivery_options",
+    "20261225_routing",
+    "20261225_linear_fan_out",
+    "20261225_publish",
+    "20261226_comments",
+    "20261226_decisions",
+    "20261226_history",
+    "20261226_encryption",
+    "20261226_allowed_ranges",
+    "20261227_template_encryption",
+    "20261228_failure_causes",
+    "20261229_compaction",
+    "20261229_reserved_events",
+    "20261229_outdated_pushes",
+    "20261229_response_headers",
+    "20261229_build_deadlines",
+    "20261229_worker_versions",
+    "20261230_scopes",
+    "20261230_client_certificates",
+    "20261230_fan_out_steps",
+    "20261230_relayed_events",
+    "20261231_expected_pull_requests",
+    "20261231_gone_endpoints",
+    "20261231_caseless_names",
+    "20261231_event_type_globs",
+    "20261231_move_staged",
+    "20270101_retained_settings",
+    "20270102_builds_per_ref",
+    "20270102_cause_codes",
+    "20270102_excluded_scopes",
+    "20270103_owners",
+    "20270103_failing_endpoints",
+    "20270103_fair_fan_out",
+    "20270103_dropped_events",
+    "20270103_erasure",
+    "20270103_application_tests",
+    "m0119_send_mode",
+    "m0121_worker",
+    "m0122_owner_events",
+    "m0124_unique_ids",
+    "m0125_owner_boundaries",
+    "m0127_withheld",
+    "m0129_expect_builds",
+    "m0135_overtaking",
+    "m0136_missed_events",
+    "m0141_oldest_head",
+    "m0154_proxy_failures",
+    "m0155_staged_indexes",
+    "m0157_one_staging_trigger",
+    "m0158_removed_history",
+    "m0159_merged_partitions",
+    "m0161_expired_history",
+];
+
+/// From this migration on, `functions.sql` applies.
+const PUBLISH: &str = "20261225_publish";
+
+/// An application's own migrations, and the creation of a partition, do not lock their tables in advance.
+const DEADLOCK_RETRIES: usize = 5;
+
+/// The name of a set of migrations, and its members in order.
+pub type Component<'a> = (&'a str, &'a [Migration]);
+
+/// The result of [`migrate`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Migrated {
+    /// This many migrations were applied now.
+    Applied(usize),
+    /// Nothing was due.
+    UpToDate,
+}
+
+/// Brings the schema of `component` up to date atomically. May be repeated, also from several processes at once.
+///
+/// Fails behind an undeclared transaction pooler ([`Database::refuse_unknown_pooler`]), and if a newer release has
+/// migrated the schema.
+pub async fn migrate(
+    database: &Database,
+    component: &str,
+    migrations: &[Migration],
+) -> Result<Migrated, DatabaseError> {
+    migrate_all(database, &[(component, migrations)]).await
+}
+
+/// Like [`migrate`], for several components in one transaction. Creates the database's [`Schema`](crate::store::Schema) if it
+/// is missing. If nothing is due, it runs no DDL and does not wait for the lock.
+pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
+    database.refuse_unknown_pooler().await?;
+    let session = database.session().await?;
+    // Otherwise a command could report a lagging standby's data as current.
+    statement!(
+        REFUSE_READ_ONLY = "
+        DO $$ BEGIN
+            IF current_setting('transaction_read_only')::boolean THEN
+                RAISE read_only_sql_transaction USING MESSAGE = 'the database is read-only';
+            END IF;
+        END $$"
+    );
+    session.run_batch(&REFUSE_READ_ONLY).await?;
+    if Plan::read(&session, components).await?.is_empty() {
+        return Ok(Migrated::UpToDate);
+    }
+    drop(session);
+    for _ in 0..DEADLOCK_RETRIES {
+        match apply(database, components).await {
+            Err(error) if error.code() == Some(&SqlState::T_R_DEADLOCK_DETECTED) => {}
+            result => return result,
+        }
+    }
+    apply(database, components).await
+}
+
+/// Whether any migration was ever applied to this database.
+pub async fn was_applied(database: &Database) -> Result<bool, DatabaseError> {
+    let session = database.session().await?;
+    statement!(HAS_HISTORY = "SELECT to_regclass('surehook_migrations') IS NOT NULL");
+    Ok(session.fetch_one(&HAS_HISTORY, &[]).await?.get(0))
+}
+
+/// The explicitly chosen schemas that hold an installation with this table.
+pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<String>, DatabaseError> {
+    statement!(
+        LIST_NAMED_SCHEMAS = "
+        SELECT n.nspname::text FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
+         WHERE c.relname = 'surehook_migrations' AND obj_description(c.oid, 'pg_class') = $1
+           AND EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = $2::text) ORDER BY 1"
+    );
+    let rows =
+        database.session().await?.fetch_all(&LIST_NAMED_SCHEMAS, &[&statements::IN_NAMED_SCHEMA, &table]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Creates the database's schema, if it has one and that is missing, for restoring a dump into. May be repeated.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
+pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
+    transaction.commit().await
+}
+
+/// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
+pub async fn secure_functions(database: &Database) -> Result<(), DatabaseError> {
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
+    if plan::hashes(&transaction, "outbox").await?.contains_key(PUBLISH) {
+        transaction.batch_execute(statements::FUNCTIONS).await?;
+    }
+    transaction.commit().await
+}
+
+impl Migration {
+    fn hash(&self) -> String {
+        hex::encode(Sha256::digest(self.sql))
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
+async fn apply(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
+    let schema = database.settings().schema();
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(schema, components)).await?;
+    transaction.batch_execute(&statements::create_history(schema)).await?;
+    // Another process may have migrated while this one waited for the lock.
+    let plan = Plan::read(&transaction, components).await?;
+    transaction.batch_execute(&locks::statement(components, &plan.migrations)).await?;
+    for (component, migration) in &plan.migrations {
+        statement!(
+            RECORD_MIGRATION = "INSERT INTO surehook_migrations (component, name, text_hash) VALUES ($1, $2, $3)"
+        );
+        transaction.batch_execute(migration.sql).await?;
+        transaction.run(&RECORD_MIGRATION, &[component, &migration.name, &migration.hash()]).await?;
+    }
+    transaction.batch_execute(&statements::finish(components, plan.functions_are_due)).await?;
+    transaction.commit().await?;
+    Ok(if plan.migrations.is_empty() { Migrated::UpToDate } else { Migrated::Applied(plan.migrations.len()) })
+}
+
+fn is_built_in(component: &str) -> bool {
+    matches!(component, "outbox" | "repositories" | "surehook_server" | "inbox")
+}
+
+fn secures_functions(components: &[Component<'_>]) -> bool {
+    components.iter().flat_map(|(_, migrations)| *migrations).any(|migration| migration.name == PUBLISH)
+}

@@ -1,0 +1,77 @@
+//! Finds out what a database lacks. Only reads, so a start with nothing due needs neither DDL nor ownership.
+
+use std::collections::BTreeMap;
+
+use super::statements::{PARTITION_IS_MISSING, has_outbox};
+use super::{Component, Migration, is_built_in, secures_functions};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Sql};
+
+#[derive(Debug, Default)]
+pub(super) struct Plan<'a> {
+    /// With their components, in order.
+    pub(super) migrations: Vec<(&'a str, Migration)>,
+    pub(super) functions_are_due: bool,
+    partition_is_due: bool,
+}
+
+impl<'a> Plan<'a> {
+    /// Fails if this version cannot use the database.
+    pub(super) async fn read(sql: &impl Sql, components: &[Component<'a>]) -> Result<Self, DatabaseError> {
+        statement!(READ_STATE = include_str!("sql/plan_state.sql"), PARTITION_IS_MISSING);
+        let state = sql.fetch_one(&READ_STATE, &[]).await?;
+        let encoding: &str = state.try_get("encoding")?;
+        if encoding != "UTF8" {
+            return Err(DatabaseError::Unsuitable(format!(
+                "the database's encoding is {encoding}, but UTF8 is needed; create it with: CREATE DATABASE … ENCODING 'UTF8' TEMPLATE template0"
+            )));
+        }
+        let mut plan = Self::default();
+        for &(component, migrations) in components {
+            let applied = if state.try_get("has_history")? { hashes(sql, component).await? } else { BTreeMap::new() };
+            refuse_newer_schema(component, migrations, &applied)?;
+            for migration in migrations {
+                match applied.get(migration.name) {
+                    None => plan.migrations.push((component, *migration)),
+                    Some(hash) if *hash == migration.hash() => {}
+                    Some(_) => {
+                        let component = component.into();
+                        let name = migration.name.into();
+                        return Err(DatabaseError::MigrationChanged { component, name });
+                    }
+                }
+            }
+        }
+        plan.functions_are_due =
+            secures_functions(components) && (!plan.migrations.is_empty() || state.try_get("is_unsecured")?);
+        plan.partition_is_due = has_outbox(components) && state.try_get("lacks_partition")?;
+        Ok(plan)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.migrations.is_empty() && !self.functions_are_due && !self.partition_is_due
+    }
+}
+
+/// The hashes of a component's applied migrations, by name.
+pub(super) async fn hashes(sql: &impl Sql, component: &str) -> Result<BTreeMap<String, String>, DatabaseError> {
+    statement!(LIST_HASHES = "SELECT name, text_hash FROM surehook_migrations WHERE component = $1");
+    let rows = sql.fetch_all(&LIST_HASHES, &[&component]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// An older binary would ignore settings that it does not know, such as an endpoint's filters, and misdeliver events.
+fn refuse_newer_schema(
+    component: &str,
+    migrations: &[Migration],
+    applied: &BTreeMap<String, String>,
+) -> Result<(), DatabaseError> {
+    match applied.keys().rfind(|name| migrations.iter().all(|migration| migration.name != *name)) {
+        // An application may apply its own component in several calls, each with a part of the list.
+        Some(name) if is_built_in(component) => Err(DatabaseError::Unsuitable(format!(
+            "the database schema is newer than this version of surehook supports (unknown {component} migration {name}); \
+             upgrade surehook, or restore a backup taken before the schema was upgraded"
+        ))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,82 @@
+//! The SQL around the migrations, shared by a direct run and a printed script.
+
+use super::{Component, is_built_in, secures_functions};
+use crate::store::postgres::schema::{Schema, set_search_path};
+use crate::store::postgres::sql::fragment;
+
+pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
+
+const RESTORE_HISTORY: &str = include_str!("schema_only.sql");
+
+const CREATE_HISTORY: &str = fragment!(include_str!("sql/statements_create_history.sql"));
+
+const COPY_HISTORY: &str = fragment!(include_str!("sql/statements_copy_history.sql"));
+
+/// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
+pub(super) const PARTITION_IS_MISSING: &str =
+    r#"to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
+
+/// The comment on `surehook_migrations` if its schema was chosen explicitly. `functions.sql` reads it too.
+pub(super) const IN_NAMED_SCHEMA: &str = "Applied migrations. Run surehook with --schema to use this installation.";
+
+const LOCK: &str = "SET LOCAL client_min_messages = warning;
+DO $$ BEGIN PERFORM pg_advisory_xact_lock(hashtextextended('surehook migrations', 0)); END $$;
+";
+
+const NARROW_SEARCH_PATH: &str = "-- Use one schema: that of the installation, or else the current one.
+DO $$ BEGIN
+    PERFORM set_config('search_path', coalesce(
+        (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('surehook_migrations')),
+        quote_ident(current_schema()), ''), true);
+END $$;
+";
+
+const BECOME_OWNER: &str = include_str!("sql/statements_become_owner.sql");
+
+/// Locks out other migrations, and selects the schema and the role for the rest of the transaction.
+pub(super) fn enter(schema: Option<&Schema>, components: &[Component<'_>]) -> String {
+    let mut sql = LOCK.to_owned();
+    match schema {
+        // CREATE SCHEMA IF NOT EXISTS needs the CREATE privilege on the database even if the schema exists.
+        Some(name) => sql.push_str(&format!(
+            "DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '{name}') THEN CREATE SCHEMA {}; END IF;
+END $$;
+{}
+",
+            name.quoted(),
+            set_search_path("LOCAL", schema)
+        )),
+        None if components.iter().all(|(name, _)| is_built_in(name)) => sql.push_str(NARROW_SEARCH_PATH),
+        // An application's own migrations can depend on the rest of its search path.
+        None => {}
+    }
+    if has_outbox(components) {
+        sql.push_str(BECOME_OWNER);
+    }
+    sql
+}
+
+/// Creates the table of applied migrations if it is missing, or refills it if a dump has left out its rows.
+pub(super) fn create_history(schema: Option<&Schema>) -> String {
+    let comment = if schema.is_some() { IN_NAMED_SCHEMA } else { "Applied migrations." };
+    format!("{RESTORE_HISTORY}{}\n", CREATE_HISTORY.replace("{comment}", comment))
+}
+
+/// The repeatable steps that follow the migrations.
+pub(super) fn finish(components: &[Component<'_>], functions_are_due: bool) -> String {
+    let mut sql = format!("{COPY_HISTORY}\n");
+    if functions_are_due && secures_functions(components) {
+        sql.push_str(FUNCTIONS);
+    }
+    if has_outbox(components) {
+        sql.push_str(&format!(
+            "DO $$ BEGIN\n    PERFORM outbox_ensure_partitions() WHERE {PARTITION_IS_MISSING};\nEND $$;\n"
+        ));
+    }
+    sql
+}
+
+pub(super) fn has_outbox(components: &[Component<'_>]) -> bool {
+    components.iter().any(|(name, migrations)| *name == "outbox" && !migrations.is_empty())
+}

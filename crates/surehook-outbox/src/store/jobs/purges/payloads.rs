@@ -1,0 +1,126 @@
+//! Reads who else has or awaits some events, and erases the payloads that the purge may erase.
+
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use crate::store::endpoints::purge_conditions::IS_PURGED;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Transaction, column, read_row};
+
+/// What a purge erases.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum PurgeSubject {
+    Endpoint(Uuid),
+    Owner,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PayloadCounts {
+    pub(super) erased: i64,
+    /// Kept, because another owner has the event.
+    pub(super) shared: i64,
+    /// Kept, because another endpoint waits for the event.
+    pub(super) needed: i64,
+    /// The name of one such endpoint.
+    pub(super) awaited_by: Option<String>,
+}
+
+/// The interests of others in an event.
+struct EventUse {
+    is_sent_to_another_owner: bool,
+    is_of_another_owner: bool,
+    awaited_by: Option<String>,
+}
+
+/// Erases the payloads that nobody else needs. `events` have the columns `event_id` and `event_created_at`.
+pub(super) async fn erase(
+    transaction: &Transaction<'_>,
+    subject: PurgeSubject,
+    events: &[Row],
+) -> Result<PayloadCounts, DatabaseError> {
+    let mut counts = PayloadCounts::default();
+    if events.is_empty() {
+        return Ok(counts);
+    }
+    let endpoint_id = match subject {
+        PurgeSubject::Endpoint(endpoint_id) => Some(endpoint_id),
+        PurgeSubject::Owner => None,
+    };
+    let (ids, times) = keys(events);
+    let mut erasable = Vec::new();
+    statement!(READ_USES = include_str!("sql/payloads_read_uses.sql"), IS_PURGED);
+    for row in transaction.fetch_all(&READ_USES, &[&endpoint_id, &ids, &times]).await? {
+        let event = read_row!(row => EventUse { is_sent_to_another_owner, is_of_another_owner, awaited_by });
+        // An owner's events are erased whoever else has received them.
+        let is_shared = endpoint_id.is_some() && (event.is_sent_to_another_owner || event.is_of_another_owner);
+        if is_shared {
+            counts.shared += 1;
+        } else if event.awaited_by.is_some() {
+            counts.needed += 1;
+            counts.awaited_by = event.awaited_by;
+        } else {
+            erasable.push(row);
+        }
+    }
+
+    let (ids, times) = keys(&erasable);
+    // Erases the events `$1` at the times `$2`, with their renderings.
+    statement!(
+        ERASE_PAYLOADS = "
+        WITH renderings AS (
+            DELETE FROM outbox_bodies WHERE event_id = ANY ($1::uuid[]) AND created_at = ANY ($2::timestamptz[])
+        )
+        UPDATE outbox_events SET payload = '', routes = NULL, is_erased = true
+         WHERE event_id = ANY ($1) AND created_at = ANY ($2)"
+    );
+    counts.erased = transaction.run(&ERASE_PAYLOADS, &[&ids, &times]).await?.cast_signed();
+    match subject {
+        PurgeSubject::Endpoint(endpoint_id) => {
+            // Erases the copies of the events `$2` in the settled dead letters of the other endpoints of the owner of
+            // `$1`.
+            statement!(
+                ERASE_SIBLING_LETTERS = "
+                UPDATE outbox_dlq AS q SET body = NULL, headers = '{}', is_erased = true
+                  FROM endpoints AS p
+                 WHERE p.owner = (SELECT owner FROM endpoints WHERE endpoint_id = $1) AND p.endpoint_id <> $1
+                   AND q.endpoint_id = p.endpoint_id AND q.event_id = ANY ($2) AND NOT q.is_erased
+                   AND (p.state = 'removed' OR q.state NOT IN ('dead', 'replaying'))"
+            );
+            transaction.run(&ERASE_SIBLING_LETTERS, &[&endpoint_id, &ids]).await?;
+        }
+        // A response can quote the payload. Those of other owners are their own data.
+        PurgeSubject::Owner => {
+            // The deliveries of the events `$1` to endpoints without an owner.
+            statement!(
+                LIST_OPERATOR_DELIVERIES = "
+                SELECT d.lane_id, d.seq FROM outbox_deliveries AS d
+                 WHERE d.event_id = ANY ($1)
+                   AND (SELECT p.owner IS NULL FROM outbox_lanes AS l JOIN endpoints AS p USING (endpoint_id)
+                         WHERE l.lane_id = d.lane_id LIMIT 1)"
+            );
+            let deliveries = transaction.fetch_all(&LIST_OPERATOR_DELIVERIES, &[&ids]).await?;
+            erase_responses(transaction, &deliveries).await?;
+        }
+    }
+    Ok(counts)
+}
+
+/// Erases the responses and errors of deliveries, which have the columns `lane_id` and `seq`.
+pub(super) async fn erase_responses(transaction: &Transaction<'_>, deliveries: &[Row]) -> Result<(), DatabaseError> {
+    let [lane_ids, seqs] = ["lane_id", "seq"].map(|name| column(deliveries, |row| row.get::<_, i64>(name)));
+    // An error can quote the URL or the response. It is replaced and not removed, because NULL means success.
+    statement!(
+        ERASE_RESPONSES = "
+        UPDATE outbox_attempts AS a
+           SET response_body = NULL, response_headers = NULL, error = CASE WHEN a.error IS NOT NULL THEN 'erased' END
+          FROM unnest($1::bigint[], $2::bigint[]) AS page (lane_id, seq)
+         WHERE a.lane_id = page.lane_id AND a.seq = page.seq"
+    );
+    transaction.run(&ERASE_RESPONSES, &[&lane_ids, &seqs]).await.map(drop)
+}
+
+/// The columns `event_id` and `event_created_at`.
+pub(super) fn keys(events: &[Row]) -> (Vec<Uuid>, Vec<Timestamp>) {
+    (column(events, |event| event.get("event_id")), column(events, |event| event.get("event_created_at")))
+}

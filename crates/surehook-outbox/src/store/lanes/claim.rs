@@ -1,0 +1,469 @@
+//! Claims lanes and reads their pending deliveries.
+//!
+//! # Why two workers never send one lane
+//!
+//! A lane is the queue of one endpoint and ordering key, and is one row of `outbox_lanes`. Suppose that it is due, and
+//! that workers A and B run `claim.sql` at the same moment:
+//!
+//! 1. A locks the row first, so B skips it.
+//! 2. A's statement makes A the owner, raises the epoch from 20 to 21, and moves `ready_at` to the end of a lease. Its
+//!    commit frees the lock, but the lane is no longer due, so B's next claim does not find it either.
+//! 3. B can claim the lane only after A releases it, the lease ends, or A is declared dead; see `workers`. Before each
+//!    request, A's `may_send` checks that the lease outlasts the timeout, and that A's last heartbeat is too recent for
+//!    that verdict.
+//!
+//! If A stalls after that check, its one request can still arrive after B has taken over, as a duplicate with the same
+//! id. B's claim has epoch 22, so `record` discards A's result.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use secrecy::ExposeSecret as _;
+use surehook_webhook::secret::Secret;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::body_keys::BodyKey;
+pub(crate) use super::claim_statements::POLL_DUE_ENDPOINTS;
+pub use super::claim_statements::{CLAIM, CLAIM_NATIVE, POLL_ENDPOINTS, READ, READ_ANYWHERE, READ_NATIVE};
+use super::claim_statements::{
+    CLAIM_LANES, CLAIM_NATIVE_LANES, POLL_BUSY_ENDPOINTS, READ_NATIVE_RANGES, READ_RANGES, READ_RANGES_ANYWHERE,
+    READ_TARGET,
+};
+pub use crate::compat::in_claim::*;
+use crate::model::clock::milliseconds;
+use crate::model::delivery;
+use crate::model::retry::{Conflict, Head, Policy};
+use crate::model::target::{NATIVE, Prepared, Target};
+use crate::store::endpoints::endpoint_rows::read_settings;
+use crate::store::installation::encryption::EndpointSecrets;
+use crate::store::installation::encryption::template::TemplateSecrets;
+use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
+use crate::store::{DatabaseError, Session, Sql, column};
+
+/// The time that a lease allows for recording results, in addition to the request timeouts.
+pub const LEASE_MARGIN: Duration = Duration::from_secs(10);
+
+/// A read of one lane stops before the delivery that would exceed this many bytes, unless that is its first.
+pub const READ_BYTES_MAX: i64 = 256 * 1024;
+
+/// The duration of a lease that covers `deliveries` requests, counted from the claim or renewal.
+pub fn lease(timeout: Duration, deliveries: usize) -> Duration {
+    timeout * u32::try_from(deliveries).unwrap_or(u32::MAX) + LEASE_MARGIN
+}
+
+/// A lane that this worker holds.
+#[derive(Clone, Debug)]
+pub struct ClaimedLane {
+    /// The lane.
+    pub lane_id: i64,
+    /// The endpoint.
+    pub endpoint_id: Uuid,
+    /// The fencing token. Every later update of the lane must present it.
+    pub epoch: i64,
+    /// Every delivery up to this number has ended.
+    pub done_seq: i64,
+    /// The newest delivery at the time of the claim.
+    pub last_seq: i64,
+    /// The retry state of the first pending delivery.
+    pub head: Head,
+    /// How many workers were lost while holding this head.
+    pub crashes: i32,
+    /// The lease duration, counted from the claim.
+    pub lease: Duration,
+    /// The first pending deliveries that were visible to the claim, in order.
+    pub deliveries: Vec<delivery::Delivery>,
+}
+
+/// The result of polling for work.
+#[derive(Debug)]
+pub struct DueEndpoints {
+    /// The database's time; None if there is no endpoint.
+    pub now: Option<Timestamp>,
+    /// The endpoints.
+    pub endpoints: Vec<ActiveEndpoint>,
+}
+
+/// One endpoint in a [`DueEndpoints`].
+#[derive(Debug)]
+pub struct ActiveEndpoint {
+    /// Where to send.
+    pub target: Target,
+    /// When its settings last changed. Claims must present this version.
+    pub version: Timestamp,
+    /// When its oldest due lane became due, or `None` if no lane is due.
+    pub due_since: Option<Timestamp>,
+    /// Whether it has a due lane that is suspected of crashing workers.
+    pub has_suspect: bool,
+}
+
+/// Returns the active endpoints that have work or are listed in `known`.
+pub async fn poll_endpoints(session: &Session, known: &[Uuid]) -> Result<DueEndpoints, DatabaseError> {
+    let Polled { due, decrypted, .. } = poll_readable_endpoints(session, &POLL_BUSY_ENDPOINTS, known).await?;
+    decrypted.map(|()| due)
+}
+
+/// The result of a polling statement.
+pub(crate) struct Polled {
+    /// Without the endpoints that cannot be decrypted.
+    pub(crate) due: DueEndpoints,
+    /// The error of one of those.
+    pub(crate) decrypted: Result<(), DatabaseError>,
+    /// The size of the settings of each endpoint whose settings are large.
+    pub(crate) large_bytes: HashMap<Uuid, usize>,
+}
+
+/// Runs a polling statement.
+pub(crate) async fn poll_readable_endpoints(
+    session: &Session,
+    statement: &Statement,
+    known: &[Uuid],
+) -> Result<Polled, DatabaseError> {
+    let rows = session.fetch_all(statement, &[&known]).await?;
+
+    let mut endpoints = Vec::with_capacity(rows.len());
+    let mut decrypted = Ok(());
+    let mut large_bytes = HashMap::new();
+    for row in &rows {
+        if let Some(bytes) = row.get::<_, Option<i32>>("large_bytes") {
+            large_bytes.insert(row.get("endpoint_id"), super::body_keys::length(bytes));
+        }
+        match target(session, row) {
+            Ok(target) => endpoints.push(ActiveEndpoint {
+                target,
+                version: row.get("updated_at"),
+                due_since: row.get("due_since"),
+                has_suspect: row.get("has_suspect"),
+            }),
+            Err(error) => decrypted = Err(error),
+        }
+    }
+
+    let now = rows.first().map(|row| row.get("now"));
+    Ok(Polled { due: DueEndpoints { now, endpoints }, decrypted, large_bytes })
+}
+
+/// An endpoint as a worker would see it, even while it is paused. `None` if it is unknown or removed.
+pub async fn target_of(session: &Session, endpoint_id: Uuid) -> Result<Option<Target>, DatabaseError> {
+    let row = session.fetch_optional(&READ_TARGET, &[&endpoint_id]).await?;
+    row.map(|row| target(session, &row)).transpose()
+}
+
+/// How many lanes to take from an endpoint.
+#[derive(Clone, Copy, Debug)]
+pub struct Quota {
+    /// The endpoint.
+    pub endpoint_id: Uuid,
+    /// When its settings last changed, as far as the caller knows.
+    pub version: Timestamp,
+    /// At most this many lanes.
+    pub lanes: usize,
+    /// Only lanes that became due after this.
+    pub after: Timestamp,
+}
+
+/// Limits on the deliveries that a claim reads.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// The maximum number of deliveries per lane.
+    pub deliveries_max: usize,
+    /// Rows created before this time are not searched.
+    pub not_before: Timestamp,
+    /// All endpoints have the native format.
+    pub only_native: bool,
+}
+
+/// The result of a claim.
+#[derive(Debug, Default)]
+pub struct Claimed {
+    /// The lanes that the worker now holds.
+    pub lanes: Vec<ClaimedLane>,
+    /// Other due lanes were updated concurrently, so the caller should claim again.
+    pub some_changed: bool,
+}
+
+/// Claims due lanes for `worker` until their leases expire, except lanes suspected of crashing workers.
+///
+/// After an error the claim may still have committed. [`owned_lanes`](super::workers::owned_lanes) finds such lanes.
+pub async fn claim(
+    session: &Session,
+    worker: Uuid,
+    quotas: &[Quota],
+    reading: Reading,
+) -> Result<Claimed, DatabaseError> {
+    let claimed = claim_of(session, worker, quotas, reading, false, READ_BYTES_MAX).await?;
+    with_whole_bodies(session, claimed).await
+}
+
+/// Claims one lane that is suspected of crashing workers. The caller must hold no other lane, so that a crash counts
+/// only against this one.
+pub async fn claim_suspect(
+    session: &Session,
+    worker: Uuid,
+    endpoint_id: Uuid,
+    version: Timestamp,
+    not_before: Timestamp,
+) -> Result<Option<ClaimedLane>, DatabaseError> {
+    let quota = Quota { endpoint_id, version, lanes: 1, after: Timestamp::UNIX_EPOCH };
+    let reading = Reading { deliveries_max: 1, not_before, only_native: false };
+    let claimed = claim_of(session, worker, &[quota], reading, true, READ_BYTES_MAX).await?;
+    Ok(with_whole_bodies(session, claimed).await?.lanes.pop())
+}
+
+/// The public functions return large bodies too. A worker loads those separately, within the memory budget.
+async fn with_whole_bodies(session: &Session, mut claimed: Claimed) -> Result<Claimed, DatabaseError> {
+    for lane in &mut claimed.lanes {
+        if lane.deliveries.iter().all(|delivery| delivery.body.is_some()) {
+            continue;
+        }
+
+        statement!(READ_FORMAT = "SELECT format FROM endpoints WHERE endpoint_id = $1");
+        let endpoint = session.fetch_one(&READ_FORMAT, &[&lane.endpoint_id]).await?;
+        load_bodies(session, &mut lane.deliveries, endpoint.try_get(0)?).await?;
+    }
+    Ok(claimed)
+}
+
+async fn load_bodies(
+    session: &Session,
+    deliveries: &mut [delivery::Delivery],
+    format: &str,
+) -> Result<(), DatabaseError> {
+    for delivery in deliveries {
+        if delivery.body.is_none() {
+            delivery.body = BodyKey::new(delivery, format).load(session, usize::MAX).await?.map(Bytes::from);
+        }
+    }
+    Ok(())
+}
+
+/// Claims either suspect lanes or all others, and reads up to `bytes_max` of each. A larger body is left out.
+pub(crate) async fn claim_of(
+    session: &impl Sql,
+    worker: Uuid,
+    quotas: &[Quota],
+    reading: Reading,
+    suspects: bool,
+    bytes_max: i64,
+) -> Result<Claimed, DatabaseError> {
+    let rows = session
+        .fetch_all(
+            if reading.only_native { &CLAIM_NATIVE_LANES } else { &CLAIM_LANES },
+            &[
+                &worker,
+                &column(quotas, |q| q.endpoint_id),
+                &column(quotas, |q| i64::try_from(q.lanes).unwrap_or(i64::MAX)),
+                &column(quotas, |q| q.after),
+                &column(quotas, |q| q.version),
+                &i64::try_from(reading.deliveries_max).unwrap_or(i64::MAX),
+                &i64::from(milliseconds(LEASE_MARGIN)),
+                &reading.not_before,
+                &suspects,
+                &bytes_max,
+            ],
+        )
+        .await?;
+
+    let lanes = group_by_lane(&rows);
+    let chosen = rows.first().map_or(0, |row| row.get::<_, i64>("chosen"));
+    let some_changed = usize::try_from(chosen).is_ok_and(|chosen| chosen > lanes.len());
+    Ok(Claimed { lanes, some_changed })
+}
+
+/// A claim returns one row for each delivery, in no order, and repeats the columns of its lane in each.
+fn group_by_lane(rows: &[Row]) -> Vec<ClaimedLane> {
+    let mut lanes: Vec<ClaimedLane> = Vec::new();
+    let mut indexes: HashMap<i64, usize> = HashMap::new();
+    for row in rows {
+        let Some(lane_id) = row.get::<_, Option<i64>>("lane_id") else { continue };
+        let index = *indexes.entry(lane_id).or_insert_with(|| {
+            lanes.push(claimed(lane_id, row));
+            lanes.len() - 1
+        });
+        lanes[index].deliveries.extend(delivery(row));
+    }
+
+    for lane in &mut lanes {
+        in_order(&mut lane.deliveries);
+    }
+    lanes
+}
+
+/// Row order depends on the query plan. Sorting here is cheaper than sorting rows with bodies in PostgreSQL.
+fn in_order(deliveries: &mut [delivery::Delivery]) {
+    deliveries.sort_by_key(|delivery| delivery.seq);
+}
+
+/// Reads the lane's columns of `sql/claim.sql`.
+fn claimed(lane_id: i64, row: &Row) -> ClaimedLane {
+    let count = |name: &str| u32::try_from(row.get::<_, i32>(name)).unwrap_or(0);
+    ClaimedLane {
+        lane_id,
+        endpoint_id: row.get("endpoint_id"),
+        epoch: row.get("epoch"),
+        done_seq: row.get("done_seq"),
+        last_seq: row.get("last_seq"),
+        head: Head {
+            attempts: count("attempts"),
+            strikes: count("strikes"),
+            unanswered: count("unanswered"),
+            may_have_arrived: row.get("may_have_arrived"),
+            age: Duration::from_secs_f64(row.get::<_, f64>("age_s").max(0.0)),
+            others_got_through: row.get("others"),
+        },
+        crashes: row.get("crashes"),
+        lease: Duration::from_millis(u64::try_from(row.get::<_, i64>("lease_ms")).unwrap_or(0)),
+        deliveries: Vec::new(),
+    }
+}
+
+/// A range of a lane to be read.
+#[derive(Clone, Debug)]
+pub struct Range {
+    /// The lane.
+    pub lane_id: i64,
+    /// The exclusive start.
+    pub after_seq: i64,
+    /// The inclusive end.
+    pub until_seq: i64,
+    /// The endpoint's format.
+    pub format: String,
+}
+
+/// Reads deliveries in order: for each range at least one, and as many as [`READ_BYTES_MAX`] allows. Omits rows created
+/// before `not_before`, and deliveries whose event has moved to another ctid.
+pub async fn read(
+    session: &Session,
+    ranges: &[Range],
+    not_before: Timestamp,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    let found = read_within(session, ranges, not_before, READ_BYTES_MAX).await?;
+    ranges_with_whole_bodies(session, ranges, found).await
+}
+
+/// Like [`read`], but searches all rows. A delivery whose event was deleted has no body.
+pub async fn read_anywhere(
+    session: &Session,
+    ranges: &[Range],
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    let found = read_anywhere_within(session, ranges, READ_BYTES_MAX).await?;
+    ranges_with_whole_bodies(session, ranges, found).await
+}
+
+/// Like [`read`], but reads up to `bytes_max` of each range, and leaves a larger body out.
+pub(crate) async fn read_within(
+    session: &Session,
+    ranges: &[Range],
+    not_before: Timestamp,
+    bytes_max: i64,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    let statement = if ranges.iter().all(|range| range.format == NATIVE) { &READ_NATIVE_RANGES } else { &READ_RANGES };
+    read_by(statement, session, ranges, not_before, bytes_max).await
+}
+
+/// Like [`read_within`], but searches all rows.
+pub(crate) async fn read_anywhere_within(
+    session: &Session,
+    ranges: &[Range],
+    bytes_max: i64,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    read_by(&READ_RANGES_ANYWHERE, session, ranges, Timestamp::UNIX_EPOCH, bytes_max).await
+}
+
+async fn ranges_with_whole_bodies(
+    session: &Session,
+    ranges: &[Range],
+    mut found: HashMap<i64, Vec<delivery::Delivery>>,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    for range in ranges {
+        if let Some(deliveries) = found.get_mut(&range.lane_id) {
+            load_bodies(session, deliveries, &range.format).await?;
+        }
+    }
+    Ok(found)
+}
+
+async fn read_by(
+    statement: &Statement,
+    session: &Session,
+    ranges: &[Range],
+    not_before: Timestamp,
+    bytes_max: i64,
+) -> Result<HashMap<i64, Vec<delivery::Delivery>>, DatabaseError> {
+    let rows = session
+        .fetch_all(
+            statement,
+            &[
+                &column(ranges, |r| r.lane_id),
+                &column(ranges, |r| r.after_seq),
+                &column(ranges, |r| r.until_seq),
+                &not_before,
+                &column(ranges, |r| r.format.as_str()),
+                &bytes_max,
+            ],
+        )
+        .await?;
+
+    let mut lanes: HashMap<i64, Vec<delivery::Delivery>> = HashMap::new();
+    for row in &rows {
+        lanes.entry(row.get("lane_id")).or_default().extend(delivery(row));
+    }
+    for deliveries in lanes.values_mut() {
+        in_order(deliveries);
+    }
+    Ok(lanes)
+}
+
+/// Reads the columns of `sql/claim_deliveries.sql`. Returns `None` if no delivery was visible to the claim.
+fn delivery(row: &Row) -> Option<delivery::Delivery> {
+    Some(delivery::Delivery {
+        seq: row.get::<_, Option<i64>>("seq")?,
+        delivery_id: row.get("delivery_id"),
+        event_id: row.get("event_id"),
+        event_type: row.get("event_type"),
+        aggregate_id: row.get("aggregate_id"),
+        aggregate_name: row.get("aggregate_name"),
+        webhook_name: row.get("webhook_name"),
+        replay: row.get("replay"),
+        event_created_at: row.get("event_created_at"),
+        headers: row.get("headers"),
+        body: row.get::<_, Option<Vec<u8>>>("body").map(Bytes::from),
+    })
+}
+
+pub(crate) fn target(session: &impl Sql, row: &Row) -> Result<Target, DatabaseError> {
+    let settings = read_settings(EndpointSecrets::from_row(session, row)?, row)?;
+    let count = |value: i32| value.unsigned_abs();
+    let milliseconds = |value: i32| Duration::from_millis(count(value).into());
+    let conflict = match settings.conflict.as_str() {
+        "success" => Conflict::Success,
+        "strike" => Conflict::Strike,
+        _ => Conflict::SuccessIfMayHaveArrived,
+    };
+    let secrets = std::iter::once(&settings.secret).chain(&settings.secret_next);
+
+    Ok(Target {
+        endpoint_id: row.get("endpoint_id"),
+        name: row.get("name"),
+        url: settings.url.clone(),
+        secrets: secrets.map(|text| Secret::parse(text.expose_secret()).map_err(|error| error.to_string())).collect(),
+        headers: settings.headers.clone().into_iter().collect(),
+        format: row.get("format"),
+        allow_private: settings.allow_private,
+        timeout: milliseconds(row.get("current_timeout_ms")),
+        in_flight_max: usize::try_from(settings.in_flight_max).unwrap_or(1),
+        rate_max_per_s: settings.rate_max_per_s.map(count),
+        block_on_dead: settings.on_dead == "block",
+        policy: Policy {
+            max_attempts: count(settings.max_attempts),
+            max_unanswered: count(settings.max_unanswered),
+            count_every_silence: settings.count_every_silence,
+            max_age: Duration::from_secs(count(settings.max_age_s).into()),
+            retry_max_delay: milliseconds(settings.retry_max_delay_ms),
+            conflict,
+        },
+        route: Prepared::with(settings, TemplateSecrets::from_row(session, row)?.path_keys),
+    })
+}

@@ -1,0 +1,138 @@
+//! The variants of the statements that [`super::claim`] runs. The files in `sql/` explain the statements themselves.
+
+use crate::store::endpoints::endpoint_columns::{SETTINGS_COLUMNS, SETTINGS_TEMPLATE, TIMEOUT_MS};
+use crate::store::postgres::sql::{fragment, statement};
+
+/// Claims up to a quota of due lanes per endpoint, oldest first, and reads their first deliveries. Skips endpoints
+/// whose settings differ from the caller's version. `$9` selects either suspect lanes or all others.
+///
+/// The column `chosen` also counts lanes that changed concurrently and must be claimed again. An empty claim returns
+/// one row with only that count.
+pub const CLAIM: &str = fragment!(
+    CLAIM_TEMPLATE,
+    DELIVERIES = RECENT_DELIVERIES,
+    RANGE = CLAIMED_RANGE,
+    NOT_BEFORE = "$8",
+    BYTES_MAX = "$10"
+);
+statement!(pub(super) CLAIM_LANES = CLAIM);
+
+/// [`CLAIM`] for endpoints that all use the native format.
+pub const CLAIM_NATIVE: &str = fragment!(
+    CLAIM_TEMPLATE,
+    DELIVERIES = NATIVE_DELIVERIES,
+    RANGE = CLAIMED_RANGE,
+    NOT_BEFORE = "$8",
+    BYTES_MAX = "$10"
+);
+statement!(pub(super) CLAIM_NATIVE_LANES = CLAIM_NATIVE);
+
+/// Reads exact ranges of deliveries from claimed lanes. `$4` is the lower time bound.
+pub const READ: &str =
+    fragment!(READ_TEMPLATE, DELIVERIES = RECENT_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
+statement!(pub(super) READ_RANGES = READ);
+
+/// [`READ`] for endpoints that all use the native format.
+pub const READ_NATIVE: &str =
+    fragment!(READ_TEMPLATE, DELIVERIES = NATIVE_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
+statement!(pub(super) READ_NATIVE_RANGES = READ_NATIVE);
+
+/// [`READ`] that also finds events which have moved to another ctid.
+pub const READ_ANYWHERE: &str =
+    fragment!(READ_TEMPLATE, DELIVERIES = ALL_DELIVERIES, RANGE = GIVEN_RANGE, NOT_BEFORE = "$4", BYTES_MAX = "$6");
+statement!(pub(super) READ_RANGES_ANYWHERE = READ_ANYWHERE);
+
+/// Selects the active endpoints that have work or are listed in `$1`, with their due times. Its cost grows with the
+/// number of endpoints that have work.
+pub const POLL_ENDPOINTS: &str = fragment!(POLL_TEMPLATE, CONDITION = "true", COLUMNS = SETTINGS_COLUMNS);
+statement!(pub(super) POLL_BUSY_ENDPOINTS = POLL_ENDPOINTS);
+
+statement!(
+    /// [`POLL_ENDPOINTS`] without the endpoints whose lanes all wait or are claimed, which cost one index lookup each.
+    /// It omits large settings.
+    pub(crate) POLL_DUE_ENDPOINTS = POLL_TEMPLATE,
+    CONDITION = "ready_at <= statement_timestamp()",
+    COLUMNS = SETTINGS_TEMPLATE,
+    LARGE_SETTINGS = "
+    CASE WHEN large_bytes IS NULL THEN e.ciphertext END AS ciphertext,
+    CASE WHEN large_bytes IS NULL THEN e.headers::text ELSE '{}' END AS headers,
+    CASE WHEN large_bytes IS NULL THEN e.ca_certificates END AS ca_certificates,
+    CASE WHEN large_bytes IS NULL THEN e.client_certificate END AS client_certificate,
+    CASE WHEN large_bytes IS NULL THEN e.client_key END AS client_key,
+    CASE WHEN large_bytes IS NULL THEN array_remove(e.event_types, NULL) END AS event_types"
+);
+
+statement!(
+    pub(crate) READ_TARGET =
+        "SELECT {SETTINGS_COLUMNS} FROM endpoints AS e WHERE e.endpoint_id = $1 AND e.state <> 'removed'",
+    SETTINGS_COLUMNS
+);
+
+const POLL_TEMPLATE: &str = include_str!("sql/claim_poll.sql");
+
+const CLAIM_TEMPLATE: &str = fragment!(include_str!("sql/claim.sql"), TIMEOUT_MS);
+/// The deliveries `d` that a claim reads from lane `c`: the first `$6`, or only the head after a crash.
+const CLAIMED_RANGE: &str = "d.seq > c.done_seq AND d.seq <= c.done_seq + CASE WHEN c.crashes > 0 THEN 1 ELSE $6 END";
+
+const READ_TEMPLATE: &str = "
+    SELECT c.lane_id, r.*
+      FROM unnest($1::bigint[], $2::bigint[], $3::bigint[], $5::text[]) AS c (lane_id, after_seq, until_seq, format)
+     CROSS JOIN LATERAL ({DELIVERIES}) AS r";
+/// The deliveries `d` in range `c`.
+const GIVEN_RANGE: &str = "d.seq > c.after_seq AND d.seq <= c.until_seq";
+
+const DELIVERIES_TEMPLATE: &str = fragment!(include_str!("sql/claim_deliveries.sql"));
+
+/// The fast search, for any format.
+const RECENT_DELIVERIES: &str = fragment!(
+    DELIVERIES_TEMPLATE,
+    HEADERS = HEADERS_IN_FORMAT,
+    BODY = BODY_IN_FORMAT,
+    RENDERING_FILTER = "b.created_at >= {NOT_BEFORE} AND b.created_at < statement_timestamp() + interval '1 hour'",
+    EVENT_FILTER = IS_RECENT_EVENT,
+    DELIVERY_FILTER = IS_RECENT_DELIVERY,
+);
+
+/// The fast search, for the native format.
+const NATIVE_DELIVERIES: &str = fragment!(
+    DELIVERIES_TEMPLATE,
+    HEADERS = "'{}'",
+    BODY = "CASE WHEN NOT e.is_erased THEN e.payload END",
+    EVENT_FILTER = IS_RECENT_EVENT,
+    DELIVERY_FILTER = IS_RECENT_DELIVERY,
+);
+
+/// The full search, for any format.
+const ALL_DELIVERIES: &str = fragment!(
+    DELIVERIES_TEMPLATE,
+    HEADERS = HEADERS_IN_FORMAT,
+    BODY = BODY_IN_FORMAT,
+    RENDERING_FILTER = "b.created_at >= {NOT_BEFORE}",
+    EVENT_FILTER = "e.created_at >= {NOT_BEFORE}",
+    DELIVERY_FILTER = "d.event_created_at >= {NOT_BEFORE} AND d.created_at >= {NOT_BEFORE}",
+);
+
+/// Event `e` is recent, and is still at the ctid that delivery `d` has stored.
+const IS_RECENT_EVENT: &str = "
+    e.ctid = d.event_place
+    AND e.created_at >= {NOT_BEFORE} AND e.created_at < statement_timestamp() + interval '1 hour'";
+
+/// Delivery `d` is recent, and its event `e` was found or is not needed. A replay takes its body from its dead letter.
+/// A redelivery has no dead letter, and needs its event.
+const IS_RECENT_DELIVERY: &str = "
+    (e.event_id IS NOT NULL OR (d.replay AND d.event_place IS NULL)) AND d.event_created_at >= {NOT_BEFORE}
+    AND d.created_at >= {NOT_BEFORE} AND d.created_at < statement_timestamp() + interval '1 hour'";
+
+/// The headers of delivery `d` in the format of lane `c`. `{RENDERING_FILTER}` bounds the time of rendering `b`.
+const HEADERS_IN_FORMAT: &str = "
+    CASE WHEN c.format <> 'native'
+         THEN (SELECT b.headers::text FROM outbox_bodies AS b
+                WHERE b.event_id = d.event_id AND b.created_at = d.event_created_at
+                  AND b.format = c.format AND b.webhook_name = d.webhook_name AND {RENDERING_FILTER}) END";
+
+/// Like [`HEADERS_IN_FORMAT`], for the body. It also needs the event `e`.
+const BODY_IN_FORMAT: &str = "
+    CASE WHEN c.format = 'native' AND NOT e.is_erased THEN e.payload
+         ELSE (SELECT b.body FROM outbox_bodies AS b
+                WHERE b.event_id = d.event_id AND b.created_at = d.event_created_at
+                  AND b.format = c.format AND b.webhook_name = d.webhook_name AND {RENDERING_FILTER}) END";

@@ -1,0 +1,24 @@
+//! Lanes: the ordered queues of deliveries, one for each endpoint and ordering key.
+//!
+//! 1. `claim` leases due lanes to one worker each, and reads their deliveries. `claim_statements` assembles its SQL, and
+//!    `body_keys` finds a body that was too large to come with the claim.
+//! 2. The worker sends the deliveries, and holds no lock meanwhile.
+//! 3. `record` stores the attempts and advances each lane, if the worker still owns it.
+//!
+//! `workers` has the heartbeats, and releases the lanes of a worker that has died. `repeats` knows whether a delivery may
+//! then have arrived before.
+//!
+//! The others serve special cases: `failing_lanes` a head that keeps failing, `contention` a lane that a producer has
+//! locked, and `shared_lanes` duplicate ids. `concurrency` and `worker_records` show the workers' state to operators.
+
+pub(crate) mod body_keys;
+pub mod claim;
+pub(super) mod claim_statements;
+pub mod concurrency;
+pub(crate) mod contention;
+pub(crate) mod failing_lanes;
+pub mod record;
+pub mod repeats;
+pub(crate) mod shared_lanes;
+pub(crate) mod worker_records;
+pub mod workers;

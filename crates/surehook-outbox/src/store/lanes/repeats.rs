@@ -1,0 +1,74 @@
+//! Whether a delivery may have arrived without this database recording it: after a lost claim, a replay or a restore.
+//!
+//! Workers check only when a receiver responds with 409 and nothing else explains it.
+
+use crate::model::delivery::Delivery;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError, Session, Sql};
+
+/// Records that a restore lost about `events` events of an aggregate and that the caller is about to enqueue them again
+/// under their old ids. A 409 response to those deliveries then counts as a duplicate.
+pub async fn note_restored(transaction: &impl Sql, aggregate_id: &str, events: i64) -> Result<(), DatabaseError> {
+    statement!(
+        NOTE_RESTORED_AGGREGATE = "
+        INSERT INTO outbox_restored_aggregates (aggregate_id, detected_at, events) VALUES ($1, clock_timestamp(), $2)
+        ON CONFLICT (aggregate_id) DO UPDATE SET detected_at = excluded.detected_at, events = excluded.events"
+    );
+    transaction.run(&NOTE_RESTORED_AGGREGATE, &[&aggregate_id, &events.max(1)]).await?;
+    Ok(())
+}
+
+/// Records that the database was just restored. Workers detect this themselves, except for a backup made by version
+/// 0.1.0, which has no identity to compare.
+pub async fn note_database_restored(database: &Database) -> Result<(), DatabaseError> {
+    database.session().await?.run(&RECORD_RESTORE, &[&true]).await?;
+    Ok(())
+}
+
+/// Notes the time if the database was restored or has failed over since the last call.
+pub(crate) async fn detect_restore(session: &Session) -> Result<(), DatabaseError> {
+    if session.run(&RECORD_RESTORE, &[&false]).await? > 0 {
+        tracing::info!("the database was restored or has failed over; receivers may see duplicates");
+    }
+    Ok(())
+}
+
+/// The evidence that a delivery arrived before its recorded attempts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    None,
+    /// It was enqueued within a day of a restore, so it may repeat a lost event that its producer did not report.
+    RecentRestore,
+    /// It is a replay, or was pending when a claim was lost or a backup taken, or its event was enqueued again.
+    MayHaveArrived,
+}
+
+statement!(
+    RECORD_RESTORE = "
+    UPDATE outbox_identity SET identity = outbox_database_identity(), since = clock_timestamp(), restored = true
+     WHERE $1 OR identity <> outbox_database_identity()"
+);
+
+/// `previous_was_new`: the receiver accepted the lane's previous delivery as new, which may not be recorded yet. Lanes are
+/// sent in order, so a lost worker cannot have reached this one.
+pub(crate) async fn evidence(
+    session: &Session,
+    lane_id: i64,
+    delivery: &Delivery,
+    previous_was_new: bool,
+) -> Result<Evidence, DatabaseError> {
+    detect_restore(session).await?;
+    statement!(READ_EVIDENCE = include_str!("sql/repeats_evidence.sql"));
+    let Some(row) = session.fetch_optional(&READ_EVIDENCE, &[&lane_id, &delivery.seq]).await? else {
+        return Ok(Evidence::None);
+    };
+    let previous_was_new = previous_was_new || row.try_get("previous_was_new")?;
+    let unrecorded = !previous_was_new && row.try_get("unrecorded")?;
+    Ok(if unrecorded || row.try_get("same_id_replay")? || row.try_get("enqueued_again")? {
+        Evidence::MayHaveArrived
+    } else if row.try_get("recent_restore")? {
+        Evidence::RecentRestore
+    } else {
+        Evidence::None
+    })
+}

@@ -1,0 +1,98 @@
+//! Reads the alert endpoints and their dead letters.
+
+use std::sync::Once;
+
+use uuid::Uuid;
+
+use crate::model::memory::{SMALL_SETTINGS_BYTES_MAX, settings_bytes_max};
+use crate::model::routing::Subscription;
+use crate::model::target::Target;
+use crate::store::lanes::claim::target_of;
+use crate::store::operate::{ReplaySettings, replay_in};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::publishing::routing::subscription;
+use crate::store::{DatabaseError, Session, Transaction, read_row};
+
+/// Everything that is needed to send an alert to an endpoint.
+#[derive(Clone, Debug)]
+pub struct AlertEndpoint {
+    /// Its destination and secrets.
+    pub target: Target,
+    /// Its format and template.
+    pub subscription: Subscription,
+    /// Whether deliveries are waiting for it, or are about to be replayed.
+    pub has_pending: bool,
+}
+
+/// A dead letter of an alert event.
+#[derive(Clone, Debug)]
+pub struct DeadAlert {
+    delivery_id: Uuid,
+    /// The alert endpoint.
+    pub endpoint_id: Uuid,
+    /// The event's payload.
+    pub payload: Vec<u8>,
+    /// The endpoint may work again: it has had a success or a change since, or a minute has passed.
+    pub is_due: bool,
+}
+
+/// The newest dead alerts of each active alert endpoint, in the order in which their lanes must be locked.
+pub async fn dead_alerts(transaction: &Transaction<'_>) -> Result<Vec<DeadAlert>, DatabaseError> {
+    statement!(LIST_DEAD_ALERTS = include_str!("sql/alert_endpoints_dead_alerts.sql"));
+    let rows = transaction.fetch_all(&LIST_DEAD_ALERTS, &[]).await?;
+    rows.iter().map(|row| Ok(read_row!(row => DeadAlert { delivery_id, endpoint_id, payload, is_due }))).collect()
+}
+
+/// Queues the dead letter again under its id. Returns false if that was refused.
+pub async fn replay_alert(transaction: &Transaction<'_>, letter: &DeadAlert) -> Result<bool, DatabaseError> {
+    Ok(replay_in(transaction, letter.delivery_id, &ReplaySettings::default()).await?.skip_word().is_none())
+}
+
+/// Lists the active HTTP endpoints that receive alerts, except those whose secrets this process cannot decrypt.
+/// Of those with large settings, it lists the oldest that fit in memory.
+pub async fn alert_endpoints(session: &Session) -> Result<Vec<AlertEndpoint>, DatabaseError> {
+    statement!(LIST_ACTIVE_ENDPOINTS = include_str!("sql/alert_endpoints_active.sql"));
+    let mut endpoints = Vec::new();
+    let mut room = settings_bytes_max();
+    for row in session.fetch_all(&LIST_ACTIVE_ENDPOINTS, &[]).await? {
+        let bytes = usize::try_from(row.try_get::<_, i32>("settings_bytes")?).unwrap_or(0);
+        if bytes > room.max(SMALL_SETTINGS_BYTES_MAX) {
+            static WARNING: Once = Once::new();
+            WARNING.call_once(|| tracing::warn!("the watchdog skips alert endpoints whose settings exceed its memory"));
+            continue;
+        }
+        room = room.saturating_sub(bytes);
+        let endpoint_id = row.try_get("endpoint_id")?;
+        let has_pending = row.try_get("has_pending")?;
+        match (target_of(session, endpoint_id).await, subscription(session, endpoint_id).await) {
+            (Ok(Some(target)), Ok(subscription)) if target.url.starts_with("http") => {
+                endpoints.push(AlertEndpoint { target, subscription, has_pending });
+            }
+            (Ok(_) | Err(DatabaseError::Unsuitable(_)), Ok(_) | Err(DatabaseError::Unsuitable(_))) => {}
+            (Err(error), _) | (_, Err(error)) => return Err(error),
+        }
+    }
+    Ok(endpoints)
+}
+
+/// Whether endpoints receive alerts, and each of them is paused or failed its latest requests.
+pub async fn are_all_alert_endpoints_failing(session: &Session) -> Result<bool, DatabaseError> {
+    statement!(
+        LIST_PAUSE_STATES = "
+        SELECT endpoint_id, state = 'paused' FROM endpoints
+         WHERE state <> 'removed' AND 'surehook.alert' = ANY (event_types)"
+    );
+    let rows = session.fetch_all(&LIST_PAUSE_STATES, &[]).await?;
+    if rows.is_empty() {
+        return Ok(false);
+    }
+    let failing = super::endpoint_checks::failing(session).await?;
+    for row in rows {
+        let endpoint_id: Uuid = row.try_get(0)?;
+        let is_paused: bool = row.try_get(1)?;
+        if !is_paused && failing.iter().all(|endpoint| endpoint.endpoint_id != endpoint_id) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

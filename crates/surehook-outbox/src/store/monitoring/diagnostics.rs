@@ -1,0 +1,96 @@
+//! Checks of the outbox as a whole, for diagnostic and restore tools.
+
+use jiff::Timestamp;
+
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError, read_row};
+
+/// A snapshot of the outbox and its database.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Health {
+    /// Version of the server.
+    pub server_version: String,
+    /// The newest applied migration.
+    pub schema_version: Option<String>,
+    /// Names of paused endpoints.
+    pub endpoints_paused: Vec<String>,
+    /// Dead letters that wait for an operator.
+    pub dead_letters: i64,
+    /// Deliveries that have not ended, plus published events that await fan-out.
+    pub pending: i64,
+    /// When the oldest of them was enqueued (of the heads of 10,000 lanes).
+    pub oldest_pending_at: Option<Timestamp>,
+    /// Lanes blocked by a dead letter.
+    pub lanes_blocked: i64,
+    /// The number of future weeks that have partitions.
+    pub weeks_ahead: i32,
+    /// Workers with a heartbeat in the last 15 s.
+    pub workers: i64,
+    /// The age of the oldest open transaction in the database, in seconds.
+    pub oldest_transaction_s: f64,
+    /// Now, by the database's clock.
+    pub now: Timestamp,
+}
+
+/// Reads the snapshot in one statement.
+pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
+    let session = database.session().await?;
+    statement!(READ_HEALTH = include_str!("sql/diagnostics_health.sql"));
+    let row = session.fetch_one(&READ_HEALTH, &[]).await?;
+    Ok(read_row!(row => Health {
+        server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,
+        weeks_ahead, workers, oldest_transaction_s, now,
+    }))
+}
+
+/// Whether the outbox has no endpoints and no recorded events.
+pub async fn is_empty(database: &Database) -> Result<bool, DatabaseError> {
+    statement!(IS_EMPTY = "SELECT NOT (EXISTS (SELECT FROM endpoints) OR EXISTS (SELECT FROM outbox_events))");
+    Ok(database.session().await?.fetch_one(&IS_EMPTY, &[]).await?.try_get(0)?)
+}
+
+/// Fails if privileges or a publication prevent the writes that delivery needs. Changes no row.
+pub async fn probe_writes(database: &Database) -> Result<(), DatabaseError> {
+    statement!(
+        PROBE_WRITES = "
+        SET LOCAL lock_timeout = '10s';
+        UPDATE outbox_lanes SET epoch = epoch WHERE false;
+        UPDATE outbox_workers SET heartbeat = heartbeat WHERE false;
+        INSERT INTO outbox_attempts (lane_id) SELECT 0 WHERE false"
+    );
+    database.session().await?.run_batch(&PROBE_WRITES).await
+}
+
+/// The running workers that make no progress: the node, and the loop that hangs or fails.
+pub async fn stalled_workers(database: &Database) -> Result<Vec<(String, String)>, DatabaseError> {
+    statement!(
+        LIST_STALLED_WORKERS = "
+        SELECT DISTINCT node, stalled FROM outbox_workers
+         WHERE stalled IS NOT NULL AND heartbeat_at > now() - interval '15 s' ORDER BY node LIMIT 100"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_STALLED_WORKERS, &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Makes earlier asynchronous commits durable, by committing a write that changes no value.
+pub async fn flush_commits(database: &Database) -> Result<(), DatabaseError> {
+    statement!(FLUSH_COMMITS = "UPDATE surehook_migrations SET applied_at = applied_at");
+    database.session().await?.run_batch(&FLUSH_COMMITS).await
+}
+
+/// REVOKE statements for the privileges that let every role act as the owner of the outbox.
+pub async fn unsafe_public_grants(database: &Database) -> Result<Vec<String>, DatabaseError> {
+    statement!(
+        LIST_UNSAFE_GRANTS = "
+        WITH home AS (SELECT relnamespace::regnamespace AS schema FROM pg_class WHERE oid = 'outbox_lanes'::regclass)
+        SELECT format('REVOKE CREATE ON SCHEMA %s FROM PUBLIC;', schema) FROM home
+         WHERE has_schema_privilege('public', schema, 'CREATE')
+        UNION ALL
+        SELECT format('REVOKE EXECUTE ON FUNCTION %s.%I FROM PUBLIC;', schema, proname)
+          FROM home JOIN pg_proc AS p ON pronamespace = schema
+         WHERE prosecdef AND starts_with(proname, 'outbox_') AND has_function_privilege('public', p.oid, 'EXECUTE')"
+    );
+    let rows = database.session().await?.fetch_all(&LIST_UNSAFE_GRANTS, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}

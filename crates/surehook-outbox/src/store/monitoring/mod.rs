@@ -1,0 +1,18 @@
+//! The facts behind metrics, health checks and alerts.
+//!
+//! - Metrics: `gauges` for the whole outbox, and `endpoint_gauges`.
+//! - Alerts: `monitor` finds the current problems, `failures` groups them by cause, and `receivers` and `alert_endpoints`
+//!   describe their two ends.
+//! - Health checks: `diagnostics` for the whole outbox, `endpoint_checks`, and `aggregate_backlogs` for repositories.
+//! - `rehearsal` runs a delivery in a transaction that is rolled back.
+
+pub(crate) mod aggregate_backlogs;
+pub(crate) mod alert_endpoints;
+pub mod diagnostics;
+pub(crate) mod endpoint_checks;
+pub mod endpoint_gauges;
+pub(crate) mod failures;
+pub mod gauges;
+pub mod monitor;
+pub(crate) mod receivers;
+pub(crate) mod rehearsal;

@@ -1,0 +1,130 @@
+//! Pages through deliveries.
+//!
+//! A delivery's endpoint, status and event type are stored in other tables, and cannot be indexed. A page is therefore
+//! filled in rounds: read candidate keys from the narrowest source, then keep those that match.
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use super::candidates::{self, Source};
+use crate::store::operate::deliveries::{COLUMNS, VIEW_COLUMNS, from_row};
+use crate::store::operate::{Delivery, DeliveryStatus, LIMIT_MAX};
+use crate::store::postgres::reader_plans::fetch_planned;
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{Database, DatabaseError, Plan, column};
+
+/// The most candidates that are held in memory.
+const BATCH_MAX: i64 = 32_768;
+/// Each round reads this many times more candidates than the last.
+const GROWTH: i64 = 4;
+
+/// The `created_at`, `lane_id` and `seq` of a delivery.
+pub type DeliveryKey = (Timestamp, i64, i64);
+
+/// Selects deliveries. All conditions that are set must match.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct DeliverySelection {
+    /// With this status.
+    pub status: Option<DeliveryStatus>,
+    /// To this endpoint.
+    pub endpoint_id: Option<Uuid>,
+    /// To an endpoint of this owner, including removed ones.
+    pub owner: Option<String>,
+    /// Of an event of exactly this type that has not expired.
+    pub event_type: Option<String>,
+    /// Of one of these aggregates.
+    pub aggregate_ids: Option<Vec<String>>,
+    /// Of one of these events.
+    pub event_ids: Option<Vec<Uuid>>,
+    /// Enqueued at or after this time.
+    pub since: Option<Timestamp>,
+}
+
+/// Lists up to `limit` deliveries that follow `after`, newest first. Fewer are returned only at the end of the list, or
+/// if `limit` exceeds [`LIMIT_MAX`] + 1.
+pub async fn deliveries(
+    database: &Database,
+    selection: &DeliverySelection,
+    after: Option<DeliveryKey>,
+    limit: i64,
+) -> Result<Vec<Delivery>, DatabaseError> {
+    deliveries_except(database, selection, &[], after, limit).await
+}
+
+/// Like [`deliveries`], without some of the endpoints of the selection's owner.
+pub async fn deliveries_except(
+    database: &Database,
+    selection: &DeliverySelection,
+    hidden_endpoint_ids: &[Uuid],
+    mut after: Option<DeliveryKey>,
+    limit: i64,
+) -> Result<Vec<Delivery>, DatabaseError> {
+    let mut endpoint_ids = selected_endpoints(database, selection).await?;
+    if let Some(ids) = &mut endpoint_ids {
+        ids.retain(|id| !hidden_endpoint_ids.contains(id));
+    }
+    let endpoint_ids = endpoint_ids.as_deref();
+    let mut found = Vec::new();
+    let mut missing = limit.min(LIMIT_MAX + 1);
+    let mut source = Source::first_for(selection);
+    let mut budget = missing.saturating_mul(2);
+    // The event type or the other conditions can be the narrower ones, so their sources take turns at the same cursor.
+    let alternates = selection.event_type.is_some() && source.is_by_time();
+    let mut is_turn_of_type = false;
+    while missing > 0 {
+        // Reading by time is cheap if matches are common, and reading by lane if lanes are few. Switching when the first
+        // has cost about as much as the second keeps the total near the cheaper one.
+        if source.is_by_time() && candidates::lanes_fit(database, selection, endpoint_ids, budget).await? {
+            source = Source::Lanes;
+            budget = 2 * missing;
+        }
+        let batch = budget.min(BATCH_MAX);
+        let current = if is_turn_of_type { Source::EventType } else { source };
+        let keys = current.read(database, selection, endpoint_ids, after, batch).await?;
+        for delivery in matching(database, selection, endpoint_ids, &keys, missing).await? {
+            found.push(delivery);
+            missing -= 1;
+        }
+        if i64::try_from(keys.len()) != Ok(batch) {
+            break;
+        }
+        after = keys.last().copied();
+        budget = budget.saturating_mul(GROWTH);
+        is_turn_of_type = alternates && !is_turn_of_type;
+    }
+    Ok(found)
+}
+
+/// The endpoints that match the selection's endpoint and owner, or `None` if it has neither.
+async fn selected_endpoints(
+    database: &Database,
+    selection: &DeliverySelection,
+) -> Result<Option<Vec<Uuid>>, DatabaseError> {
+    let Some(owner) = &selection.owner else { return Ok(selection.endpoint_id.map(|id| vec![id])) };
+    statement!(
+        LIST_OWNER_ENDPOINTS = "
+        SELECT ARRAY(SELECT endpoint_id FROM endpoints WHERE owner = $1 AND ($2::uuid IS NULL OR endpoint_id = $2))"
+    );
+    let row = database.session().await?.fetch_one(&LIST_OWNER_ENDPOINTS, &[owner, &selection.endpoint_id]).await?;
+    Ok(Some(row.try_get(0)?))
+}
+
+/// Reads the first `limit` of `keys` that match.
+async fn matching(
+    database: &Database,
+    selection: &DeliverySelection,
+    endpoint_ids: Option<&[Uuid]>,
+    keys: &[DeliveryKey],
+    limit: i64,
+) -> Result<Vec<Delivery>, DatabaseError> {
+    statement!(READ_MATCHING = include_str!("sql/deliveries_matching.sql"), COLUMNS, VIEW_COLUMNS);
+    let times = column(keys, |key| key.0);
+    let lanes = column(keys, |key| key.1);
+    let positions = column(keys, |key| key.2);
+    let status = selection.status.map(DeliveryStatus::as_str);
+    let DeliverySelection { aggregate_ids, event_type, .. } = selection;
+    let params: Params<'_> = &[&times, &lanes, &positions, &endpoint_ids, &status, &limit, aggregate_ids, event_type];
+    fetch_planned(Plan::Indexed, database, &READ_MATCHING, params).await?.iter().map(from_row).collect()
+}

@@ -1,0 +1,22 @@
+//! Pages, statistics and a live feed over a large history.
+//!
+//! The queries are correct on any installation, but fast only with the time indexes that `surehook migrate` adds.
+//! Without those, use the lists in [`operate`](super).
+
+mod candidates;
+pub(crate) mod deliveries;
+mod events;
+pub(crate) mod feed;
+mod horizon;
+pub mod statistics;
+
+pub use deliveries::{DeliveryKey, DeliverySelection, deliveries};
+pub(super) use events::filtered_keys;
+pub use events::{EventKey, EventSelection, count_statuses, event_keys, event_keys_by_id, events};
+pub use feed::{FeedCursor, FeedPage, RecordedAttempt, feed};
+
+use crate::store::postgres::sql::fragment;
+
+/// A query for the newest `$1` of the `{ROWS}` of several `{STREAMS}`. It also needs `{ROW_COLUMNS}` and
+/// `{STREAM_COLUMNS}`.
+const MERGE_NEWEST: &str = fragment!(include_str!("sql/merge_newest.sql"));

@@ -1,0 +1,57 @@
+//! Declares SQL and runs it. The methods here accept only declared statements, which a test prepares against the schema.
+//! Those of [`Sql`] accept any text, and are for applications.
+#![expect(clippy::disallowed_methods, reason = "declared statements reach the driver here")]
+
+use std::future::Future;
+
+pub use surehook_webhook::statement::{Statement, fragment, statement};
+use tokio_postgres::Row;
+
+use super::session::{self, Params, Sql};
+use crate::store::DatabaseError;
+
+/// Runs declared statements on a session, a transaction or a client.
+pub trait RunStatement: Sql {
+    /// Returns all rows.
+    fn fetch_all(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<Vec<Row>, DatabaseError>> + Send {
+        self.query(statement.text(), params)
+    }
+
+    /// Returns exactly one row, or fails.
+    fn fetch_one(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<Row, DatabaseError>> + Send {
+        self.query_one(statement.text(), params)
+    }
+
+    /// Returns at most one row, or fails.
+    fn fetch_optional(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<Option<Row>, DatabaseError>> + Send {
+        self.query_opt(statement.text(), params)
+    }
+
+    /// Returns the number of affected rows.
+    fn run(
+        &self,
+        statement: &Statement,
+        params: Params<'_>,
+    ) -> impl Future<Output = Result<u64, DatabaseError>> + Send {
+        self.execute(statement.text(), params)
+    }
+
+    /// Runs commands without parameters, separated by semicolons, in one message.
+    fn run_batch(&self, statement: &Statement) -> impl Future<Output = Result<(), DatabaseError>> + Send {
+        async move { session::batch_execute(self, statement.text()).await }
+    }
+}
+
+impl<Connection: Sql> RunStatement for Connection {}

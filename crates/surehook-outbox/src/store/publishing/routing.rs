@@ -1,0 +1,124 @@
+//! Routing settings of endpoints, and recording events together with a router's decisions.
+
+use std::pin::Pin;
+
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+use super::batch::{RoutedBatch, audience};
+use super::enqueue::{Enqueued, NewEvent, Rendering};
+use crate::model::routing::{Decision, Event, Subscription};
+use crate::store::installation::encryption::Cipher;
+use crate::store::installation::encryption::template::{self, TemplateSecrets};
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::{DatabaseError, Sql, Transaction, read_row};
+
+/// The columns of endpoint `e` that [`read_subscription`] reads.
+pub(crate) const COLUMNS: &str =
+    "e.endpoint_id, e.format, e.event_types, e.routing::text, e.key_id, e.template_secrets, e.template_safe";
+
+/// Decides which webhooks each event becomes for each routed endpoint.
+pub trait Router: Send + Sync {
+    /// Returns, for each event, one decision per subscription. Scope and event type are known to match.
+    ///
+    /// An error aborts the caller's transaction, so report a failed rendering with
+    /// [`Webhook::failed`](crate::model::routing::Webhook::failed) instead.
+    fn route<'a>(
+        &'a self,
+        transaction: &'a Transaction<'_>,
+        events: &'a [Event<'a>],
+        subscriptions: &'a [Subscription],
+    ) -> Decisions<'a>;
+
+    /// Like [`Router::route`], but may stop after the event with which payloads and decisions reach `bytes_max`. The
+    /// decisions of an event may end at any subscription that has routing settings, except the first: the job service
+    /// routes the rest. Not part of the API.
+    #[doc(hidden)]
+    fn route_within<'a>(
+        &'a self,
+        transaction: &'a Transaction<'_>,
+        events: &'a [Event<'a>],
+        subscriptions: &'a [Subscription],
+        _bytes_max: usize,
+    ) -> Decisions<'a> {
+        self.route(transaction, events, subscriptions)
+    }
+
+    /// The formats that this router renders. [`enqueue_routed`] routes their endpoints even if they have no routing
+    /// settings, because they would otherwise receive nothing.
+    fn formats(&self) -> Vec<&str> {
+        Vec::new()
+    }
+}
+
+/// The future that [`Router::route`] returns.
+pub type Decisions<'a> = Pin<Box<dyn Future<Output = Result<Vec<Vec<Decision>>, DatabaseError>> + Send + 'a>>;
+
+/// Replaces an endpoint's routing settings, a JSON object. `None` makes it an ordinary endpoint. May be repeated.
+///
+/// For the `template` format, a master key encrypts the member `template.path`, and the path of each webhook that has
+/// the [private name](Subscription::private_name). Use a transaction if such an endpoint can be changed concurrently.
+pub async fn set(client: &impl Sql, endpoint_id: Uuid, routing: Option<&str>) -> Result<(), DatabaseError> {
+    statement!(
+        LOCK_TEMPLATE_ENDPOINT =
+            "SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1 AND format = $2 FOR NO KEY UPDATE",
+        COLUMNS
+    );
+    if let Some(row) = client.fetch_optional(&LOCK_TEMPLATE_ENDPOINT, &[&endpoint_id, &template::FORMAT]).await? {
+        let cipher = Cipher::with_key(client, row.try_get("key_id")?)?;
+        return TemplateSecrets::from_row(client, &row)?.write(client, &cipher, endpoint_id, routing).await;
+    }
+    statement!(SET_ROUTING = "UPDATE endpoints SET routing = $2::text::jsonb WHERE endpoint_id = $1");
+    client.run(&SET_ROUTING, &[&endpoint_id, &routing]).await?;
+    Ok(())
+}
+
+/// Reads the subscription of an endpoint. Fails if there is no such endpoint, or its template cannot be decrypted.
+pub async fn subscription(client: &impl Sql, endpoint_id: Uuid) -> Result<Subscription, DatabaseError> {
+    statement!(READ_SUBSCRIPTION = "SELECT {COLUMNS} FROM endpoints AS e WHERE endpoint_id = $1", COLUMNS);
+    read_subscription(client, &client.fetch_one(&READ_SUBSCRIPTION, &[&endpoint_id]).await?)
+}
+
+/// Reads the subscriptions of these endpoints, in the same order. Unknown ids are left out.
+pub async fn subscriptions(client: &impl Sql, endpoint_ids: &[Uuid]) -> Result<Vec<Subscription>, DatabaseError> {
+    statement!(
+        READ_SUBSCRIPTIONS = "
+        SELECT {COLUMNS} FROM endpoints AS e
+          JOIN unnest($1::uuid[]) WITH ORDINALITY AS p (endpoint_id, n) USING (endpoint_id) ORDER BY n",
+        COLUMNS
+    );
+    let rows = client.fetch_all(&READ_SUBSCRIPTIONS, &[&endpoint_ids]).await?;
+    rows.iter().map(|row| read_subscription(client, row)).collect()
+}
+
+/// Whether the endpoint's events must wait for a process that can decrypt its template.
+pub(crate) async fn is_unreadable(client: &impl Sql, endpoint_id: Option<Uuid>) -> Result<bool, DatabaseError> {
+    match subscriptions(client, endpoint_id.as_slice()).await {
+        Err(DatabaseError::Unsuitable(_)) => Ok(true),
+        read => read.map(|_| false),
+    }
+}
+
+/// Like [`enqueue_many`](super::enqueue::enqueue_many), but also creates the deliveries of routed endpoints in this
+/// transaction. `renderings` are for the formats that `router` does not render.
+pub async fn enqueue_routed(
+    transaction: &Transaction<'_>,
+    router: &dyn Router,
+    events: &[NewEvent<'_>],
+    renderings: &[Rendering<'_>],
+) -> Result<Vec<Enqueued>, DatabaseError> {
+    let mut routed = RoutedBatch::default();
+    for batch in events.chunk_by(|a, b| audience(a) == audience(b)) {
+        routed.route(transaction, router, batch, usize::MAX).await?;
+    }
+    routed.record(transaction, events, renderings).await
+}
+
+pub(super) fn read_subscription(client: &impl Sql, row: &Row) -> Result<Subscription, DatabaseError> {
+    let secrets = TemplateSecrets::from_row(client, row)?;
+    Ok(read_row!(row => Subscription {
+        endpoint_id, format, event_types, template_safe;
+        routing: secrets.reveal(row.try_get("routing")?)?,
+        path_keys: secrets.into_active_keys(),
+    }))
+}

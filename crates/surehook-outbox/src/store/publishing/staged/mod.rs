@@ -1,0 +1,250 @@
+//! Fanning out staged events: the Rust side of `outbox_fan_out_staged`.
+//!
+//! Producers only insert staged rows; see `publish`. A worker takes the locks that they avoid. In one short transaction,
+//! it deletes a batch of those rows, locks their lanes, and appends the deliveries in the order of `staged_id`.
+//!
+//! For example, transaction A stages event 41 and stays open, while B stages 42 for the same new lane and commits. A batch
+//! sees only 42, and makes it delivery 1. Once A commits, a later batch finds 41 and makes it delivery 2. Nobody has
+//! waited for A, and the lane's numbers have no gap even if A rolls back.
+//!
+//! - `connection` lets producers wake an idle worker.
+//! - `floor` finds the id at which a scan can start without missing a late commit.
+
+mod connection;
+mod floor;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use tokio_postgres::Row;
+use uuid::Uuid;
+
+pub(crate) use self::connection::{Connection, Role};
+pub(crate) use self::floor::Floor;
+use crate::model::clock::milliseconds;
+use crate::model::delivery::Delivery;
+use crate::model::retry::Head;
+use crate::model::target::Target;
+use crate::store::lanes::claim::{ClaimedLane, lease};
+use crate::store::postgres::session::Params;
+use crate::store::postgres::sql::{RunStatement as _, Statement, statement};
+use crate::store::{DatabaseError, Session, column};
+
+// `$1` is the floor, which applies only on the server that started at `$12`.
+statement!(
+    FAN_OUT = "
+    SELECT outcome, events, last_id, has_unclaimed, needs_router,
+           lane_id, endpoint_id, epoch, done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
+           pg_postmaster_start_time() AS server
+      FROM outbox_fan_out_staged(CASE WHEN pg_postmaster_start_time() = $12::timestamptz THEN $1::bigint ELSE 0 END,
+                                 $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)"
+);
+
+// Returns the same columns, or no row if the staged events need `FAN_OUT`.
+statement!(
+    FAN_OUT_SINGLE = "
+    SELECT 'done' AS outcome, 1 AS events, last_id, false AS has_unclaimed, false AS needs_router,
+           lane_id, endpoint_id, epoch, last_seq - 1 AS done_seq, last_seq, others,
+           delivery_id, event_id, event_type, aggregate_id, aggregate_name, payload, created_at,
+           pg_postmaster_start_time() AS server
+      FROM outbox_fan_out_single(CASE WHEN pg_postmaster_start_time() = $6::timestamptz THEN $1::bigint ELSE 0 END,
+                                 $2, $3, $4, $5)
+     WHERE last_id IS NOT NULL"
+);
+
+/// Events per batch. The SQL function also limits bytes and deliveries.
+pub(crate) const BATCH_EVENTS_MAX: i32 = 2_000;
+/// Ordering keys per batch of a backlog, as in `outbox_share_batch`.
+pub(crate) const BATCH_KEYS_MAX: i32 = 500;
+
+/// Where a batch runs.
+#[derive(Clone, Copy)]
+pub(crate) enum Via<'a> {
+    Dedicated(&'a Connection),
+    Pool(&'a Session),
+}
+
+impl Via<'_> {
+    async fn fetch_one(self, statement: &Statement, params: Params<'_>) -> Result<Row, DatabaseError> {
+        match self {
+            Self::Dedicated(connection) => connection.fetch_one(statement, params).await,
+            Self::Pool(session) => session.fetch_one(statement, params).await,
+        }
+    }
+}
+
+/// Which staged events a batch may take, by ordering key.
+#[derive(Clone, Copy)]
+pub(crate) enum Selection<'a> {
+    /// The keys are sorted. With `expects_single`, the cheaper statement for one event and endpoint is tried first.
+    Except { keys: &'a [String], floor: &'a Floor, expects_single: bool },
+    /// The keys share the batch equally. Events after `until_id` are left.
+    Only { keys: &'a [String], until_id: i64, events_max: i32 },
+}
+
+/// Lets a small batch claim idle lanes for the calling worker.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Offer<'a> {
+    pub(crate) worker: Uuid,
+    /// The endpoints, with the versions of their settings.
+    pub(crate) targets: &'a [(Arc<Target>, Timestamp)],
+    /// How many more lanes each of them can take.
+    pub(crate) lanes_max: usize,
+}
+
+/// How a batch ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BatchOutcome {
+    /// All selected events were fanned out.
+    Done,
+    /// The batch was full.
+    More,
+    /// Another worker is running a batch.
+    Busy,
+    /// A lock was not granted in time, and nothing was changed.
+    Locked,
+}
+
+/// The result of a batch.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) outcome: BatchOutcome,
+    pub(crate) events: i32,
+    /// The highest `staged_id` taken, or 0.
+    pub(crate) last_id: i64,
+    pub(crate) claimed: Vec<ClaimedLane>,
+    /// Lanes other than the claimed ones received deliveries.
+    pub(crate) has_unclaimed: bool,
+    /// A lane is held for the job service's router.
+    pub(crate) needs_router: bool,
+    /// When the server that ran it started.
+    server: Timestamp,
+}
+
+#[cfg(test)]
+impl Batch {
+    pub(crate) fn empty(outcome: BatchOutcome) -> Self {
+        let claimed = Vec::new();
+        let server = Timestamp::UNIX_EPOCH;
+        Self { outcome, events: 0, last_id: 0, claimed, has_unclaimed: false, needs_router: false, server }
+    }
+}
+
+/// Fans out one batch in one transaction. May be repeated. After a lost response, lanes may have been claimed.
+pub(crate) async fn fan_out(
+    via: Via<'_>,
+    selection: Selection<'_>,
+    lock_timeout: Duration,
+    offer: Offer<'_>,
+) -> Result<Batch, DatabaseError> {
+    let (only, skipped, until_id, events_max) = match selection {
+        Selection::Except { keys: [], .. } => (None, None, i64::MAX, BATCH_EVENTS_MAX),
+        Selection::Except { keys, .. } => (None, Some(keys), i64::MAX, BATCH_EVENTS_MAX),
+        Selection::Only { keys, until_id, events_max } => (Some(keys), None, until_id, events_max),
+    };
+    let (from_id, server) = match selection {
+        Selection::Except { keys, floor, .. } => (floor.id(keys), floor.server()),
+        Selection::Only { .. } => (0, None),
+    };
+
+    let endpoints = column(offer.targets, |(target, _)| target.endpoint_id);
+    let versions = column(offer.targets, |(_, version)| *version);
+    let leases_ms = column(offer.targets, |(target, _)| milliseconds(lease(target.timeout, 1)));
+
+    if let Via::Dedicated(connection) = via
+        && let Selection::Except { keys: [], expects_single: true, .. } = selection
+        && offer.lanes_max > 0
+    {
+        let rows =
+            connection.fan_out_single(&[&from_id, &offer.worker, &endpoints, &versions, &leases_ms, &server]).await?;
+        if !rows.is_empty() {
+            return read_batch(&rows, offer);
+        }
+    }
+
+    let params: Params<'_> = &[
+        &from_id,
+        &until_id,
+        &only,
+        &skipped,
+        &events_max,
+        // Zero would disable the timeout.
+        &milliseconds(lock_timeout).max(1),
+        &offer.worker,
+        &i32::try_from(offer.lanes_max).unwrap_or(i32::MAX),
+        &endpoints,
+        &versions,
+        &leases_ms,
+        &server,
+    ];
+    let rows = match via {
+        Via::Dedicated(connection) => connection.fan_out(params).await?,
+        Via::Pool(session) => session.fetch_all(&FAN_OUT, params).await?,
+    };
+    read_batch(&rows, offer)
+}
+
+fn read_batch(rows: &[Row], offer: Offer<'_>) -> Result<Batch, DatabaseError> {
+    let first =
+        rows.first().ok_or_else(|| DatabaseError::Unsuitable("outbox_fan_out_staged returned no row".into()))?;
+    Ok(Batch {
+        outcome: match first.get("outcome") {
+            "more" => BatchOutcome::More,
+            "busy" => BatchOutcome::Busy,
+            "locked" => BatchOutcome::Locked,
+            _ => BatchOutcome::Done,
+        },
+        events: first.get("events"),
+        last_id: first.get::<_, Option<i64>>("last_id").unwrap_or(0),
+        claimed: rows.iter().filter_map(|row| claimed(row, offer)).collect(),
+        has_unclaimed: first.get::<_, Option<bool>>("has_unclaimed") == Some(true),
+        needs_router: first.get::<_, Option<bool>>("needs_router") == Some(true),
+        server: first.get("server"),
+    })
+}
+
+/// The ordering keys of the next batch, and its highest `staged_id`. In a backlog, this uses up their turn.
+pub(crate) async fn next_keys(session: &Session, skipped: &[String]) -> Result<(Vec<String>, i64), DatabaseError> {
+    statement!(
+        CHOOSE_NEXT_KEYS = "
+        SELECT coalesce(array_agg(DISTINCT ordering_key), '{}'), coalesce(max(staged_id), 0)
+          FROM outbox_staged_events
+         WHERE staged_id = ANY (ARRAY(SELECT unnest(chosen) FROM outbox_choose_staged(0, $1, NULL, $2, $3)))"
+    );
+    let row = session.fetch_one(&CHOOSE_NEXT_KEYS, &[&i64::MAX, &skipped, &BATCH_EVENTS_MAX]).await?;
+    Ok((row.get(0), row.get(1)))
+}
+
+fn claimed(row: &Row, offer: Offer<'_>) -> Option<ClaimedLane> {
+    let endpoint_id = row.get::<_, Option<Uuid>>("endpoint_id")?;
+    let (target, _) = offer.targets.iter().find(|(target, _)| target.endpoint_id == endpoint_id)?;
+    let done_seq: i64 = row.get("done_seq");
+    let head = Delivery {
+        seq: done_seq + 1,
+        delivery_id: row.get("delivery_id"),
+        event_id: row.get("event_id"),
+        event_type: row.get("event_type"),
+        aggregate_id: row.get("aggregate_id"),
+        aggregate_name: row.get("aggregate_name"),
+        webhook_name: row.get("event_type"),
+        replay: false,
+        event_created_at: row.get("created_at"),
+        headers: "{}".into(),
+        body: Some(Bytes::copy_from_slice(row.get("payload"))),
+    };
+
+    Some(ClaimedLane {
+        lane_id: row.get("lane_id"),
+        endpoint_id,
+        epoch: row.get("epoch"),
+        done_seq,
+        last_seq: row.get("last_seq"),
+        head: Head { others_got_through: row.get("others"), ..Head::default() },
+        crashes: 0,
+        lease: lease(target.timeout, 1),
+        deliveries: vec![head],
+    })
+}
