@@ -3,6 +3,7 @@
 
 mod forge_kinds;
 mod manual_pages;
+mod outbox_store;
 mod source;
 mod stars;
 mod statements;
