@@ -8,6 +8,8 @@ use super::{contexts_of, is_auxiliary};
 use crate::model::builds::excuses::Excuses;
 use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::precedent::{BuildCause, Precedents};
+use crate::model::builds::reporter::Reporter;
+use crate::model::builds::status::Trigger;
 use crate::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
 use crate::model::builds::{ContextGlob, Ending, Report, SkipRequest, UpdateClass, is_only_documentation};
 use crate::model::endpoints::filter::has_skip_marker;
@@ -74,7 +76,8 @@ impl BranchCommit {
 impl SampledHead {
     /// Whether a CI server has reported a matching status.
     pub fn is_built(&self, glob: &ContextGlob) -> bool {
-        contexts_of(&self.reports).iter().any(|context| glob.matches(context) && !is_auxiliary(context))
+        let mut related = self.reports.iter().filter(|report| report.trigger() != Some(Trigger::Unrelated));
+        related.any(|report| glob.matches(&report.status.context) && Reporter::of(report) == Reporter::CiServer)
     }
 
     pub fn is_documentation(&self) -> bool {

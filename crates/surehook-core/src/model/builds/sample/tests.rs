@@ -96,6 +96,16 @@ fn the_first_commit_that_the_alert_does_not_excuse_decides() {
 }
 
 #[test]
+fn a_job_of_the_forge_is_a_build_whatever_its_name() {
+    for (trigger, is_built) in [(None, false), (Some(Trigger::Push), true), (Some(Trigger::Unrelated), false)] {
+        let mut job = report("preview");
+        job.origin.trigger = trigger;
+        let head = SampledHead { reports: vec![job], ..SampledHead::default() };
+        assert_eq!(head.is_built(&ContextGlob::parse("*").unwrap()), is_built, "{trigger:?}");
+    }
+}
+
+#[test]
 fn a_repository_lacks_ci_only_if_everything_was_read() {
     let named = |name: &str, heads| RepositorySample { name: name.into(), ..sample(heads) };
     let samples = [
