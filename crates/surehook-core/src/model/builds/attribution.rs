@@ -2,6 +2,9 @@
 //!
 //! A status that the forge attributes to a ref counts only there. Any other counts if its build started after the earliest
 //! time at which the update can have happened: the push, the last poll before it, or a pull request's `updated_at`.
+//!
+//! For example, a commit is pushed to `topic` at 9:00, and its build passes at 9:05. At 11:00, `main` is fast-forwarded
+//! to it. The commit looks built, but that build started before the second push, so `main` still awaits its own.
 
 use std::collections::{HashMap, HashSet};
 
@@ -66,7 +69,7 @@ pub(super) struct Attribution<'u, 'a> {
     pub(super) shares_builds: bool,
     /// The repository's precedents, if the endpoint expects only usual builds.
     pub(super) all_precedents: Option<&'a Precedents>,
-    /// The same, but only if the update has one.
+    /// The repository's precedents, but only if they include the update's class.
     pub(super) precedents: Option<&'a Precedents>,
 }
 
@@ -118,6 +121,7 @@ pub(super) fn dated<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Vec<Da
             let previous = previous_pending.remove(&report.check());
             pending_by_link.remove(&link).or(previous)
         };
+
         let started_at = report.origin.started_at.or(pending_at).unwrap_or(created_at).min(created_at);
         dated.push(Dated { report, started_at });
     }
@@ -127,41 +131,23 @@ pub(super) fn dated<'a>(reports: impl IntoIterator<Item = &'a Report>) -> Vec<Da
 impl<'a> Attribution<'_, 'a> {
     /// The update's own statuses, out of all those of its commit, and the rival that is assumed to have got others.
     pub(super) fn own(&self, all: &[Dated<'a>]) -> (Vec<Dated<'a>>, Option<&'a Update>) {
-        let update = self.update;
-        let is_new = self.is_commit_new();
-        let taken = if self.has_own_webhook { 0 } else { self.taken_by_earlier_update(all) };
-        let is_own = |index: usize, dated: &Dated<'_>| match dated.report.origin.branch {
-            Some(_) => !dated.report.excludes(update),
-            // A status cannot predate its commit's arrival, however late surehook learned of that.
-            None if is_new => true,
-            None => dated.started_at >= if index < taken { update.target.pushed_at } else { update.earliest_at },
-        };
-        let own = all.iter().enumerate().filter(|(index, dated)| is_own(*index, dated));
-        let candidates = Vec::from_iter(own.map(|(_, dated)| *dated).filter(|dated| !self.is_for_later_branch(dated)));
+        let candidates = self.candidates(all);
         if let Some(owner) = foreign_build::owner(self, all, &candidates) {
             return (Vec::new(), Some(owner));
         }
+
         let division = Rivals::new(self).divide(all, candidates);
-        let mut own = self.until_next_push(division.first, update.target.pushed_at);
-        if let Some(first) = division.further.first() {
+
+        let pushed_at = self.update.target.pushed_at;
+        let mut own = self.until_next_push(division.uncontested, pushed_at);
+        if let Some(first) = division.after_rivals.first() {
             // The pushes up to that status are rivals, whose builds are already removed.
-            let from = first.report.status.created_at.max(update.target.pushed_at) + SignedDuration::from_micros(1);
-            own.extend(self.until_next_push(division.further, from));
+            let from = first.report.status.created_at.max(pushed_at) + SignedDuration::from_micros(1);
+            own.extend(self.until_next_push(division.after_rivals, from));
             own.sort_by_key(|dated| dated.report.status.status_id);
         }
-        // Many CI servers build a branch until it has a pull request, which surehook may not know of, and then only that.
-        let accepts_pull_request = update.class == UpdateClass::OrdinaryBranch || self.has_pull_request();
-        // Otherwise, an update that usually has its own build is not satisfied by that of another kind.
-        let is_for_other_kind = |dated: &Dated<'_>| match dated.report.trigger() {
-            Some(Trigger::PullRequest) if accepts_pull_request => false,
-            _ => !dated.report.fits(&update.class),
-        };
-        // Nor is any update if that build starts much later, as when a person rolls a branch back to a tagged commit.
-        let is_late =
-            |dated: &Dated<'_>| dated.started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN;
-        let needs_own_kind = self.precedents.is_some()
-            || (self.all_precedents.is_some() && !self.shares_builds && own.iter().all(is_late));
-        if needs_own_kind && own.iter().all(is_for_other_kind) {
+
+        if self.needs_build_of_own_kind(&own) && self.are_all_for_other_kind(&own) {
             own.clear();
         }
         (own, division.taken_by)
@@ -191,6 +177,51 @@ impl<'a> Attribution<'_, 'a> {
         }
         let push = SightingKind::Pushed { ref_name: other.target.ref_name.clone() };
         self.sightings.iter().any(|seen| seen.kind == push && seen.expected_by.contains(&self.endpoint_id))
+    }
+
+    /// The statuses that can be the update's, by the ref that they name or else by the start of their build.
+    fn candidates(&self, all: &[Dated<'a>]) -> Vec<Dated<'a>> {
+        let update = self.update;
+        let is_new = self.is_commit_new();
+        let taken = if self.has_own_webhook { 0 } else { self.taken_by_earlier_update(all) };
+
+        let mut candidates = Vec::new();
+        for (index, dated) in all.iter().enumerate() {
+            let can_be_own = match dated.report.origin.branch {
+                Some(_) => !dated.report.excludes(update),
+                // A status cannot predate its commit's arrival, however late surehook learned of that.
+                None if is_new => true,
+                None if index < taken => dated.started_at >= update.target.pushed_at,
+                None => dated.started_at >= update.earliest_at,
+            };
+            if can_be_own && !self.is_for_later_branch(dated) {
+                candidates.push(*dated);
+            }
+        }
+        candidates
+    }
+
+    /// An update that usually has its own build is not satisfied by the build of another kind of update. One without a
+    /// precedent is, unless that build starts much later, as when a person rolls a branch back to a tagged commit.
+    fn needs_build_of_own_kind(&self, statuses: &[Dated<'_>]) -> bool {
+        if self.precedents.is_some() {
+            return true;
+        }
+
+        let pushed_at = self.update.target.pushed_at;
+        let is_late = |dated: &Dated<'_>| dated.started_at.duration_since(pushed_at) > PUSHED_TOGETHER_WITHIN;
+        self.all_precedents.is_some() && !self.shares_builds && statuses.iter().all(is_late)
+    }
+
+    /// Whether each status names another kind of update as its trigger, such as a tag where the update is a branch's.
+    fn are_all_for_other_kind(&self, statuses: &[Dated<'_>]) -> bool {
+        // Many CI servers build a branch until it has a pull request, which surehook may not know of, and then only that.
+        let accepts_pull_request = self.update.class == UpdateClass::OrdinaryBranch || self.has_pull_request();
+
+        statuses.iter().all(|dated| match dated.report.trigger() {
+            Some(Trigger::PullRequest) if accepts_pull_request => false,
+            _ => !dated.report.fits(&self.update.class),
+        })
     }
 
     /// Whether the update is a tag, and the status names a branch's build that a later push explains. The name alone
@@ -240,6 +271,7 @@ impl<'a> Attribution<'_, 'a> {
         if !self.others().any(is_owed) {
             return 0;
         }
+
         let mut pending = HashSet::new();
         for (index, Dated { report, .. }) in all.iter().enumerate() {
             if report.is_pending() {
@@ -261,7 +293,9 @@ impl<'a> Attribution<'_, 'a> {
             SightingKind::Pushed { ref_name } => *ref_name != target.ref_name && *ref_name != self.source_ref(),
             SightingKind::PullRequest { .. } | SightingKind::Present => false,
         };
-        match self.others().filter(is_other_ref).map(|other| other.at).filter(|at| *at >= from).min() {
+        let push_times = self.others().filter(is_other_ref).map(|other| other.at);
+
+        match push_times.filter(|at| *at >= from).min() {
             Some(claimed_from) => without_later_builds(own, claimed_from),
             None => own,
         }
@@ -271,7 +305,8 @@ impl<'a> Attribution<'_, 'a> {
         format!("refs/heads/{}", self.update.branch)
     }
 
-    /// A push to the branch of a pull request is also an event of that pull request, which may arrive first.
+    /// The sightings of the commit apart from the update itself. A push to the branch of a pull request is also an event
+    /// of that pull request, which may arrive first, so that event is left out too.
     fn others(&self) -> impl Iterator<Item = &Sighting> {
         let Update { target, branch, .. } = self.update;
         let is_same_push = move |other: &Sighting| {
@@ -290,6 +325,7 @@ fn without_later_builds(own: Vec<Dated<'_>>, claimed_from: Timestamp) -> Vec<Dat
     let before = Vec::from_iter(own.iter().filter(|dated| dated.report.status.created_at < claimed_from).copied());
     let was_complete = Progress::of(&before).is_some_and(|progress| progress.has_result());
     let reported_before: HashSet<Check<'_>> = before.iter().map(|dated| dated.report.check()).collect();
+
     let mut states = HashMap::new();
     let mut built_for_other = HashSet::new();
     let mut kept = Vec::new();
@@ -305,6 +341,7 @@ fn without_later_builds(own: Vec<Dated<'_>>, claimed_from: Timestamp) -> Vec<Dat
                 built_for_other.contains(&check) || !reported_before.contains(&check)
             }
         };
+
         if is_kept {
             states.insert(check, report.status.state);
             kept.push(dated);

@@ -1,4 +1,7 @@
 //! Decides which of a build's statuses are current: a rerun replaces a job, and a twin with the same name does not.
+//!
+//! For example, the check run `test` fails at 9:05, and a newer one with that name passes at 9:10. If the second started
+//! at 9:07, it is a rerun, and the build has passed. If both started at 9:00, they are *twins*, and the failure counts.
 
 use std::collections::HashMap;
 
@@ -10,7 +13,7 @@ use super::status::{CommitStatus, StatusState};
 /// Forges round their times, so a job that starts this close to a result may have run beside it, or after it.
 const TIME_ROUNDING: SignedDuration = SignedDuration::from_secs(1);
 
-/// `statuses` are in the order of their ids.
+/// The statuses that no newer one has replaced. `statuses` are in the order of their ids.
 pub(super) fn current<'a>(statuses: &[Dated<'a>]) -> Vec<&'a CommitStatus> {
     let mut checks: HashMap<Check<'a>, Vec<Dated<'a>>> = HashMap::new();
     let mut current = Vec::new();
@@ -24,6 +27,7 @@ pub(super) fn current<'a>(statuses: &[Dated<'a>]) -> Vec<&'a CommitStatus> {
             runs.push(*dated);
         }
     }
+
     for runs in checks.values() {
         current.extend(current_runs(runs).into_iter().map(|report| &report.status));
     }
@@ -38,6 +42,7 @@ fn remove_pending_of(skipped: &Report, earlier: &mut Vec<Dated<'_>>) {
     };
     let count = earlier.len();
     earlier.retain(|other| !(other.report.is_pending() && is_same_job(other.report)));
+
     if earlier.len() == count && skipped.origin.run_id.is_none() {
         while earlier.last().is_some_and(|last| last.report.is_pending()) {
             earlier.pop();
@@ -48,26 +53,38 @@ fn remove_pending_of(skipped: &Report, earlier: &mut Vec<Dated<'_>>) {
 /// One check counts with its newest status in each suite, unless a suite that started after that result repeats it.
 /// A failed job also counts until a newer one starts after its end, because one that ran beside it is no rerun.
 fn current_runs<'a>(runs: &[Dated<'a>]) -> Vec<&'a Report> {
-    let rank = |dated: &Dated<'_>| (dated.report.origin.run_id, dated.report.status.status_id);
-    let mut suites: HashMap<Option<i64>, Dated<'a>> = HashMap::new();
-    for dated in runs {
-        let newest = suites.entry(dated.report.origin.suite_id).or_insert(*dated);
-        if rank(dated) > rank(newest) {
-            *newest = *dated;
-        }
-    }
-    let is_rerun = |failed: &Dated<'_>, other: &Dated<'_>| {
-        let is_same_run = other.report.origin.run_id == failed.report.origin.run_id;
-        let overlap = failed.report.status.created_at.duration_since(other.started_at);
-        rank(other) > rank(failed) && (is_same_run || overlap <= TIME_ROUNDING)
-    };
-    let failed_twins = runs.iter().filter(|dated| {
-        dated.report.status.state == StatusState::Failure
-            && dated.report.origin.run_id.is_some()
-            && !runs.iter().any(|other| is_rerun(dated, other))
-    });
+    let suites = newest_by_suite(runs);
+    let failed_twins = runs.iter().filter(|dated| is_failure_without_rerun(dated, runs));
+
     let Some(last_start) = suites.values().map(|dated| dated.started_at).max() else { return Vec::new() };
     let is_repeated =
         |report: &Report| !report.is_pending() && last_start.duration_since(report.status.created_at) > TIME_ROUNDING;
+
     suites.values().chain(failed_twins).map(|dated| dated.report).filter(|report| !is_repeated(report)).collect()
+}
+
+fn newest_by_suite<'a>(runs: &[Dated<'a>]) -> HashMap<Option<i64>, Dated<'a>> {
+    let mut suites: HashMap<Option<i64>, Dated<'a>> = HashMap::new();
+    for dated in runs {
+        let newest = suites.entry(dated.report.origin.suite_id).or_insert(*dated);
+        if is_newer(dated.report, newest.report) {
+            *newest = *dated;
+        }
+    }
+    suites
+}
+
+/// Only a job with an id can be told from its twin.
+fn is_failure_without_rerun(job: &Dated<'_>, runs: &[Dated<'_>]) -> bool {
+    let report = job.report;
+    let is_rerun = |other: &Dated<'_>| {
+        let is_same_run = other.report.origin.run_id == report.origin.run_id;
+        let overlap = report.status.created_at.duration_since(other.started_at);
+        is_newer(other.report, report) && (is_same_run || overlap <= TIME_ROUNDING)
+    };
+    report.status.state == StatusState::Failure && report.origin.run_id.is_some() && !runs.iter().any(is_rerun)
+}
+
+fn is_newer(one: &Report, other: &Report) -> bool {
+    (one.origin.run_id, one.status.status_id) > (other.origin.run_id, other.status.status_id)
 }

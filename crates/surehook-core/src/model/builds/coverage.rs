@@ -1,4 +1,8 @@
 //! Combines the facts about one ref into the evidence that an update was built.
+//!
+//! For example, commits A and B are pushed to `main` a few seconds apart, and the CI server builds only B. The result
+//! of B *covers* A, so A is not missing. If the branch was deleted between the two pushes, B says nothing about A, and
+//! the deletion ends the wait for its build.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
@@ -37,7 +41,7 @@ pub struct Reports {
     pub has_own_webhook: bool,
     /// The CI server builds a commit only once, so no other push competes for its builds.
     pub shares_builds: bool,
-    /// Those of the CI server, if the endpoint expects only usual builds.
+    /// The CI server's precedents, if the endpoint expects only usual builds.
     pub precedents: Option<Precedents>,
     skipped_pipelines: Vec<Report>,
     /// Statuses of previews or bots have been removed.
@@ -93,6 +97,15 @@ struct Builds<'a> {
     taken_by: Option<&'a Update>,
 }
 
+/// The builds of the updates that follow one update, until its ref or pull request ends.
+struct LaterBuilds<'a> {
+    /// The first result that can stand for the build of the earlier update.
+    result: Option<Progress<'a>>,
+    /// That result, or else the first of the builds.
+    covering: Option<Progress<'a>>,
+    newest: Option<Progress<'a>>,
+}
+
 impl Reports {
     /// The facts as one endpoint sees them: only the statuses whose context matches, of builds that an update can have
     /// started. An invalid glob matches nothing.
@@ -116,6 +129,7 @@ impl Reports {
                 contexts.retain(|context| glob.as_ref().is_some_and(|glob| glob.matches(context)));
             }
         }
+
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
         Self { endpoint_id, ..self }
     }
@@ -186,78 +200,103 @@ impl Reports {
     /// Prefers the commit's own result, then the first result of a later update, then a pending status.
     pub fn coverage(&self, push: &BuildTarget) -> Coverage<'_> {
         let update = &self.update(push);
-        let mut builds = self.builds(update);
-        builds.own = builds.own.or_else(|| self.build_of_earlier_commit(update));
-        // A rollback deploys nothing until its commit is built again.
-        let needs_own_build = update.is_forced && !self.shares_builds;
-        let accepted = builds.accepted.filter(|_| !needs_own_build);
-        let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_own_build);
-        let of_commit = builds.own.or(accepted);
+        let builds = self.builds(update);
+        let own = builds.own.or_else(|| self.build_of_earlier_commit(update));
 
-        let after = Bound::Excluded(push.order());
-        let end = self.endings.range((after, Bound::Unbounded)).next();
-        let later = self.later.range((after, end.map_or(Bound::Unbounded, |(order, _)| Bound::Excluded(*order))));
-        let mut later_builds = later.clone().map(|(_, update)| self.builds(update));
-        let mut later = later.filter_map(|(_, update)| self.progress_of_later(update));
-        // A build that still reports after that result was neither combined nor canceled.
-        let is_outlasted = |later: &Progress<'_>| {
-            builds.own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.time_error)
-        };
-        let result = later.clone().find(|later| later.has_result() && !is_outlasted(later));
-        let newest = later.clone().next_back();
-        let later = result.or_else(|| later.next());
+        let needs_rebuild = update.needs_rebuild(self.shares_builds);
+        let accepted = if needs_rebuild { None } else { builds.accepted };
+        let has_nothing_new = accepted.is_some() || (update.kind == UpdateKind::NoCommits && !needs_rebuild);
+        let of_commit = own.or(accepted);
 
-        let deciding = of_commit.filter(Progress::has_result).or(result).or(of_commit).or(later);
-        let excluded = self.exemption(push.event_id, self.endpoint_id);
+        let later = self.later_builds(push.order(), own);
+        let deciding = of_commit.filter(Progress::has_result).or(later.result).or(of_commit).or(later.covering);
+
         // A pull request that is opened after the push joins the queue only then.
         let is_in_turn = |progress: &Progress<'_>| {
             push.is_pull_request()
                 || progress.pull_request_started_at.is_none_or(|at| update.is_directly_followed_by(at))
         };
+
+        let exemption = self.exemption(push.event_id, self.endpoint_id);
+        let ref_ending = self.next_ending(push.order()).map(|(_, ending)| *ending);
+        let is_of_update = |report: &Report| push.names(&report.status.sha) && !report.excludes(update);
+
         Coverage {
-            own: builds.own,
+            own,
             status: deciding.map(|progress| progress.status),
-            started_at: of_commit.iter().chain(&later).map(|progress| progress.started_at).min(),
+            started_at: of_commit.iter().chain(&later.covering).map(|progress| progress.started_at).min(),
             progressed_at: deciding.filter(is_in_turn).map(|progress| progress.status.created_at),
-            ending: excluded.or(end.map(|(_, ending)| *ending)),
-            is_optional: builds.own.is_none() && has_nothing_new,
+            ending: exemption.or(ref_ending),
+            is_optional: own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
-            has_only_foreign_builds: deciding.is_none()
-                && (self.has_auxiliary_statuses
-                    || builds.taken_by.is_some()
-                    || later_builds.any(|later| later.taken_by.is_some())),
-            is_skipped: self
-                .skipped_pipelines
-                .iter()
-                .any(|report| push.names(&report.status.sha) && !report.excludes(update)),
-            awaits_approval: of_commit.iter().chain(&newest).any(|progress| progress.awaits_approval),
-            approved_at: of_commit.iter().chain(&newest).filter_map(|progress| progress.approved_at).max(),
+            has_only_foreign_builds: deciding.is_none() && self.has_foreign_builds(push.order(), &builds),
+            is_skipped: self.skipped_pipelines.iter().any(is_of_update),
+            awaits_approval: of_commit.iter().chain(&later.newest).any(|progress| progress.awaits_approval),
+            approved_at: of_commit.iter().chain(&later.newest).filter_map(|progress| progress.approved_at).max(),
         }
+    }
+
+    /// The first event after a push that has ended its ref or pull request.
+    fn next_ending(&self, after: PushOrder) -> Option<(&PushOrder, &Ending)> {
+        self.endings.range((Bound::Excluded(after), Bound::Unbounded)).next()
+    }
+
+    /// The updates between a push and the next ending, oldest first.
+    fn later_updates(&self, after: PushOrder) -> impl DoubleEndedIterator<Item = &Update> {
+        let end = self.next_ending(after).map_or(Bound::Unbounded, |(order, _)| Bound::Excluded(*order));
+        self.later.range((Bound::Excluded(after), end)).map(|(_, update)| update)
+    }
+
+    /// `own` is the build of the push at `after`.
+    fn later_builds(&self, after: PushOrder, own: Option<Progress<'_>>) -> LaterBuilds<'_> {
+        // A build that still reports after a later update's result was neither combined nor canceled.
+        let is_outlasted = |later: &Progress<'_>| {
+            own.is_some_and(|own| own.reported_at.duration_since(later.reported_at) > self.time_error)
+        };
+        let mut builds = self.later_updates(after).filter_map(|update| self.progress_of_later(update));
+        let result = builds.find(|later| later.has_result() && !is_outlasted(later));
+
+        let covering = result.or_else(|| self.later_updates(after).find_map(|update| self.progress_of_later(update)));
+        let newest = self.later_updates(after).rev().find_map(|update| self.progress_of_later(update));
+        LaterBuilds { result, covering, newest }
+    }
+
+    /// Whether a preview or bot has reported, or another ref has got the build of this push or of a later one.
+    fn has_foreign_builds(&self, order: PushOrder, builds: &Builds<'_>) -> bool {
+        self.has_auxiliary_statuses
+            || builds.taken_by.is_some()
+            || self.later_updates(order).any(|update| self.builds(update).taken_by.is_some())
     }
 
     fn builds(&self, update: &Update) -> Builds<'_> {
         let BuildTarget { commit_sha, after_sha, pushed_at, .. } = &update.target;
         let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
         let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
-        let sightings = self.sightings.get(commit_sha).map_or(&[][..], Vec::as_slice);
-        let shared =
-            self.shared.get(&update.target.event_id).filter(|_| !self.shares_builds).map_or(&[][..], Vec::as_slice);
-        let attribution = Attribution {
+
+        let attribution = self.attribution(update);
+        let (own, taken_by) = attribution.own(&all);
+        let accepted = if attribution.accepts_any_build(&all) { Progress::of(&all) } else { None };
+
+        Builds {
+            own: Progress::of(&own),
+            taken_by,
+            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
+        }
+    }
+
+    fn attribution<'u>(&self, update: &'u Update) -> Attribution<'u, '_> {
+        let sightings = self.sightings.get(&update.target.commit_sha);
+        let shared = if self.shares_builds { None } else { self.shared.get(&update.target.event_id) };
+
+        Attribution {
             update,
-            sightings,
-            shared,
+            sightings: sightings.map_or(&[][..], Vec::as_slice),
+            shared: shared.map_or(&[][..], Vec::as_slice),
             endpoint_id: self.endpoint_id,
             has_own_webhook: self.has_own_webhook,
             shares_builds: self.shares_builds,
             all_precedents: self.precedents.as_ref(),
             precedents: self.precedents.as_ref().filter(|precedents| precedents.has(&update.class)),
-        };
-        let (own, taken_by) = attribution.own(&all);
-        let accepted = Progress::of(&all).filter(|_| attribution.accepts_any_build(&all));
-        Builds {
-            own: Progress::of(&own),
-            taken_by,
-            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
         }
     }
 
@@ -268,6 +307,7 @@ impl Reports {
         let commit = self.earlier_commit(target)?;
         let was_seen = self.sightings.get(commit).into_iter().flatten().any(|other| other.at < target.pushed_at);
         let from = if was_seen { self.notified_at(update) } else { update.earliest_at };
+
         let mut statuses = dated(self.statuses.get(commit)?);
         statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
         Progress::of(&statuses)
@@ -299,15 +339,18 @@ impl<'a> Progress<'a> {
     pub(super) fn of(statuses: &[Dated<'a>]) -> Option<Self> {
         let started_at = statuses.iter().map(|dated| dated.started_at).min()?;
         let current = checks::current(statuses);
+
         let awaits_approval = current.iter().any(|status| status.awaits_approval());
         let last_wait = statuses.iter().rposition(|dated| dated.report.status.awaits_approval());
         let after_wait = last_wait.and_then(|index| statuses.get(index + 1)).filter(|_| !awaits_approval);
         let approved_at = after_wait.map(|dated| dated.report.status.created_at);
+
         let status = decisive(current)?;
         let deciding = statuses.iter().find(|dated| dated.report.status.status_id == status.status_id)?;
         let of_check = statuses.iter().filter(|dated| dated.report.check() == deciding.report.check());
         let is_for_pull_request = deciding.report.trigger() == Some(Trigger::PullRequest);
         let pull_request_started_at = of_check.map(|dated| dated.started_at).min().filter(|_| is_for_pull_request);
+
         Some(Self {
             status,
             started_at,

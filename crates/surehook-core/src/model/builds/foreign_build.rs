@@ -8,6 +8,8 @@
 
 use std::collections::BTreeMap;
 
+use jiff::Timestamp;
+
 use super::attribution::{Attribution, Check, Dated};
 use super::reporter::is_auxiliary;
 use super::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush, count_builds, has_tag_word};
@@ -22,43 +24,66 @@ pub(super) fn owner<'a>(
 ) -> Option<&'a Update> {
     let Attribution { update, shared, has_own_webhook, .. } = *attribution;
     let own = shared.iter().find(|push| push.update.target.event_id == update.target.event_id)?;
+
     let candidates =
         Vec::from_iter(candidates.iter().filter(|dated| !is_auxiliary(&dated.report.status.context)).copied());
     if !update.class.is_special_branch() || attribution.has_pull_request() || candidates.iter().any(is_inconclusive) {
         return None;
     }
+
     let started_at = candidates.iter().map(|dated| dated.started_at).min()?;
-    let is_named = |trigger| candidates.iter().any(|dated| dated.report.trigger() == Some(trigger));
-    // The branch had no status for a long time, and got one as soon as the other ref was pushed.
-    let has_prompted_build = |other: &Update| {
-        started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN
-            && other.is_directly_followed_by(started_at)
-    };
-    let can_be_cause = |other: &&Update| {
-        let is_named_tag = other.class.is_tag() && is_named(Trigger::Tag);
-        let is_later = other.target.pushed_at >= update.target.pushed_at;
-        other.target.ref_name != update.target.ref_name
-            && other.earliest_at <= started_at
-            && (!other.class.is_tag() || is_named_tag || has_prompted_build(other))
-            && (attribution.is_usually_built(other) || (is_named_tag && is_later))
-    };
-    let causes = Vec::from_iter(shared.iter().map(|push| &push.update).filter(can_be_cause));
+    let causes = possible_causes(attribution, &candidates, started_at);
+
     // A tag whose build has its own contexts explains no status that fits the branch.
-    let explained = causes.iter().filter(|other| !other.class.is_tag() || !is_named(Trigger::Tag)).count();
+    let names_tag = names_tag_trigger(&candidates);
+    let explained = causes.iter().filter(|other| !other.class.is_tag() || !names_tag).count();
     // The commit of a rollback or a fast-forward also has older builds, which none of these updates has started.
     let from = causes.iter().chain([&update]).map(|cause| cause.earliest_at).fold(started_at, Ord::min);
     let recent = Vec::from_iter(all.iter().filter(|dated| dated.started_at >= from).copied());
     if has_further_build(update, &causes, explained, &recent) {
         return None;
     }
+
     // A CI server whose contexts name the event reports all its workflows as soon as it has the webhook.
     let reports_at_once = candidates.iter().all(|dated| dated.report.trigger().is_some());
     let is_complete = reports_at_once || Progress::of(&candidates)?.has_passed();
     if is_complete && lacks_constant_context(own, &candidates) {
         return causes.last().copied();
     }
+
+    // The contexts do not show whose build it is, but the time of its start can.
     let is_late = reports_at_once && has_own_webhook && !update.is_directly_followed_by(started_at);
-    causes.into_iter().find(|other| has_prompted_build(other) || (is_late && other.is_directly_followed_by(started_at)))
+    causes.into_iter().find(|other| {
+        has_prompted_build(other, update, started_at) || (is_late && other.is_directly_followed_by(started_at))
+    })
+}
+
+/// The pushes to other refs that can have started the build which has reported `candidates`.
+fn possible_causes<'a>(
+    attribution: &Attribution<'_, 'a>,
+    candidates: &[Dated<'a>],
+    started_at: Timestamp,
+) -> Vec<&'a Update> {
+    let Attribution { update, shared, .. } = *attribution;
+    let can_be_cause = |other: &&Update| {
+        let is_named_tag = other.class.is_tag() && names_tag_trigger(candidates);
+        let is_later = other.target.pushed_at >= update.target.pushed_at;
+        other.target.ref_name != update.target.ref_name
+            && other.earliest_at <= started_at
+            && (!other.class.is_tag() || is_named_tag || has_prompted_build(other, update, started_at))
+            && (attribution.is_usually_built(other) || (is_named_tag && is_later))
+    };
+    shared.iter().map(|push| &push.update).filter(can_be_cause).collect()
+}
+
+/// Whether `update` had no status for a long time, and got one as soon as `other` was pushed.
+fn has_prompted_build(other: &Update, update: &Update, started_at: Timestamp) -> bool {
+    started_at.duration_since(update.target.pushed_at) > PUSHED_TOGETHER_WITHIN
+        && other.is_directly_followed_by(started_at)
+}
+
+fn names_tag_trigger(statuses: &[Dated<'_>]) -> bool {
+    statuses.iter().any(|dated| dated.report.trigger() == Some(Trigger::Tag))
 }
 
 /// Whether the status belongs to a build that need not look like the branch's usual one.
@@ -76,6 +101,7 @@ fn has_further_build(update: &Update, causes: &[&Update], explained: usize, rece
     checks.values().any(|statuses| count_builds(statuses, causes, update) > explained)
 }
 
+/// Whether the statuses lack a context that the builds of the branch always have.
 fn lacks_constant_context(own: &SharedPush, statuses: &[Dated<'_>]) -> bool {
     let is_for_branch = |context: &&String| match Trigger::named_in(context) {
         Some(trigger) => matches!(trigger, Trigger::Push | Trigger::Branch),
@@ -84,6 +110,7 @@ fn lacks_constant_context(own: &SharedPush, statuses: &[Dated<'_>]) -> bool {
     // Without recent builds, and after a head that the CI server has skipped, only the precedents show the contexts.
     let has_constant = own.constant_contexts.iter().any(|context| is_for_branch(&context));
     let expected = if has_constant { &own.constant_contexts } else { &own.precedent_contexts };
+
     let reported = Vec::from_iter(statuses.iter().map(|dated| dated.report.status.context.to_lowercase()));
     expected.iter().filter(is_for_branch).any(|context| !reported.contains(&context.to_lowercase()))
 }

@@ -249,12 +249,14 @@ impl Expectation {
                 counted_from: now.max(self.counted_from),
             };
         }
+
         if self.state == ExpectationState::Finished {
             // A further stage or a rerun gets the whole time for its result.
             let is_awaited = !coverage.has_result() && coverage.ending.is_none() && !coverage.is_optional;
             let Some(pending) = coverage.status.filter(|_| is_awaited) else { return self };
             return Self { state: ExpectationState::Running, counted_from: now.max(pending.created_at), ..self };
         }
+
         let mut next = Self { started_at: self.started_at.or(coverage.started_at), ..self };
         // A build that starts late gets the whole time for its result.
         if self.is_past_deadline() && next.started_at != self.started_at {
@@ -263,18 +265,29 @@ impl Expectation {
         if let Some(approved_at) = coverage.approved_at {
             next.counted_from = next.counted_from.max(approved_at);
         }
+
         if self.state == ExpectationState::Dismissed && !coverage.has_result() {
             let has_started = next != self && coverage.ending.is_none();
             return if has_started { Self { state: ExpectationState::Running, ..next } } else { self };
         }
-        next.state = match next.due_at(limits) {
-            _ if coverage.has_result() => ExpectationState::Finished,
-            _ if coverage.ending.is_some() => ExpectationState::Dismissed,
-            Some(due_at) if due_at <= now && coverage.is_optional => ExpectationState::Dismissed,
-            Some(due_at) if due_at <= now => ExpectationState::Missing,
-            _ if next.started_at.is_some() => ExpectationState::Running,
-            _ => ExpectationState::Expected,
-        };
+
+        next.state = next.state_at(coverage, limits, now);
         next
+    }
+
+    /// The state that the coverage and the deadlines give it, whichever state it had.
+    fn state_at(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> ExpectationState {
+        let is_overdue = self.due_at(limits).is_some_and(|due_at| due_at <= now);
+        if coverage.has_result() {
+            ExpectationState::Finished
+        } else if coverage.ending.is_some() || (is_overdue && coverage.is_optional) {
+            ExpectationState::Dismissed
+        } else if is_overdue {
+            ExpectationState::Missing
+        } else if self.started_at.is_some() {
+            ExpectationState::Running
+        } else {
+            ExpectationState::Expected
+        }
     }
 }

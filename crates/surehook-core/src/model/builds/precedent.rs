@@ -1,6 +1,10 @@
 //! Learns which classes of updates a repository's CI server builds.
 //!
 //! A wrong precedent pages for ordinary work and never expires, so a build counts only if its cause is unambiguous.
+//!
+//! For example, a commit is pushed only to `main`, and `test` starts at once. That is a *precedent* for the default
+//! branch. If it is pushed together with the tag `v1.0` and `test` runs once, either ref can have started the build, so
+//! nothing is learned. Two successful builds that start within the deadline are precedents for both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,7 +55,7 @@ impl BuildCause {
 }
 
 impl Precedents {
-    /// Those of the CI server whose contexts match the glob. `*` leaves out bots, and previews beside a CI server.
+    /// Keeps the precedents whose contexts match the glob. `*` leaves out bots, and previews beside a CI server.
     pub fn matching(mut self, glob: &str) -> Self {
         if glob == ANY_CONTEXT {
             let builder = self.builder();
@@ -95,6 +99,7 @@ impl Precedents {
                 checks.entry((report.check(), report.origin.branch.as_deref())).or_default().push(dated);
             }
         }
+
         for (((_, context), _), statuses) in checks {
             for class in self.proven_by(&context, &statuses, causes) {
                 if is_for_documentation(&statuses, causes) {
@@ -105,22 +110,36 @@ impl Precedents {
         }
     }
 
-    /// `statuses` are those of one check.
+    /// The classes that the statuses of one check prove to be built.
     fn proven_by(&self, context: &str, statuses: &[Dated<'_>], causes: &[BuildCause]) -> Vec<UpdateClass> {
         let Some(report) = statuses.first().map(|first| first.report) else { return Vec::new() };
         let trigger = report.trigger();
         if trigger == Some(Trigger::PullRequest) {
             return vec![UpdateClass::PullRequest];
         }
-        let mut unbuilt = possible_causes(report, causes);
+
+        let possible = possible_causes(report, causes);
         if trigger.is_some()
-            && let Some(class) = only_class(&unbuilt)
+            && let Some(class) = only_class(&possible)
         {
             return vec![class];
         }
+
+        self.proven_by_times(context, statuses, possible)
+    }
+
+    /// Compares the start of each build with the causes that are still `unbuilt`. A cause is proven if no other can have
+    /// started the build, or if there are enough builds for all that can have.
+    fn proven_by_times(
+        &self,
+        context: &str,
+        statuses: &[Dated<'_>],
+        mut unbuilt: Vec<&BuildCause>,
+    ) -> Vec<UpdateClass> {
         let is_usual = |cause: &BuildCause| {
             self.0.iter().any(|(class, known)| known == context && class.is_precedent_for(&cause.class))
         };
+
         let mut proven = Vec::new();
         let mut unexplained_builds = 0;
         for started_at in build_starts(statuses) {
@@ -130,6 +149,7 @@ impl Precedents {
                 cause.from <= Some(started_at) && (started_at <= cause.until || can_be_late)
             };
             let (possible, others): (Vec<_>, Vec<_>) = unbuilt.iter().copied().partition(is_possible);
+
             unexplained_builds += 1;
             let are_all_dated = possible.iter().all(|cause| cause.from.is_some());
             if possible.len() == 1 || (are_all_dated && possible.len() <= unexplained_builds) {

@@ -4,6 +4,10 @@
 //! earlier to an endpoint on the same host. While they start and end, the queue moves. Later deliveries postpone
 //! nothing, so a build that the CI server has passed becomes missing one deadline after the last build ahead,
 //! however busy the server is.
+//!
+//! For example, the deadline is 5 minutes, and a CI server with one worker gets pushes to three branches at 9:00. It
+//! builds the first until 9:04, and the second until 9:08. The third has no status at 9:05, but the queue is moving.
+//! It becomes missing only if it still has none at 9:13.
 
 use std::collections::HashMap;
 
@@ -31,7 +35,7 @@ pub struct Queue {
     pub as_of: Timestamp,
 }
 
-/// One of those builds.
+/// One build in a [`Queue`].
 #[derive(Clone, Debug)]
 pub struct QueueEntry {
     pub endpoint_id: Uuid,
@@ -50,7 +54,7 @@ pub struct QueueEntry {
     pub is_read_requested: bool,
 }
 
-/// The build in question.
+/// The build whose deadlines a queue may postpone.
 #[derive(Clone, Copy)]
 pub struct AwaitedBuild<'a> {
     pub endpoint_id: Uuid,
@@ -94,24 +98,28 @@ impl Queue {
     /// itself, so that a queue which stops and starts opens one alert.
     pub fn decide(&self, build: AwaitedBuild<'_>, coverage: Coverage<'_>, known_until: Timestamp) -> QueueDecision<'_> {
         let AwaitedBuild { expectation: stored, limits, .. } = build;
-        let mut next = stored.advance(coverage, limits, known_until);
-        let mut unread = Vec::new();
-        if stored.becomes_missing(next) {
-            let started = Expectation { started_at: next.started_at, ..stored };
-            let build = AwaitedBuild { expectation: started, ..build };
-            let postponed = self.postpone(build);
-            next = postponed.advance(coverage, limits, known_until);
-            if let Some(due_at) = postponed.due_at(limits).filter(|_| stored.becomes_missing(next)) {
-                unread = self.unread(build, due_at);
-            }
-            if !unread.is_empty() {
-                next = postponed.advance(coverage, limits, postponed.counted_from);
-            }
+        let next = stored.advance(coverage, limits, known_until);
+        if !stored.becomes_missing(next) {
+            return QueueDecision { next, unread: Vec::new() };
+        }
+
+        let started = Expectation { started_at: next.started_at, ..stored };
+        let build = AwaitedBuild { expectation: started, ..build };
+        let postponed = self.postpone(build);
+        let mut next = postponed.advance(coverage, limits, known_until);
+
+        let unread = match postponed.due_at(limits) {
+            Some(due_at) if stored.becomes_missing(next) => self.unread(build, due_at),
+            _ => Vec::new(),
+        };
+        if !unread.is_empty() {
+            // Those builds may have progressed, so no time counts until they are read.
+            next = postponed.advance(coverage, limits, postponed.counted_from);
         }
         QueueDecision { next, unread }
     }
 
-    /// For a build that is expected or running.
+    /// The place of a build that is expected or running.
     pub fn place(&self, build: AwaitedBuild<'_>) -> QueuePlace {
         let has_started = build.expectation.started_at.is_some();
         let passed_by = self.passed_by(build);
@@ -121,6 +129,7 @@ impl Queue {
             ExpectationState::Finished | ExpectationState::Missing | ExpectationState::Dismissed => false,
         };
         let builds_ahead = self.ahead(build).filter(is_in_the_way).count();
+
         let is_moving = self.moved_at(build).is_some_and(|at| self.as_of.duration_since(at) < build.first_deadline());
         QueuePlace {
             is_queued: !has_started && builds_ahead > 0 && is_moving,
@@ -133,9 +142,11 @@ impl Queue {
     fn postpone(&self, build: AwaitedBuild<'_>) -> Expectation {
         let AwaitedBuild { expectation, delivered_at, .. } = build;
         let Some(moved_at) = self.moved_at(build).filter(|at| *at > delivered_at) else { return expectation };
+
         // A build that has waited gets the whole time for its result.
         let waited_until = moved_at.max(expectation.started_at.unwrap_or(moved_at));
         let wait = waited_until.duration_since(delivered_at).min(QUEUE_WAIT_MAX);
+
         let queued_from = expectation.counted_from.min(delivered_at);
         let counted_from = queued_from.checked_add(wait).unwrap_or(queued_from).max(expectation.counted_from);
         Expectation { counted_from, ..expectation }
@@ -144,25 +155,8 @@ impl Queue {
     /// The last time at which the CI server was working on a build ahead.
     fn moved_at(&self, build: AwaitedBuild<'_>) -> Option<Timestamp> {
         let passed_by = self.passed_by(build);
-        let worked_until = |entry: &QueueEntry| {
-            let reported_at = entry.progressed_at?;
-            let started_at = entry.started_at.unwrap_or(reported_at).min(reported_at);
-            // A build that keeps restarting also keeps reporting, so only its first status and its result are progress.
-            let progressed_at = if entry.state == ExpectationState::Finished { reported_at } else { started_at };
-            let closeness = build.closeness(entry);
-            let duration = match entry.state {
-                // The deadline for a result allows for the length of a build.
-                _ if build.expectation.started_at.is_some() => return Some(progressed_at),
-                // A worker was free, so this build does not explain the wait. That it started late still shows disorder.
-                _ if Some(closeness) <= passed_by => return Some(started_at),
-                ExpectationState::Running if closeness == Closeness::Commit => QUEUE_WAIT_MAX,
-                // A build reports nothing while it runs, which can be for longer than the deadline.
-                ExpectationState::Running => entry.usual_duration,
-                _ => SignedDuration::ZERO,
-            };
-            Some(started_at.checked_add(duration).unwrap_or(started_at).max(progressed_at))
-        };
-        self.ahead(build).filter_map(worked_until).max().map(|at| at.min(self.as_of))
+        let moved_at = self.ahead(build).filter_map(|entry| build.delayed_until(entry, passed_by)).max()?;
+        Some(moved_at.min(self.as_of))
     }
 
     /// The closest of the later deliveries that the CI server has started. It says nothing about the builds ahead that
@@ -173,10 +167,12 @@ impl Queue {
         started.map(|entry| build.closeness(entry)).max()
     }
 
+    /// The unfinished builds ahead whose statuses were last read before `due_at`.
     fn unread(&self, build: AwaitedBuild<'_>, due_at: Timestamp) -> Vec<&QueueEntry> {
         if self.as_of.duration_since(due_at) >= READ_WAIT_MAX {
             return Vec::new();
         }
+
         let is_open =
             |entry: &&QueueEntry| matches!(entry.state, ExpectationState::Expected | ExpectationState::Running);
         let mut open = Vec::from_iter(self.ahead(build).filter(is_open));
@@ -186,9 +182,10 @@ impl Queue {
         open
     }
 
+    /// The builds that the CI server can have queued before this one.
     fn ahead<'q>(&'q self, build: AwaitedBuild<'_>) -> impl Iterator<Item = &'q QueueEntry> {
         let overtaking = self.overtaking(build);
-        // An earlier push can get the statuses of such a delivery, as when its pull request is opened.
+        // An earlier push can get the statuses of an overtaking delivery, as when its pull request is opened.
         let has_borrowed_progress = move |entry: &QueueEntry| {
             let commit = entry.decided_by.as_deref().unwrap_or_default();
             overtaking.get(&(entry.push.repository_id, commit)).is_some_and(|at| entry.progressed_at >= Some(*at))
@@ -210,20 +207,47 @@ impl Queue {
         starts
     }
 
-    /// A build from long before has used up its own wait, and may run for ever if it needs no result. An earlier push that
-    /// this build covers has no statuses of its own.
+    /// The other builds in the queue, with two exceptions. A build from long before has used up its own wait, and may run
+    /// for ever if it needs no result. An earlier push that this build covers has no statuses of its own.
     fn others<'q>(&'q self, build: AwaitedBuild<'_>) -> impl Iterator<Item = &'q QueueEntry> {
         self.entries.iter().filter(move |entry| {
             let is_covered =
                 build.closeness(entry) == Closeness::Ref && entry.decided_by.as_ref() == Some(&build.push.commit_sha);
-            (entry.endpoint_id, entry.push.event_id) != (build.endpoint_id, build.push.event_id)
-                && !is_covered
-                && build.delivered_at.duration_since(entry.delivered_at) <= QUEUE_WAIT_MAX
+            let is_itself = entry.endpoint_id == build.endpoint_id && entry.push.event_id == build.push.event_id;
+            let is_recent = build.delivered_at.duration_since(entry.delivered_at) <= QUEUE_WAIT_MAX;
+            !is_itself && !is_covered && is_recent
         })
     }
 }
 
 impl AwaitedBuild<'_> {
+    /// The time until which a build ahead explains the wait of this one. `passed_by` is from [`Queue::passed_by`].
+    fn delayed_until(self, entry: &QueueEntry, passed_by: Option<Closeness>) -> Option<Timestamp> {
+        let reported_at = entry.progressed_at?;
+        let started_at = entry.started_at.unwrap_or(reported_at).min(reported_at);
+        // A build that keeps restarting also keeps reporting, so only its first status and its result are progress.
+        let progressed_at = if entry.state == ExpectationState::Finished { reported_at } else { started_at };
+
+        // The deadline for a result allows for the length of a build.
+        if self.expectation.started_at.is_some() {
+            return Some(progressed_at);
+        }
+
+        // A worker was free, so the build ahead does not explain the wait. That it started late still shows disorder.
+        let closeness = self.closeness(entry);
+        if Some(closeness) <= passed_by {
+            return Some(started_at);
+        }
+
+        let duration = match entry.state {
+            ExpectationState::Running if closeness == Closeness::Commit => QUEUE_WAIT_MAX,
+            // A build reports nothing while it runs, which can be for longer than the deadline.
+            ExpectationState::Running => entry.usual_duration,
+            _ => SignedDuration::ZERO,
+        };
+        Some(started_at.checked_add(duration).unwrap_or(started_at).max(progressed_at))
+    }
+
     fn is_behind(self, entry: &QueueEntry) -> bool {
         let error = match self.closeness(entry) {
             Closeness::Commit => QUEUE_WAIT_MAX,
@@ -234,7 +258,8 @@ impl AwaitedBuild<'_> {
     }
 
     fn closeness(self, entry: &QueueEntry) -> Closeness {
-        let (own, other) = (self.push, &entry.push);
+        let own = self.push;
+        let other = &entry.push;
         if entry.endpoint_id != self.endpoint_id {
             Closeness::Host
         } else if other.repository_id != own.repository_id {

@@ -2,6 +2,10 @@
 //!
 //! `attribution` gives each status to the update that it probably belongs to, which is enough for an alert. A rescue can
 //! deploy, so here every status of the CI server counts against it unless it is known to be another update's.
+//!
+//! For example, a push moves `main` from A to B at 9:00, and its webhook is lost. At 9:03, a person reruns the finished
+//! build of A. That may be a rollback, which a build of B would undo. So [`RescueObstacle::OtherCommitBuilt`] leaves
+//! the webhook to a person.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -44,7 +48,7 @@ pub struct RescueEvidence {
     pub earlier_commits: Vec<String>,
     /// `None` if its webhook names the real sender.
     pub author: Option<AuthorHistory>,
-    /// Those of [`Self::commits`] with every context, by commit and in the order of their ids.
+    /// The statuses of [`Self::commits`] in every context, by commit and in the order of their ids.
     pub statuses: HashMap<String, Vec<Report>>,
     /// The repository's latest statuses, which show how the CI server reports.
     pub samples: Vec<Report>,
@@ -60,7 +64,7 @@ pub struct AuthorHistory {
     pub commits: Vec<String>,
     /// A few of them, whose builds would show that the CI server accepts this author's pushes.
     pub sampled: Vec<String>,
-    /// Those at which the build of a tag can be mistaken for that of the update's branch.
+    /// The sampled commits at which the build of a tag can be mistaken for that of the update's branch.
     pub tagged: Vec<String>,
 }
 
@@ -98,17 +102,19 @@ impl RescueEvidence {
         newer.chain(self.older_commits()).chain(sampled).collect()
     }
 
-    /// `glob` and `host` are those of the endpoint.
+    /// The first reason not to rescue the update. `glob` and `host` are those of the endpoint.
     pub fn obstacle(&self, glob: &str, host: &str) -> Option<RescueObstacle> {
         let reports = self.samples.iter().chain(self.statuses.values().flatten());
         let Some(server) = CiServer::new(glob, host, reports) else { return Some(RescueObstacle::Unreadable) };
-        let class = &self.update.class;
         if self.has_unread_source && !server.reports_plain_statuses() {
             return Some(RescueObstacle::Unreadable);
         }
+
         if self.update.possible_heads().any(|commit| self.may_have_build(commit, &server)) {
             return Some(RescueObstacle::MayBeBuilt);
         }
+
+        let class = &self.update.class;
         for newer in self.newer_neighbors() {
             if class.is_tag() && newer.class == *class {
                 return Some(RescueObstacle::NewerTag);
@@ -120,9 +126,11 @@ impl RescueEvidence {
                 return Some(RescueObstacle::OtherCommitBuilt);
             }
         }
+
         if self.older_commits().any(|commit| self.is_built_again(commit, &server)) {
             return Some(RescueObstacle::OtherCommitBuilt);
         }
+
         self.may_be_from_build(&server).then_some(RescueObstacle::MayBeFromBuild)
     }
 
@@ -131,24 +139,34 @@ impl RescueEvidence {
     /// authors have one.
     fn may_be_from_build(&self, server: &CiServer<'_>) -> bool {
         let Some(author) = &self.author else { return false };
-        let was_being_built = |commit: &str| {
-            let reports = self.statuses.get(commit).into_iter().flatten();
-            let statuses = dated(reports.filter(|report| server.has_reported(&report.status)));
-            let last_at = statuses.iter().map(|dated| dated.report.status.created_at).max();
-            last_at.is_some_and(|at| self.update.earliest_at.duration_since(at) <= PUSH_BY_BUILD_DELAY_MAX)
-                || Progress::of(&statuses).is_some_and(|progress| !progress.has_result())
-        };
-        let is_precedent = |commit: &String| {
-            let statuses = self.relevant_statuses(commit, server);
-            let mut reports = statuses.iter().map(|dated| dated.report).filter(|report| !report.origin.is_skipped);
-            reports.any(|report| match report.trigger() {
-                None | Some(Trigger::Push) => !author.tagged.contains(commit),
-                Some(trigger) => trigger != Trigger::Manual && self.update.class.fits(trigger),
-            })
-        };
         let mut by_others = self.older_commits().filter(|commit| author.commits.iter().all(|own| own != commit));
         let builds_others = by_others.any(|commit| !self.relevant_statuses(commit, server).is_empty());
-        builds_others && self.older_commits().any(was_being_built) && !author.sampled.iter().any(is_precedent)
+
+        builds_others
+            && self.older_commits().any(|commit| self.was_being_built(commit, server))
+            && !author.sampled.iter().any(|commit| self.is_precedent_for_author(commit, author, server))
+    }
+
+    /// Whether the commit's build has no result, or had not ended long before the update.
+    fn was_being_built(&self, commit: &str, server: &CiServer<'_>) -> bool {
+        let reports = self.statuses.get(commit).into_iter().flatten();
+        let statuses = dated(reports.filter(|report| server.has_reported(&report.status)));
+
+        let last_at = statuses.iter().map(|dated| dated.report.status.created_at).max();
+        last_at.is_some_and(|at| self.update.earliest_at.duration_since(at) <= PUSH_BY_BUILD_DELAY_MAX)
+            || Progress::of(&statuses).is_some_and(|progress| !progress.has_result())
+    }
+
+    /// Whether a push like the update has started a build of this commit of the author.
+    fn is_precedent_for_author(&self, commit: &str, author: &AuthorHistory, server: &CiServer<'_>) -> bool {
+        let is_tagged = author.tagged.iter().any(|tagged| tagged.as_str() == commit);
+        let statuses = self.relevant_statuses(commit, server);
+
+        let mut reports = statuses.iter().map(|dated| dated.report).filter(|report| !report.origin.is_skipped);
+        reports.any(|report| match report.trigger() {
+            None | Some(Trigger::Push) => !is_tagged,
+            Some(trigger) => trigger != Trigger::Manual && self.update.class.fits(trigger),
+        })
     }
 
     /// Whether the CI server has started a build of the commit that is not known to have another cause.
@@ -172,14 +190,17 @@ impl RescueEvidence {
         let from = self.update.earliest_at;
         let pushes = self.neighbors.iter().filter(|other| other.target.commit_sha == commit);
         let push = pushes.max_by_key(|other| other.target.sequence);
+
         let mut statuses = self.relevant_statuses(commit, server);
         statuses.retain(|dated| push.is_none_or(|push| dated.started_at >= push.earliest_at.min(from)));
         statuses.retain(|dated| dated.report.trigger() != Some(Trigger::Unrelated));
+
         let before = Vec::from_iter(statuses.iter().filter(|dated| dated.report.status.created_at < from).copied());
         let is_own_build_over = match Progress::of(&before) {
             Some(progress) => progress.has_result(),
             None => push.is_none_or(|push| from.duration_since(push.target.pushed_at) > OWN_BUILD_DELAY_MAX),
         };
+
         statuses.iter().enumerate().filter(|(_, dated)| dated.started_at >= from).any(|(index, dated)| {
             let report = dated.report;
             match statuses[..index].iter().rfind(|other| other.report.check() == report.check()) {
@@ -205,6 +226,7 @@ impl RescueEvidence {
                 None => !is_expected && *class == UpdateClass::PullRequest,
             }
         };
+
         let reports = self.statuses.get(commit).into_iter().flatten();
         dated(reports.filter(|report| server.has_reported(&report.status) && !is_for_other(report)))
     }
@@ -237,6 +259,7 @@ impl<'a> CiServer<'a> {
             (None, None) if status.creator == known.status.creator => true,
             _ => is_named_like(&known.status.context),
         };
+
         self.glob.matches(&status.context)
             || host.as_deref() == Some(self.host)
             || self.known.iter().any(is_like)
@@ -262,6 +285,7 @@ fn is_known_older(other: &Update, update: &Update) -> bool {
     if other.target.ref_name == update.target.ref_name || precedes(other, update) || precedes(update, other) {
         return is_captured_earlier;
     }
+
     let mut pairs = version_numbers(&other.branch).zip(version_numbers(&update.branch));
     pairs.find(|(theirs, own)| theirs != own).is_some_and(|(theirs, own)| theirs < own)
 }
@@ -278,12 +302,13 @@ fn starts_another_build(previous: &Report, next: &Report) -> bool {
         let form = |report: &Report| report.status.target_url.as_ref().map(|url| url.replace(char::is_numeric, ""));
         return next.is_pending() && !has_same_link && form(previous) == form(next);
     }
+
     let gap = next.status.created_at.duration_since(previous.status.created_at);
     let is_duplicate = has_same_link && previous.status.state == next.status.state && gap <= DUPLICATE_GAP_MAX;
     !is_duplicate
 }
 
-/// With the port.
+/// The host and port that the status links to.
 fn link_host(status: &CommitStatus) -> Option<String> {
     let url = Url::parse(status.link()?).ok()?;
     Some(url[Position::BeforeHost..Position::AfterPort].to_owned())

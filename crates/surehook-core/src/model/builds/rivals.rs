@@ -3,6 +3,10 @@
 //! Each ref needs its own build, but most statuses name no ref. So the builds of each check are counted, and given out in
 //! an assumed order: a branch first, then the tags. Where the order is in doubt, the update keeps its statuses.
 //!
+//! For example, `git push origin main v1.0` sets both refs to one commit, and the endpoint expects a build of each, so
+//! they are *rivals*. The check `test`, which `main` usually has, passes once. That build goes to `main`, and `v1.0`
+//! still awaits its own. A second build of `test` goes to the tag.
+//!
 //! These rules are frozen: see docs/adr/0109-shared-commits.md.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -50,10 +54,10 @@ pub(super) struct Rivals<'u, 'a> {
 /// An update's statuses, after its rivals have taken theirs.
 #[derive(Default)]
 pub(super) struct Division<'a> {
-    /// Of the checks whose first build is the update's.
-    pub(super) first: Vec<Dated<'a>>,
-    /// Of the checks whose first build is a rival's.
-    pub(super) further: Vec<Dated<'a>>,
+    /// The statuses that name the update's ref, and those of the checks in which no rival gets a build before it.
+    pub(super) uncontested: Vec<Dated<'a>>,
+    /// The statuses that remain of the other checks, once the rivals have taken the first builds.
+    pub(super) after_rivals: Vec<Dated<'a>>,
     /// A rival that has taken all statuses of a check.
     pub(super) taken_by: Option<&'a Update>,
 }
@@ -65,24 +69,21 @@ pub(super) fn are_pushed_together(one: &BuildTarget, other: &BuildTarget) -> boo
 
 impl<'u, 'a> Rivals<'u, 'a> {
     pub(super) fn new(attribution: &Attribution<'u, 'a>) -> Self {
-        let Attribution { update, shared: pushes, sightings, endpoint_id, precedents, .. } = *attribution;
+        let Attribution { update, shared: pushes, endpoint_id, precedents, .. } = *attribution;
+
         // An update with a precedent loses no build to one that the CI server is not known to build.
         let is_as_likely = |other: &Update| {
             precedents.is_none_or(|precedents| precedents.has(&other.precedent_class()) && !other.skip.is_in_head())
-        };
-        let needs_own_build = |update: &Update| match update.kind {
-            UpdateKind::Advance | UpdateKind::Tag => true,
-            UpdateKind::Reset => update.is_forced || sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
-            UpdateKind::NoCommits => update.is_forced,
         };
         let is_rival = |other: &&SharedPush| {
             other.update.target.ref_name != update.target.ref_name
                 && other.expected_by.contains(&endpoint_id)
                 && are_pushed_together(&other.update.target, &update.target)
-                && needs_own_build(&other.update)
-                && needs_own_build(update)
+                && competes_for_builds(&other.update, attribution)
+                && competes_for_builds(update, attribution)
                 && is_as_likely(&other.update)
         };
+
         let own = pushes.iter().find(|push| push.update.target.event_id == update.target.event_id);
         Self {
             update,
@@ -96,41 +97,50 @@ impl<'u, 'a> Rivals<'u, 'a> {
     /// `candidates` are those of `all` that are recent enough to be the update's. Both are in the order of their ids.
     pub(super) fn divide(&self, all: &[Dated<'a>], candidates: Vec<Dated<'a>>) -> Division<'a> {
         if self.others.is_empty() {
-            return Division { first: candidates, ..Division::default() };
+            return Division { uncontested: candidates, ..Division::default() };
         }
+
         let candidate_ids: HashSet<i64> = candidates.iter().map(|dated| dated.report.status.status_id).collect();
         let is_candidate = |dated: &Dated<'_>| candidate_ids.contains(&dated.report.status.status_id);
         let before_push = |dated: &&Dated<'_>| dated.report.status.created_at < self.update.target.pushed_at;
         let earlier = Vec::from_iter(all.iter().filter(before_push).filter(|dated| !is_candidate(dated)).copied());
+
         let mut division = Division::default();
         let mut checks: BTreeMap<Check<'a>, Vec<Dated<'a>>> = BTreeMap::new();
         for dated in candidates {
             match dated.report.origin.branch {
-                Some(_) => division.first.push(dated),
+                Some(_) => division.uncontested.push(dated),
                 None => checks.entry(dated.report.check()).or_default().push(dated),
             }
         }
+
         for (check, statuses) in checks {
             let ahead = self.ahead(&check, &statuses, &earlier);
             let Some(from) = ahead.iter().map(|rival| rival.earliest_at).min() else {
-                division.first.extend(statuses);
+                division.uncontested.extend(statuses);
                 continue;
             };
-            let of_check = all.iter().filter(|dated| dated.report.check() == check);
-            let shared = of_check.filter(|dated| dated.report.origin.branch.is_none());
-            let shared =
-                Vec::from_iter(shared.filter(|dated| is_candidate(dated) || dated.started_at >= from).copied());
+
+            // The builds to divide include those that started between a rival's push and this one.
+            let is_shared = |dated: &&Dated<'a>| {
+                dated.report.check() == check
+                    && dated.report.origin.branch.is_none()
+                    && (is_candidate(dated) || dated.started_at >= from)
+            };
+            let shared = Vec::from_iter(all.iter().filter(is_shared).copied());
+
             if count_builds(&shared, &ahead, self.update) <= ahead.len() {
                 division.taken_by = ahead.first().copied();
             } else if shared.len() > statuses.len() {
                 // A rival's build started before this push, so the times have already separated the two.
-                division.further.extend(statuses);
+                division.after_rivals.extend(statuses);
             } else {
-                division.further.extend(without_first_builds(&statuses, ahead.len()));
+                division.after_rivals.extend(without_first_builds(&statuses, ahead.len()));
             }
         }
-        division.first.sort_by_key(|dated| dated.report.status.status_id);
-        division.further.sort_by_key(|dated| dated.report.status.status_id);
+
+        division.uncontested.sort_by_key(|dated| dated.report.status.status_id);
+        division.after_rivals.sort_by_key(|dated| dated.report.status.status_id);
         division
     }
 
@@ -139,18 +149,15 @@ impl<'u, 'a> Rivals<'u, 'a> {
     fn ahead(&self, check: &Check<'a>, statuses: &[Dated<'a>], earlier: &[Dated<'a>]) -> Vec<&'a Update> {
         let Some(started_at) = statuses.iter().map(|dated| dated.started_at).min() else { return Vec::new() };
         let is_ahead = |rival: &&SharedPush| {
-            // The CI server may have combined a push with the next one, or canceled its build.
-            let is_current =
-                rival.update.earliest_at <= started_at && rival.replaced_at.is_none_or(|at| at > started_at);
-            let begun = Vec::from_iter(earlier.iter().filter(|dated| dated.started_at >= rival.update.earliest_at));
-            let of_check = Vec::from_iter(begun.iter().filter(|dated| dated.report.check() == *check));
-            // A build that had begun before this push shows which checks the rival still awaits.
-            let is_awaited = begun.is_empty() || of_check.last().is_some_and(|dated| dated.report.is_pending());
-            is_current && is_awaited && self.is_outranked(rival, &check.1, started_at)
+            rival.is_current_at(started_at)
+                && rival.awaits(check, earlier)
+                && self.is_outranked(rival, &check.1, started_at)
         };
+
         let ahead = self.others.iter().copied().filter(is_ahead).map(|rival| &rival.update);
         let (tags, branches): (Vec<&Update>, Vec<&Update>) = ahead.partition(|rival| rival.kind == UpdateKind::Tag);
-        branches.into_iter().max_by_key(|rival| rival.target.order()).into_iter().chain(tags).collect()
+        let newest_branch = branches.into_iter().max_by_key(|rival| rival.target.order());
+        newest_branch.into_iter().chain(tags).collect()
     }
 
     /// Whether the first build in this context is assumed to be the rival's.
@@ -159,6 +166,7 @@ impl<'u, 'a> Rivals<'u, 'a> {
         let is_built_alone = |push: &SharedPush| push.built_alone_by.contains(&self.endpoint_id);
         // A CI server whose contexts name the event builds each branch separately, and reports at once.
         let follows_rival = Trigger::named_in(context).is_some() && rival.update.is_directly_followed_by(started_at);
+
         match (self.update.kind, rival.update.kind) {
             (UpdateKind::Tag, UpdateKind::Tag) => is_older,
             (UpdateKind::Tag, _) => rival.is_usual(context),
@@ -175,6 +183,20 @@ impl<'u, 'a> Rivals<'u, 'a> {
 }
 
 impl SharedPush {
+    /// Whether its ref can have had the commit at this time. Once the ref has moved on, the CI server may have combined
+    /// the push with the next one, or canceled its build.
+    fn is_current_at(&self, time: Timestamp) -> bool {
+        self.update.earliest_at <= time && self.replaced_at.is_none_or(|at| at > time)
+    }
+
+    /// Whether it still awaits a result of the check after the `earlier` statuses. If its build has begun among those,
+    /// it awaits only the checks that are pending.
+    fn awaits<'a>(&self, check: &Check<'a>, earlier: &[Dated<'a>]) -> bool {
+        let begun = Vec::from_iter(earlier.iter().filter(|dated| dated.started_at >= self.update.earliest_at));
+        let last_of_check = begun.iter().rfind(|dated| dated.report.check() == *check);
+        begun.is_empty() || last_of_check.is_some_and(|dated| dated.report.is_pending())
+    }
+
     /// Whether the builds of this branch have the context.
     fn is_usual(&self, context: &str) -> bool {
         // The commit of an earlier build can have had a tag that predates surehook.
@@ -188,6 +210,19 @@ impl SharedPush {
     }
 }
 
+/// A push does not compete if any build of its commit satisfies it, as when it creates a branch at an old commit.
+fn competes_for_builds(update: &Update, attribution: &Attribution<'_, '_>) -> bool {
+    if update.needs_rebuild(attribution.shares_builds) {
+        return true;
+    }
+
+    match update.kind {
+        UpdateKind::Advance | UpdateKind::Tag => true,
+        UpdateKind::Reset => attribution.sightings.iter().all(|seen| seen.at >= update.target.pushed_at),
+        UpdateKind::NoCommits => false,
+    }
+}
+
 pub(super) fn has_tag_word(context: &str) -> bool {
     context.split(|character: char| !character.is_alphanumeric()).any(|word| TAG_WORDS.contains(&word))
 }
@@ -196,6 +231,7 @@ pub(super) fn has_tag_word(context: &str) -> bool {
 fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'a>> {
     let own_result = results(statuses).get(count).copied().unwrap_or(statuses.len());
     let (earlier, own) = statuses.split_at(own_result);
+
     let mut kept: Vec<Dated<'a>> = Vec::new();
     for dated in earlier {
         let link = &dated.report.status.target_url;
@@ -205,6 +241,7 @@ fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'
             kept.retain(|pending| pending.report.status.target_url != *link);
         }
     }
+
     kept.extend(own);
     kept
 }
@@ -213,27 +250,35 @@ fn without_first_builds<'a>(statuses: &[Dated<'a>], count: usize) -> Vec<Dated<'
 /// report one when it queues a build, another when it starts it, and more while it runs.
 pub(super) fn count_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
     let is_running_again = statuses.last().is_some_and(|last| last.report.is_pending());
+    let by_results = results(statuses).len() + usize::from(is_running_again);
+
     // A build asks for its approval only once.
     let waiting = statuses.iter().map(|dated| &dated.report.status).filter(|status| status.awaits_approval());
     let approvals: HashSet<_> = waiting.map(|status| &status.target_url).collect();
-    let reported = approvals.len().max(results(statuses).len() + usize::from(is_running_again));
 
-    // If a result has the link of a pending status, links identify builds. Those of one form are then different builds.
+    let by_links = count_linked_builds(statuses, rivals, update);
+    by_results.max(approvals.len()).max(by_links)
+}
+
+/// If a result has the link of a pending status, links identify builds. Links that differ only in numbers and ref names,
+/// such as `/job/main/7` and `/job/topic/2`, are then different builds.
+fn count_linked_builds(statuses: &[Dated<'_>], rivals: &[&Update], update: &Update) -> usize {
     let links = |is_pending: bool| -> HashSet<&str> {
         let selected = statuses.iter().filter(|dated| dated.report.is_pending() == is_pending);
         selected.filter_map(|dated| dated.report.status.target_url.as_deref()).collect()
     };
     let pending_links = links(true);
     if pending_links.is_disjoint(&links(false)) {
-        return reported;
+        return 0;
     }
+
     let is_name = |part: &str| part == update.branch || rivals.iter().any(|rival| part == rival.branch);
     let mut forms: HashMap<Vec<&str>, usize> = HashMap::new();
     for link in pending_links {
         let fixed = link.split('/').filter(|part| !is_name(part) && !part.bytes().any(|byte| byte.is_ascii_digit()));
         *forms.entry(fixed.collect()).or_default() += 1;
     }
-    forms.into_values().max().unwrap_or(0).max(reported)
+    forms.into_values().max().unwrap_or(0)
 }
 
 /// The positions of the results of one check, without those that only repeat the previous one.
@@ -248,12 +293,14 @@ pub(super) fn results(statuses: &[Dated<'_>]) -> Vec<usize> {
             unanswered += 1;
             continue;
         }
+
         let result = Some((status.state, &status.target_url));
         // A CI server that reports neither links nor starts gives two builds the same status.
         let is_repeat = unanswered == 0 && previous == result && (has_pending || status.target_url.is_some());
         if !is_repeat {
             positions.push(position);
         }
+
         unanswered = unanswered.saturating_sub(1);
         previous = result;
     }

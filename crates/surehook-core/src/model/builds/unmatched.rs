@@ -35,18 +35,21 @@ pub fn find<'b>(
     let matched = Vec::from_iter(builds.iter().filter(|build| build.contexts.iter().any(|context| matches(context))));
     let mut watched = BTreeSet::from_iter(matched.iter().map(|build| &build.repository));
     watched.extend(precedents.iter().filter(|(_, context)| matches(context)).map(|(repository, _)| repository));
+
     let mut found =
         Vec::from_iter(builds.iter().filter(|build| build.is_unwatched && !watched.contains(&build.repository)));
     if watched.is_empty() {
         found.retain(|build| build.unreadable.is_some() || build.contexts.iter().any(|context| !is_auxiliary(context)));
         return if are_enough(&found) { found } else { Vec::new() };
     }
+
     // The glob works elsewhere. It omits on purpose the contexts beside its own, and those of other endpoints.
     let omitted = BTreeSet::from_iter(matched.iter().flat_map(|build| &build.contexts));
     let is_for_other_endpoint = matcher(other_globs);
     let is_explained =
         |context: &String| is_auxiliary(context) || omitted.contains(context) || is_for_other_endpoint(context);
     found.retain(|build| !build.contexts.iter().all(is_explained));
+
     found.sort_by_key(|build| &build.repository);
     let by_repository = found.chunk_by(|one, other| one.repository == other.repository);
     by_repository.filter(|builds| are_enough(builds)).flatten().copied().collect()

@@ -60,17 +60,12 @@ pub struct Update {
 impl Update {
     /// `None` for a deletion, and for a ref that leads to no commit.
     pub fn of_push(event_id: Uuid, pushed_at: Timestamp, push: PushEvent) -> Option<Self> {
-        let is_complete = push.incomplete.iter().all(|reason| reason == OPTIONS_SHORTENED);
-        let kind = match push.total_commits {
-            _ if push.tag().is_some() => UpdateKind::Tag,
-            _ if !push.created && !push.forced => UpdateKind::Advance,
-            0 if is_complete => UpdateKind::NoCommits,
-            _ => UpdateKind::Reset,
-        };
+        let kind = kind_of(&push);
         let branch = push.short_name().to_owned();
         let class = UpdateClass::of(&push.name, push.repository.default_branch.as_deref());
         let skip = if class.is_tag() { SkipRequest::None } else { SkipRequest::of(&push) };
         let inner_heads = inner_heads(&push);
+
         // The commits of a force push do not show the changes that it discards.
         let is_forced = push.forced && !push.created;
         let are_files_known = push.lists_all_files() && !is_forced;
@@ -78,10 +73,17 @@ impl Update {
         let unskipped = push.commits.iter().filter(|commit| !push.reconstructed || !has_skip_marker(&commit.message));
         let is_documentation = are_files_known && is_only_documentation(unskipped.flat_map(changed_paths));
         let head_before_documentation = head_before_documentation(&push).filter(|_| are_files_known);
-        let previous_head = (!push.created && !class.is_tag()).then_some(push.before);
-        let unread = (!push.incomplete.is_empty()).then(|| push.after.clone());
-        let commit_sha = push.head_commit.map(|commit| commit.id).or(unread).filter(|_| !push.deleted)?;
+
+        let previous_head = if push.created || class.is_tag() { None } else { Some(push.before) };
+        let commit_sha = match push.head_commit {
+            _ if push.deleted => return None,
+            Some(commit) => commit.id,
+            None if push.incomplete.is_empty() => return None,
+            // The event is incomplete, so its head may be a commit that was not read.
+            None => push.after.clone(),
+        };
         let inner_commits = push.commits.into_iter().map(|commit| commit.id).filter(|id| *id != commit_sha).collect();
+
         let target = BuildTarget {
             event_id,
             repository_id: push.repository.id,
@@ -91,6 +93,7 @@ impl Update {
             sequence: push.sequence,
             pushed_at,
         };
+
         Some(Self {
             kind,
             class,
@@ -133,6 +136,12 @@ impl Update {
         if self.is_documentation { self.class.documentation() } else { self.class.clone() }
     }
 
+    /// Whether it is a force push that needs its own build: a rollback deploys nothing until its commit is built again.
+    /// A CI server that `shares_builds` builds no commit twice.
+    pub(super) fn needs_rebuild(&self, shares_builds: bool) -> bool {
+        self.is_forced && !shares_builds
+    }
+
     /// Whether a build that started at this time cannot have waited since the update.
     pub(super) fn is_directly_followed_by(&self, started_at: Timestamp) -> bool {
         started_at.duration_since(self.target.pushed_at) <= REPORT_DELAY_MAX
@@ -173,6 +182,7 @@ impl SkipRequest {
             let has_marked_head = push.commits.iter().any(|commit| heads.contains(&commit.id) && is_marked(commit));
             return if push.reconstructed && has_marked_head { Self::EarlierPush } else { Self::None };
         }
+
         let mut earlier = push.commits.iter().filter(|commit| commit.id != push.after);
         let are_all_marked = !push.commits_truncated && earlier.all(is_marked);
         if push.reconstructed && !are_all_marked { Self::LastPush } else { Self::Whole }
@@ -186,6 +196,19 @@ pub fn short_ref_name(name: &str) -> &str {
 
 pub(super) fn changed_paths(commit: &Commit) -> impl Iterator<Item = &String> {
     [&commit.added, &commit.removed, &commit.modified].into_iter().flatten()
+}
+
+fn kind_of(push: &PushEvent) -> UpdateKind {
+    let is_complete = push.incomplete.iter().all(|reason| reason == OPTIONS_SHORTENED);
+    if push.tag().is_some() {
+        UpdateKind::Tag
+    } else if !push.created && !push.forced {
+        UpdateKind::Advance
+    } else if push.total_commits == 0 && is_complete {
+        UpdateKind::NoCommits
+    } else {
+        UpdateKind::Reset
+    }
 }
 
 fn head_before_documentation(push: &PushEvent) -> Option<String> {

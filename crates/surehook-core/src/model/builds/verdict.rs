@@ -2,6 +2,10 @@
 //!
 //! A rescue needs proof that the webhook is lost and still wanted. With `--expect-builds usual`, a page needs a precedent.
 //! A fact that is not known yet makes the build wait, and is never replaced by an assumption.
+//!
+//! For example, an endpoint expects usual builds, and a push to `main` has no status at its deadline. If the CI server
+//! has never built `main`, the build is dismissed. If it has, and the webhook was delivered, the build is missing. If
+//! `--send if-missing` has withheld the webhook, the build waits for the proof, and is then rescued.
 
 use jiff::SignedDuration;
 
@@ -48,7 +52,7 @@ pub enum Precedent {
     /// The endpoint expects a build of every update.
     Unneeded,
     Found,
-    /// It has, but it does not build updates with the same keys.
+    /// The CI server builds the class, but not the updates with the same keys.
     Excused,
     Absent,
     /// None was found, but some of the forge's results cannot be read.
@@ -134,6 +138,7 @@ impl OverdueBuild {
         self.start == BuildStart::Unreported && self.decide_as_unbuilt() == Verdict::Miss(None)
     }
 
+    /// The verdict if a doubtful build does not count.
     fn decide_as_unbuilt(self) -> Verdict {
         match self.start {
             BuildStart::Started => return Verdict::Miss(None),
@@ -141,6 +146,8 @@ impl OverdueBuild {
             BuildStart::Skipped => return Verdict::Dismiss(Ending::SkipRequested),
             BuildStart::Unreported => {}
         }
+
+        // An endpoint that expects all builds ignores a skip marker, unless it may rescue the build.
         if self.precedent != Precedent::Unneeded || self.rescue.is_some() {
             match self.skip {
                 SkipRequest::Whole => return Verdict::Dismiss(Ending::SkipRequested),
@@ -148,6 +155,7 @@ impl OverdueBuild {
                 SkipRequest::None | SkipRequest::LastPush | SkipRequest::EarlierPush => {}
             }
         }
+
         match self.precedent {
             Precedent::Absent => return Verdict::Dismiss(Ending::NoPrecedent),
             Precedent::Excused => return Verdict::Dismiss(Ending::UsuallyUnbuilt),
@@ -155,7 +163,14 @@ impl OverdueBuild {
             Precedent::Unknown | Precedent::Unreadable => return Verdict::Dismiss(Ending::UnknownPrecedent),
             Precedent::Unneeded | Precedent::Found => {}
         }
-        let Some(RescueFacts { webhooks, proof }) = self.rescue else { return Verdict::Miss(None) };
+
+        match self.rescue {
+            Some(facts) => self.decide_rescue(facts),
+            None => Verdict::Miss(None),
+        }
+    }
+
+    fn decide_rescue(self, RescueFacts { webhooks, proof }: RescueFacts) -> Verdict {
         match (webhooks, proof) {
             // A receiver that stays down has its own alert.
             (WebhookState::Unsettled, _) => Verdict::Wait,

@@ -120,6 +120,7 @@ impl SampleFindings {
     pub fn of(samples: &[RepositorySample], glob: &ContextGlob, now: Timestamp) -> Self {
         let all = contexts_by_spread(samples);
         let (matching, others): (Vec<&str>, Vec<&str>) = all.iter().copied().partition(|context| glob.matches(context));
+
         let candidates = if matching.is_empty() { &all } else { &matching };
         let (mut masking, mut builds): (Vec<&str>, Vec<&str>) =
             candidates.iter().copied().partition(|context| is_auxiliary(context));
@@ -129,6 +130,7 @@ impl SampleFindings {
             // The endpoint is for the preview service itself.
             builds.append(&mut masking);
         }
+
         let listed = |contexts: &[&str]| Vec::from_iter(contexts.iter().copied().take(CONTEXTS_MAX).map(String::from));
         let mut findings = Self {
             matching_contexts: listed(&matching),
@@ -139,10 +141,12 @@ impl SampleFindings {
         if matching.is_empty() || !masking.is_empty() {
             findings.suggested_glob = glob_for(&builds, &all);
         }
+
         let builds = BTreeSet::from_iter(builds.into_iter().map(str::to_lowercase));
         for sample in samples {
             findings.add(sample, &builds, now);
         }
+
         findings.unbuilt.sort();
         findings.too_recent.sort();
         findings.without_ci.sort();
