@@ -5,7 +5,6 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use crate::diagnosis::attempts::{has_delivered, has_withheld};
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::{BuildTarget, QueueEntry};
 use surehook_outbox::internal::endpoints::{self, BuildDeadline};
@@ -23,6 +22,7 @@ use super::overdue::Overdue;
 use super::queues::Queues;
 use super::rescue::Rescues;
 use super::{expected_pull_requests, learning, read_reports};
+use crate::diagnosis::attempts::{has_delivered, has_withheld};
 
 /// A row can commit this long after its timestamp and still be noticed before the deadline.
 pub(super) const COMMIT_DELAY_MAX: SignedDuration = SignedDuration::from_secs(15);
@@ -64,11 +64,9 @@ impl Checker {
         let result = self.check().await;
         self.was_interrupted = result.is_err();
         result?;
-        if self.prune_at <= Instant::now()
-            && !deadline_checks::prune(&self.database, self.retention_days.into()).await?
-        {
-            excuses::forget_others(&self.database, &endpoint_ids(&self.deadlines().await?)).await?;
-            self.prune_at = Instant::now() + PRUNE_EVERY;
+
+        if self.prune_at <= Instant::now() {
+            self.prune().await?;
         }
         Ok(())
     }
@@ -78,44 +76,65 @@ impl Checker {
         self.is_idle && self.prune_at > Instant::now()
     }
 
+    /// Deletes one batch of expired rows. If more remain, the next run continues.
+    async fn prune(&mut self) -> Result<(), DatabaseError> {
+        let has_more = deadline_checks::prune(&self.database, self.retention_days.into()).await?;
+        if !has_more {
+            let deadlines = self.deadlines().await?;
+            excuses::forget_others(&self.database, &endpoint_ids(&deadlines)).await?;
+            self.prune_at = Instant::now() + PRUNE_EVERY;
+        }
+        Ok(())
+    }
+
     async fn check(&mut self) -> Result<(), DatabaseError> {
         let deadlines = self.deadlines().await?;
-        if !(self.is_idle && deadlines.is_empty()) {
+        let stays_idle = self.is_idle && deadlines.is_empty();
+        if !stays_idle {
             deadline_checks::forget_others(&self.database, self.storage_id, &endpoint_ids(&deadlines)).await?;
         }
         self.is_idle = deadlines.is_empty();
+
         let Some(enabled_at) = deadlines.iter().map(|deadline| deadline.updated_at).min() else { return Ok(()) };
         let first_cursor = serde_json::json!(feed_cursor_at(enabled_at)).to_string();
         let mut check =
             deadline_checks::beat(&self.database, self.storage_id, self.was_interrupted, &first_cursor).await?;
         self.beat_at = Instant::now();
+
         let is_complete = self.read_deliveries(&mut check).await?;
+
         let since = check.checked_at.checked_sub(COMMIT_DELAY_MAX).unwrap_or(Timestamp::UNIX_EPOCH);
         let period = (since, check.alive_at);
         let builds = expected::to_examine(&self.database, self.storage_id, &deadlines, period).await?;
         let overdue = self.examine_all(&builds, &deadlines, &check, None).await?;
+
         Box::pin(self.review_rescues(&deadlines, &check)).await?;
+
         // Only now are the queues up to date, with the progress of the builds ahead.
         let queues = Queues::read(&self.database, &deadlines, &Vec::from_iter(&overdue), check.alive_at).await?;
         self.requested_reads.clear();
         self.examine_all(&overdue, &deadlines, &check, Some(&queues)).await?;
+
         if is_complete {
             check.checked_at = check.alive_at;
         }
         deadline_checks::save(&self.database, self.storage_id, &check).await
     }
 
-    /// Expects a build for each new delivery of a push or pull request. Returns whether it has read all attempts up to the present.
+    /// Expects a build for each new delivery of a push or pull request. Returns whether it has read all attempts up to
+    /// the present.
     async fn read_deliveries(&mut self, check: &mut BuildCheck) -> Result<bool, DatabaseError> {
         let started = Instant::now();
         while started.elapsed() < READ_TIME_MAX {
             let cursor = serde_json::from_str(&check.feed_cursor).unwrap_or_else(|_| feed_cursor_at(check.checked_at));
             let FeedPage { mut attempts, cursor, has_more, .. } =
                 history::feed(&self.database, None, None, Some(cursor), ATTEMPTS_PER_PAGE).await?;
+
             // Read after the attempts, so that an endpoint that has just got a deadline misses none.
             let deadlines = self.deadlines().await?;
             attempts.retain(|attempt| is_awaited(attempt, &deadlines, &check.endpoint_ids));
             self.expect(&attempts, &deadlines, check).await?;
+
             let previous = std::mem::replace(&mut check.feed_cursor, serde_json::json!(cursor).to_string());
             if !has_more {
                 // The feed does not advance while a transaction that records attempts stays open.
@@ -130,6 +149,7 @@ impl Checker {
         Ok(false)
     }
 
+    /// Stores the build that each attempt should start, and whether the CI server has declined it.
     async fn expect(
         &mut self,
         attempts: &[RecordedAttempt],
@@ -139,8 +159,10 @@ impl Checker {
         if attempts.is_empty() {
             return Ok(());
         }
+
         let event_ids = Vec::from_iter(attempts.iter().map(|attempt| attempt.event_id));
         let updates = facts::updates(&self.database, &event_ids).await?;
+
         for attempt in attempts {
             let Some(update) = updates.iter().find(|update| update.target.event_id == attempt.event_id) else {
                 continue;
@@ -149,6 +171,7 @@ impl Checker {
             if !deadline.is_some_and(|deadline| expected_pull_requests(deadline).includes(update)) {
                 continue;
             }
+
             let delivered = Delivered {
                 endpoint_id: attempt.endpoint_id,
                 delivery_id: attempt.delivery_id,
@@ -158,6 +181,7 @@ impl Checker {
                 push: &update.target,
             };
             expected::expect(&self.database, &delivered).await?;
+
             if delivered.is_sent && is_declined(&self.database, attempt, update).await? {
                 expected::decline(&self.database, attempt.endpoint_id, attempt.event_id).await?;
             }
@@ -166,6 +190,7 @@ impl Checker {
         Ok(())
     }
 
+    /// Reviews the rescues that have not been delivered, and withdraws those that are no longer needed.
     async fn review_rescues(&mut self, deadlines: &[BuildDeadline], check: &BuildCheck) -> Result<(), DatabaseError> {
         for (endpoint_id, event_id) in rescues::unsent(&self.database, self.storage_id).await? {
             if let Some(build) = expected::find(&self.database, endpoint_id, event_id).await? {
@@ -177,7 +202,8 @@ impl Checker {
         Ok(())
     }
 
-    /// Without `queues`, no build becomes missing, and those that would are returned.
+    /// Updates the builds, one endpoint and ref at a time. Without `queues`, no build becomes missing, and those that
+    /// would are returned.
     async fn examine_all(
         &mut self,
         builds: &[ExpectedBuild],
@@ -206,13 +232,15 @@ impl Checker {
         read_heads(&self.database, deadline, builds).await?;
         let pushes = Vec::from_iter(builds.iter().map(|build| &build.push));
         let reports = read_reports(&self.database, &pushes, deadline).await?;
+
         let mut overdue = Vec::new();
         for build in builds {
-            let limits = (deadline.within_s, deadline.result_within_s);
             let coverage = reports.coverage(&build.push);
             if let Some(progressed_at) = coverage.progressed_at {
                 queues::record_progress(&self.database, build, progressed_at).await?;
             }
+
+            let limits = (deadline.within_s, deadline.result_within_s);
             let known_until = build.known_until(check.alive_at);
             let mut next = build.expectation.advance(coverage, limits, known_until);
             if let Some((queue, awaited)) = queues.and_then(|queues| queues.of(build)) {
@@ -270,13 +298,15 @@ impl Checker {
     }
 }
 
-/// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. `known` had one before the attempt.
+/// Whether the attempt delivered or withheld a webhook while its endpoint had a deadline. The endpoints in `known`
+/// already had one before the attempt.
 fn is_awaited(attempt: &RecordedAttempt, deadlines: &[BuildDeadline], known: &[Uuid]) -> bool {
-    (has_delivered(&attempt.attempt) || has_withheld(&attempt.attempt))
-        && deadlines.iter().any(|deadline| {
-            deadline.endpoint_id == attempt.endpoint_id
-                && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))
-        })
+    let is_delivered_or_withheld = has_delivered(&attempt.attempt) || has_withheld(&attempt.attempt);
+    let was_in_force = |deadline: &BuildDeadline| {
+        deadline.endpoint_id == attempt.endpoint_id
+            && (attempt.recorded_at >= deadline.updated_at || known.contains(&deadline.endpoint_id))
+    };
+    is_delivered_or_withheld && deadlines.iter().any(was_in_force)
 }
 
 fn group_of(build: &ExpectedBuild) -> (Uuid, Uuid, &str) {

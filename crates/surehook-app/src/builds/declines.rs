@@ -22,12 +22,14 @@ pub(super) async fn is_declined(
     if update.skip == SkipRequest::LastPush {
         return Ok(false);
     }
+
     // Woodpecker declines a tag in its response to `create`.
     let webhooks = event_webhooks::list(database, attempt.endpoint_id, attempt.event_id).await?;
     let mut headers = webhooks.iter().flat_map(|webhook| webhook.response_headers.lines());
     if headers.any(|line| line.eq_ignore_ascii_case(WOODPECKER_HEADER)) {
         return Ok(true);
     }
+
     let lists_no_commits = match update.kind {
         UpdateKind::Tag => false,
         // A new branch without commits takes the result of its commit instead.
@@ -39,6 +41,7 @@ pub(super) async fn is_declined(
     if !lists_no_commits {
         return Ok(false);
     }
+
     let response = operate::attempts(database, attempt.delivery_id).await?.pop().and_then(|last| last.response_body);
     Ok(response.as_deref() == Some(BUILDBOT_BODY))
 }

@@ -33,12 +33,15 @@ pub(super) async fn surroundings(
         return Ok(None);
     };
     let update = neighbors.swap_remove(own);
+
     let Some(earlier_commits) = earlier_commits(database, &update).await? else { return Ok(None) };
+
     let mut author = None;
     if update.is_pusher_unknown && !earlier_commits.is_empty() {
         let Some(history) = author_history(database, build, &update).await? else { return Ok(None) };
         author = Some(history);
     }
+
     Ok(Some(RescueEvidence {
         author,
         earlier_commits,
@@ -51,7 +54,8 @@ pub(super) async fn surroundings(
     }))
 }
 
-/// `None` if the repository cannot be read.
+/// Finds the commits by the author of the update's head, and selects those whose statuses are read. `None` if the
+/// repository cannot be read.
 async fn author_history(
     database: &Database,
     build: &ExpectedBuild,
@@ -64,23 +68,28 @@ async fn author_history(
     let Some((commits, refs)) = read_repository(database, build.push.repository_id, read).await? else {
         return Ok(None);
     };
-    let mut tagged =
-        Vec::from_iter(refs.into_iter().filter(|heads| heads.class.is_tag()).flat_map(|heads| heads.commits));
+    let tags = refs.into_iter().filter(|heads| heads.class.is_tag());
+    let mut tagged = Vec::from_iter(tags.flat_map(|heads| heads.commits));
+
     let earlier = commits.iter().filter(|commit| !update.inner_commits.contains(commit));
     let mut sampled = Vec::from_iter(earlier.cloned());
     if update.class.is_tag() {
+        // Only the build of another tag is a precedent for a tag.
         sampled.retain(|commit| tagged.contains(commit));
         tagged.clear();
     }
+
     sampled.truncate(AUTHOR_COMMITS_MAX);
     let doubtful = rescues::without_own_build(database, build, &sampled).await?;
     sampled.retain(|commit| !doubtful.contains(commit));
     sampled.truncate(AUTHOR_SAMPLES_MAX);
+
     tagged.retain(|commit| sampled.contains(commit));
     Ok(Some(AuthorHistory { commits, sampled, tagged }))
 }
 
-/// The repository also has the versions whose events have expired, or that predate surehook.
+/// The commits to which a person may have rolled back, or `None` if the repository cannot be read. Unlike the events,
+/// the repository also has the versions that are past retention, or that predate surehook.
 async fn earlier_commits(database: &Database, update: &Update) -> Result<Option<Vec<String>>, DatabaseError> {
     let repository_id = update.target.repository_id;
     if update.class.is_tag() {
@@ -88,6 +97,7 @@ async fn earlier_commits(database: &Database, update: &Update) -> Result<Option<
         let tags = refs.into_iter().filter(|heads| heads.class == update.class);
         return Ok(Some(tags.flat_map(|heads| heads.commits).take(ROLLBACK_DEPTH_MAX).collect()));
     }
+
     let mut commits = Vec::from_iter(update.previous_head.clone());
     // The history of an ordinary branch is mostly that of another branch.
     if let Some(previous) = update.previous_head.clone().filter(|_| update.class.is_special_branch()) {

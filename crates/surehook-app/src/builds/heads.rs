@@ -34,6 +34,7 @@ pub(super) async fn read_heads(
     if !honors_markers && with_filters(&database.session().await?, &[first.endpoint_id]).await?.is_empty() {
         return Ok(());
     }
+
     let event_ids = Vec::from_iter(builds.iter().map(|build| build.push.event_id));
     let repository_id = first.push.repository_id;
     for unread in pull_request_changes::unread_heads(database, &event_ids).await? {

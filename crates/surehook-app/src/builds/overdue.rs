@@ -31,6 +31,7 @@ impl Overdue<'_> {
     pub(super) async fn settle(&self, database: &Database, check: &BuildCheck) -> Result<(), DatabaseError> {
         let Self { build, deadline, coverage, missing, .. } = *self;
         let rescues = Rescues { database, check };
+
         let mut keys = None;
         if deadline.expects_only_usual {
             let event = keys::of_update(database, &self.update, self.built_inner_head).await?;
@@ -53,7 +54,7 @@ impl Overdue<'_> {
         if may_be_rescued(build, deadline) && facts.seems_lost() {
             let due_at = missing.due_at((deadline.within_s, deadline.result_within_s));
             facts.rescue = Some(if self.update.is_retargeted {
-                // Its webhook names the former target branch.
+                // The webhook of a retargeted pull request names the former target branch.
                 RescueFacts { webhooks: WebhookState::Withheld, proof: Proof::Refuted(RescueObstacle::Outdated) }
             } else {
                 rescues.facts(build, deadline, due_at).await?
@@ -71,9 +72,12 @@ impl Overdue<'_> {
                 expected::save(database, build, dismissed, Coverage { ending: Some(ending), ..coverage }, None).await
             }
             Verdict::Miss(obstacle) => {
-                if let Some(keys) = keys.filter(|_| facts.start == BuildStart::Unreported) {
-                    learning::record_miss(database, build, &keys).await?;
+                if let Some(keys) = &keys
+                    && facts.start == BuildStart::Unreported
+                {
+                    learning::record_miss(database, build, keys).await?;
                 }
+
                 let endpoint = deadline.name.as_str();
                 let commit = build.push.commit_sha.as_str();
                 tracing::warn!(endpoint, repository = build.repository.as_str(), commit, "a build is missing");

@@ -33,6 +33,7 @@ impl<'a> Queues<'a> {
             *first = at.min(*first);
             *last = at.max(*last);
         }
+
         let mut by_host = HashMap::new();
         for (host, period) in periods {
             let on_host = deadlines.iter().filter(|deadline| deadline.host == host);
@@ -68,6 +69,7 @@ pub(crate) async fn places(
     if open.is_empty() {
         return Ok(places);
     }
+
     let queues = Queues::read(database, deadlines, &open, database_time(database).await?).await?;
     for build in open {
         if let Some((queue, awaited)) = queues.of(build) {

@@ -24,7 +24,8 @@ const RETRY_LEAD: SignedDuration = SignedDuration::from_secs(10);
 /// They are repeated this often while the time of the next attempt is unknown.
 const UNSCHEDULED_INTERVAL: SignedDuration = SignedDuration::from_mins(2);
 
-/// With `always`, the webhook was withheld before the option changed.
+/// Whether the endpoint may send the build's unsent webhook. That includes `--send always`, because a webhook can have
+/// been withheld before the option was set.
 pub(super) fn may_be_rescued(build: &ExpectedBuild, deadline: &BuildDeadline) -> bool {
     deadline.send != SendMode::Never && !build.is_sent
 }
@@ -48,13 +49,15 @@ impl Rescues<'_> {
         if let Some(proof) = self.outdated(build).await? {
             return Ok(RescueFacts { webhooks, proof });
         }
+
         let state = rescues::state(self.database, build, deadline.within_s).await?;
+        let fresh_since = due_at.max(self.ago(EVIDENCE_AGE_MAX));
         let proof = if webhooks != WebhookState::Withheld {
             Proof::Refuted(RescueObstacle::MayBeBuilt)
         } else if state.has_awaited_sibling {
             // The refs of one commit are rescued together, because the build of one could be mistaken for the other's.
             Proof::Pending(RescueObstacle::MayBeBuilt)
-        } else if let Some(lack) = self.refresh(build, &state, due_at.max(self.ago(EVIDENCE_AGE_MAX))).await? {
+        } else if let Some(lack) = self.refresh(build, &state, fresh_since).await? {
             Proof::Pending(lack)
         } else {
             self.obstacle(build, deadline, &state).await?.map_or(Proof::Complete, Proof::Refuted)
@@ -69,6 +72,7 @@ impl Rescues<'_> {
         deadline: Option<&BuildDeadline>,
     ) -> Result<(), DatabaseError> {
         let webhooks = event_webhooks::list(self.database, build.endpoint_id, build.push.event_id).await?;
+
         let mut is_needed = false;
         if let Some(deadline) = deadline.filter(|deadline| may_be_rescued(build, deadline))
             && build.expectation.state == ExpectationState::Expected
@@ -78,6 +82,7 @@ impl Rescues<'_> {
             self.refresh_before_retry(build, &state).await?;
             is_needed = self.obstacle(build, deadline, &state).await?.is_none();
         }
+
         match state_of(&webhooks, self.check.checked_at) {
             WebhookState::Unsettled | WebhookState::Other if is_needed => Ok(()),
             WebhookState::Unsettled => {
@@ -95,7 +100,9 @@ impl Rescues<'_> {
         if state_of(&webhooks, self.check.checked_at) != WebhookState::Withheld {
             return Ok(Verdict::Wait);
         }
+
         use_current_name(self.database, build).await?;
+
         let mut session = self.database.session().await?;
         let transaction = session.transaction().await?;
         if !rescues::start(&transaction, build).await? {
@@ -110,6 +117,7 @@ impl Rescues<'_> {
         }
         transaction.commit().await?;
         drop(session);
+
         crate::wake_workers(self.database).await;
         let endpoint = deadline.name.as_str();
         let repository = build.repository.as_str();
@@ -124,6 +132,7 @@ impl Rescues<'_> {
         let newer =
             event_webhooks::outdating_event(&self.database.session().await?, endpoint_id, build.push.event_id).await?;
         let Some(newer) = newer else { return Ok(None) };
+
         let is_awaited = match expected::find(self.database, endpoint_id, newer).await? {
             Some(newer) => newer.expectation.state == ExpectationState::Expected,
             None => {
@@ -131,6 +140,7 @@ impl Rescues<'_> {
                 state_of(&webhooks, self.check.checked_at) == WebhookState::Unsettled
             }
         };
+
         let obstacle = RescueObstacle::Outdated;
         Ok(Some(if is_awaited { Proof::Pending(obstacle) } else { Proof::Refuted(obstacle) }))
     }
@@ -145,11 +155,13 @@ impl Rescues<'_> {
         let Some(mut evidence) = Box::pin(evidence::surroundings(self.database, build)).await? else {
             return Ok(Some(RescueObstacle::Unreadable));
         };
+
         evidence.statuses =
             facts::statuses_of(self.database, repository_id, &Vec::from_iter(evidence.commits())).await?;
         evidence.samples = facts::latest_statuses(self.database, repository_id).await?;
         evidence.has_unread_source = state.has_unread_source;
         evidence.sibling_rescued_at = state.sibling_rescued_at;
+
         Ok(evidence.obstacle(&deadline.context, &deadline.host))
     }
 
@@ -161,12 +173,13 @@ impl Rescues<'_> {
         since: Option<Timestamp>,
     ) -> Result<Option<RescueObstacle>, DatabaseError> {
         let needs_poll = state.fetched_at.is_some() && state.fetched_at < since;
-        if needs_poll && state.can_request_poll {
-            polls::request(&self.database.session().await?, build.push.repository_id).await?;
-        }
         if needs_poll {
+            if state.can_request_poll {
+                polls::request(&self.database.session().await?, build.push.repository_id).await?;
+            }
             return Ok(Some(RescueObstacle::Unfetched));
         }
+
         if build.is_on_forge && state.evidence_read_at < since {
             rescues::request_evidence(self.database, build).await?;
             return Ok(Some(RescueObstacle::Unreadable));
@@ -174,7 +187,8 @@ impl Rescues<'_> {
         Ok(None)
     }
 
-    /// While the CI server refuses a rescue, a person can run the build by hand or roll back.
+    /// Renews the evidence before the next attempt. While the CI server refuses a rescue, a person can run the build by
+    /// hand or roll back.
     async fn refresh_before_retry(&self, build: &ExpectedBuild, state: &RescueState) -> Result<(), DatabaseError> {
         let Some(explanation) = operate::explain(self.database, build.delivery_id).await? else { return Ok(()) };
         let age_max = match explanation.lane {
@@ -183,7 +197,9 @@ impl Rescues<'_> {
             LaneStatus::BackingOff { .. } => RETRY_LEAD,
             _ => UNSCHEDULED_INTERVAL,
         };
-        self.refresh(build, state, self.ago(age_max)).await.map(drop)
+
+        self.refresh(build, state, self.ago(age_max)).await?;
+        Ok(())
     }
 
     fn ago(&self, age: SignedDuration) -> Option<Timestamp> {
