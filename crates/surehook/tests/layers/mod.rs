@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 
 use source::{Reference, Source, crate_directory, files, is_word};
 use surehook_outbox::internal::LONG_LOCKED_LANES;
-use surehook_outbox::internal::failures::REF_CLASS;
 
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
@@ -101,8 +100,8 @@ fn the_product_queries_no_outbox_table() {
     let mut found = BTreeSet::new();
     for (path, sql) in statements::declared_statements() {
         if !is_within(&path, "surehook_outbox") {
-            // The outbox provides these two fragments.
-            let sql = sql.replace(LONG_LOCKED_LANES, "").replace(REF_CLASS, "");
+            // The outbox provides this fragment.
+            let sql = sql.replace(LONG_LOCKED_LANES, "");
             let words: BTreeSet<&str> = sql.split(|character| !is_word(character)).collect();
             found.extend(words.intersection(&tables).map(|table| format!("{path} queries {table}")));
         }
