@@ -1,6 +1,9 @@
 #![doc = include_str!("../README.md")]
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
+// An event is published, fanned out to lanes, claimed, sent and recorded. To follow it, start at `store/mod.rs`, which has
+// the SQL of these steps. `worker` runs them, `model` has their pure rules, and `client` is the documented API.
+//
 // The hidden modules and re-exports are released and stay supported, except for `crash` and `internal`.
 #[doc(hidden)]
 pub mod admin;

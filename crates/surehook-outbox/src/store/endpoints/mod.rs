@@ -3,7 +3,7 @@
 //! - `endpoint_rows` reads and writes them, with the `endpoint_columns`. `endpoint_lists` reads many at once, and `options`
 //!   has the delivery options.
 //! - `undelivered` applies a changed setting to pending work, and `cancellation` ends the work of a removed endpoint.
-//! - `endpoint_failures` reads which endpoints are failing.
+//! - `endpoint_failures` tracks failing endpoints, and can disable them.
 //! - `scoped_events` finds the events in an endpoint's scopes, `overlaps` the scopes that two owners share, and
 //!   `purge_conditions` the events that a purge may erase.
 //!

@@ -1,11 +1,11 @@
 //! Creates, reads, cancels, resumes and runs the jobs in `outbox_jobs`.
 //!
 //! - `record` has the job's row. `step` locks it, does a unit of work and advances the cursor, in one transaction.
-//!   `problems` reports the jobs that have failed.
+//!   `problems` reports the jobs that have failed or stalled.
 //! - `replay_step` is the work of a bulk replay.
 //! - `backfill` creates a backfill, and `backfill_step` is its work: `scan` reads events, and `fill` or `routed` appends
-//!   their deliveries. `hold`, `held_lanes`, `older_transactions`, `late` and `outdated` protect their order, and
-//!   `fragments` has the shared SQL.
+//!   their deliveries. `hold`, `held_lanes`, `older_transactions` and `outdated` protect their order. `late` predicts
+//!   which events will arrive out of order, and `fragments` has the shared SQL.
 //! - `catch_up` resumes an endpoint with both a replay and a backfill.
 //! - `purges` are the jobs that erase history.
 

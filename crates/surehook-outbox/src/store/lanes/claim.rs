@@ -9,8 +9,8 @@
 //! 2. A's statement makes A the owner, raises the epoch from 20 to 21, and moves `ready_at` to the end of a lease. Its
 //!    commit frees the lock, but the lane is no longer due, so B's next claim does not find it either.
 //! 3. B can claim the lane only after A releases it, the lease ends, or A is declared dead; see `workers`. Before each
-//!    request, A's `may_send` checks that the lease outlasts the timeout, and that A's last heartbeat is too recent for
-//!    that verdict.
+//!    request, `may_send` in `worker/lane` checks that the lease outlasts the timeout, and that A cannot yet have been
+//!    declared dead.
 //!
 //! If A stalls after that check, its one request can still arrive after B has taken over, as a duplicate with the same
 //! id. B's claim has epoch 22, so `record` discards A's result.

@@ -1,8 +1,8 @@
 //! The facts behind metrics, health checks and alerts.
 //!
 //! - Metrics: `gauges` for the whole outbox, and `endpoint_gauges`.
-//! - Alerts: `monitor` finds the current problems, `failures` groups them by cause, and `receivers` and `alert_endpoints`
-//!   describe their two ends.
+//! - Alerts: `monitor` finds the current problems, `failures` groups undelivered webhooks by cause, `receivers`
+//!   describes their receivers, and `alert_endpoints` lists where alerts go.
 //! - Health checks: `diagnostics` for the whole outbox, `endpoint_checks`, and `aggregate_backlogs` for repositories.
 //! - `rehearsal` runs a delivery in a transaction that is rolled back.
 

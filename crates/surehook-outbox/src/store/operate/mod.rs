@@ -1,13 +1,13 @@
 //! Operator queries and actions: list and explain events, deliveries and dead letters; retry, skip, replay and dismiss.
 //!
 //! - `events`, `deliveries` and `dead_letters` read single rows, and `bodies` their bodies. `lists`, `ids` and `history`
-//!   search them, and `event_webhooks` has those of one event.
+//!   search them, and `event_webhooks` reads and changes the webhooks of one event.
 //! - `explain`, `blocker`, `causes` and `audience` say why something has not arrived.
-//! - `head` retries or skips the first delivery of a lane. `replay` and `redeliver` send one again unless it is
-//!   `outdated`, `preview` predicts that, and `dismiss` abandons a dead letter.
+//! - `head` retries or skips the first delivery of a lane. `replay` queues a dead letter again, and `redeliver` any
+//!   finished delivery, unless it is `outdated`. `preview` predicts that, and `dismiss` abandons a dead letter.
 //!
-//! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time, so these functions
-//! cannot deadlock with workers or producers.
+//! Every list has a limit and a stable order. Locks are brief and lanes are locked one at a time or with `SKIP LOCKED`,
+//! so these functions cannot deadlock with workers or producers.
 
 pub mod audience;
 mod blocker;

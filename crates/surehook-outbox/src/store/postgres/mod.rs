@@ -1,8 +1,9 @@
 //! Connections to PostgreSQL, and the ways to run a statement on them.
 //!
 //! - `database` owns the pools, and hands out a `session`. `sql` declares statements and runs them on one.
-//! - `connection` reads a connection string and connects, with the chosen `schema` and the `master_keys`. `pool` keeps
-//!   connections open, `connection_sharing` copes with a server that has too few, and `pooler` with a transaction pooler.
+//! - `connection` reads a connection string and connects. Its settings also carry the `schema`, and the `master_keys`
+//!   for stored secrets.
+//! - `pool` keeps connections open. `connection_sharing` copes with too few, and `pooler` with a transaction pooler.
 //! - `session_settings` makes every transaction READ COMMITTED and durable. `worker_plans` and `reader_plans` configure
 //!   the planner.
 //! - `deadline` detects a dead connection, and `metered` charges a request for the rows that it reads.

@@ -1,4 +1,4 @@
-//! Stages an event in the caller's transaction with `outbox_publish`.
+//! Stages an event in the caller's transaction with `outbox_publish`, whose definition is in `schema.sql`.
 //!
 //! # Why producers do not block each other
 //!
@@ -7,7 +7,8 @@
 //! later gives each committed event its number in the lane; see `staged`.
 //!
 //! The price is that these two events can arrive in either order. `enqueue` makes the opposite choice: it locks the lane
-//! in the producer's transaction. Here, B waits for A only if both use the same idempotency key.
+//! in the producer's transaction. Here, B waits for A only if both use the same idempotency key, or for the
+//! moment in which both commit and notify an idle worker.
 
 use uuid::Uuid;
 

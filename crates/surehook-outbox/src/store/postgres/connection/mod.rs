@@ -1,4 +1,5 @@
-//! Connects to PostgreSQL as libpq does: the same parameters, defaults, files and TLS modes.
+//! Connects to PostgreSQL as libpq does: the same parameters, defaults, files and TLS modes. `settings` lists the
+//! exceptions.
 
 mod chain;
 mod connector;
