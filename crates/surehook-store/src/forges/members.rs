@@ -181,6 +181,15 @@ pub async fn set_first_fetch(client: &impl Sql, id: Uuid, next: Option<&FirstFet
     client.run(&SET_FIRST_FETCH, &[&id, &next]).await.map(drop)
 }
 
+/// The estimated size of the first fetches that come before this repository's, and each fit into `spare_bytes`.
+pub async fn bytes_ahead(client: &impl Sql, id: Uuid, spare_bytes: u64) -> Result<u64, DatabaseError> {
+    statement!(SUM_BYTES_AHEAD = include_str!("sql/members_bytes_ahead.sql"));
+    let spare_bytes = i64::try_from(spare_bytes).unwrap_or(i64::MAX);
+    let cause = Cause::NoSpace.to_string();
+    let sum: i64 = client.fetch_one(&SUM_BYTES_AHEAD, &[&id, &spare_bytes, &cause]).await?.try_get(0)?;
+    Ok(sum.unsigned_abs())
+}
+
 /// Raises [`FirstFetch::needed_bytes`], unless the first fetch has ended meanwhile.
 pub async fn raise_needed_bytes(client: &impl Sql, id: Uuid, bytes: u64) -> Result<(), DatabaseError> {
     statement!(

@@ -27,6 +27,7 @@ const ESTIMATE_ERROR_BYTES: u64 = 32 << 20;
 const TURN_WAIT_MAX: Duration = Duration::from_secs(30);
 /// A stopped download is assumed to need this many times what it had written, which bounds its repetitions.
 const GROWTH_FACTOR: u64 = 2;
+const SPACE_OF_OTHERS: &str = "disk space that other fetches may need";
 
 /// The sum of this process's [`RoomClaim`]s.
 static CLAIMED_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -50,6 +51,11 @@ impl Poller {
         let needed = if is_manual_retry { 0 } else { self.estimate(remote).await? };
         let claim = needed.saturating_add(ESTIMATE_ERROR_BYTES);
 
+        // Retries come in random order.
+        if remote.failures > 0 && !is_manual_retry && self.would_displace_others(remote, needed).await? {
+            return Err(waiting(remote, SPACE_OF_OTHERS));
+        }
+
         let wait_for_turn = async {
             let _turn = TURN.lock().await;
             loop {
@@ -66,7 +72,7 @@ impl Poller {
             }
         };
         let claimed = tokio::time::timeout(TURN_WAIT_MAX, wait_for_turn).await;
-        claimed.unwrap_or_else(|_| Err(waiting(remote, "disk space that other fetches may need")))
+        claimed.unwrap_or_else(|_| Err(waiting(remote, SPACE_OF_OTHERS)))
     }
 
     /// Runs a download into the directory `clone`. That of a first fetch fails once the disk has nothing to spare.
@@ -91,6 +97,18 @@ impl Poller {
             .await
             .map_err(PollError::local)?;
         Err(too_large(remote, needed))
+    }
+
+    /// Whether the repository fits only in place of more active ones.
+    async fn would_displace_others(&self, remote: &Remote, needed: u64) -> Result<bool, PollError> {
+        let spare = spare_bytes(&self.storage.root).await?;
+        if spare <= needed {
+            return Ok(false);
+        }
+
+        let session = self.storage.database.session().await.map_err(PollError::local)?;
+        let ahead = members::bytes_ahead(&session, remote.repository.repository_id, spare).await;
+        Ok(spare - needed <= ahead.map_err(PollError::local)?)
     }
 
     /// In bytes. 0 if nothing is known.
