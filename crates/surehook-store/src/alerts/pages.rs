@@ -62,11 +62,14 @@ pub async fn retire_number(client: &impl Sql, alert: &Alert, number: i32) -> Res
 
 /// Deletes a batch of the pages and alerts that resolved before the retention period. Returns whether more remain.
 pub async fn prune(client: &impl Sql, retention_days: i32) -> Result<bool, DatabaseError> {
+    // An alert's first page has the alert's id. It stays while that is open, so that no later page takes the same id.
     statement!(
         PRUNE_PAGES = "
         DELETE FROM alert_pages WHERE page_id = ANY (ARRAY(
-            SELECT page_id FROM alert_pages
-             WHERE coalesce(resolved_at, 'infinity') < now() - $1::integer * interval '1 day' LIMIT $2))"
+            SELECT page_id FROM alert_pages AS p
+             WHERE coalesce(resolved_at, 'infinity') < now() - $1::integer * interval '1 day'
+               AND NOT EXISTS (SELECT FROM alerts AS a WHERE a.alert_id = p.page_id AND a.resolved_at IS NULL)
+             LIMIT $2))"
     );
     statement!(
         PRUNE_ALERTS = "

@@ -20,6 +20,17 @@ WITH undecided AS MATERIALIZED (
             SELECT repository_id::text, pushed_at FROM expected_builds WHERE state = 'expected')
            AS waiting (repository_id, since)
      GROUP BY 1
+), replayable AS MATERIALIZED (
+    -- The commits of old dead letters. If somebody has built one by hand, its replay needs no further build.
+    SELECT DISTINCT q.aggregate_id, c.sha
+      FROM endpoints AS p
+      JOIN outbox_dlq AS q ON q.endpoint_id = p.endpoint_id
+     CROSS JOIN LATERAL (SELECT unnest(surehook_push_commits(payload, 64)) FROM outbox_events
+                          WHERE event_id = q.event_id AND created_at = q.event_created_at
+                          UNION ALL
+                         SELECT head_sha FROM pull_request_changes WHERE event_id = q.event_id) AS c (sha)
+     WHERE p.expect_status IS NOT NULL AND NOT q.is_outdated AND outbox_is_repository_event(q.event_type)
+       AND q.event_created_at < {RETENTION_START} + interval '1 hour'
 ), batch AS MATERIALIZED (
     SELECT status_id, repository_id FROM commit_statuses AS s
      WHERE created_at < {RETENTION_START}
@@ -27,6 +38,7 @@ WITH undecided AS MATERIALIZED (
        AND NOT EXISTS (SELECT FROM undecided AS u
                         WHERE u.repository_id = s.repository_id::text AND u.since < {RETENTION_START} + interval '1 hour'
                           AND s.created_at >= u.since - interval '1 hour')
+       AND NOT EXISTS (SELECT FROM replayable AS r WHERE r.aggregate_id = s.repository_id::text AND r.sha = s.sha)
      ORDER BY created_at LIMIT {PRUNED_MAX}
 ), noted AS (
     -- These repositories still count as having had a status.

@@ -98,3 +98,17 @@ async fn a_long_pause_repeats_no_build() {
     story.settings["send"] = "if-missing".into();
     assert_eq!(compare(&story).await.requests, ["refs/heads/topic of step 2"]);
 }
+
+#[tokio::test]
+#[ignore = "takes seconds"]
+async fn a_page_never_takes_the_id_of_an_expired_one() {
+    let steps = [(0, Push(MAIN), Ignores), (0, Push(TAG), Ignores), (0, Push(MAIN), Builds), (6, Push(MAIN), Ignores)];
+    assert_eq!(compare(&AgingStory::written(&steps)).await.pages, ["build_missing 2 open"]);
+}
+
+#[tokio::test]
+#[ignore = "takes seconds"]
+async fn a_dead_letter_that_was_built_by_hand_needs_no_further_build() {
+    let steps = [(0, PushAndBuild(MAIN), Rejects), (6, ReplayAll, Ignores)];
+    assert_eq!(compare(&AgingStory::written(&steps)).await.pages, ["dead_letters 0 resolved"]);
+}
