@@ -201,6 +201,8 @@ def measure(mock: Mock, server: Servers, minutes: float, is_smoke: bool) -> list
 
     if is_smoke:
         server.surehook("endpoint", "set", "acme-builds", "--expect-within=5s")
+        # The push needs a listing and a deadline, however long the report took.
+        start = time.monotonic()
         minutes = 2
     return missed + measure_server(organization, server, start, minutes)
 
