@@ -17,6 +17,8 @@ const EVENTS: &str = "SELECT concat_ws(' ', event_type, payload, CASE WHEN is_st
 const KEPT: &[&str] = &[
     "endpoint_successes",
     "endpoints",
+    "outbox_expired_subjects",
+    "outbox_expired_successes",
     "outbox_fan_out_turn",
     "outbox_identity",
     "outbox_master_key",
