@@ -125,7 +125,7 @@ impl SharedRepository {
         let Ok(repository) = crate::open_options().open(&self.git_dir) else { return false };
         let config = repository.config_snapshot();
         let key = "core.sharedRepository";
-        config.boolean(key).unwrap_or_else(|| config.string(key).is_some_and(|value| value.to_string() != "umask"))
+        config.boolean(key).unwrap_or_else(|| config.string(key).is_some_and(|value| value != "umask"))
     }
 
     /// Whether some who can push cannot write an existing reflog, or one of their directories.

@@ -1,6 +1,6 @@
 //! The tables `alert_pages` and `alert_page_numbers`: what was sent about the alerts.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use surehook_core::model::alerts::problem::page::{NamedMember, Page, PageMessage, PageNumbers};
 use surehook_core::model::alerts::problem::{Cause, Kind};
 use surehook_core::model::alerts::{Alert, kind_names};

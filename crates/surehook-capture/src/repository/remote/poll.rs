@@ -246,7 +246,7 @@ impl Poller {
             return Ok(None);
         }
 
-        let hash = upstream.list_refs().await?.values().next().map(|value| value.kind());
+        let hash = upstream.list_refs().await?.values().next().map(gix::ObjectId::kind);
         Ok(hash.filter(|hash| *hash != gix::hash::Kind::Sha1))
     }
 
