@@ -137,7 +137,8 @@ async fn a_repository_keeps_its_id_and_shows_where_it_came_from() {
         assert_eq!(client.repository(fork.id).await.unwrap().unwrap().parent.as_deref(), Some("other/source"));
 
         forge.update("acme/app", |repository| repository.is_listed = false);
-        assert_eq!(client.repository(id).await, Ok(Some(app)));
+        // GitLab's listing has no sizes.
+        assert_eq!(client.repository(id).await, Ok(Some(crate::ForgeRepository { size_bytes: Some(0), ..app })));
         forge.rename("acme/app", "acme2/app");
         assert_eq!(client.repository(id).await.unwrap().unwrap().name_in("acme"), None);
         forge.delete("acme2/app");
