@@ -255,7 +255,8 @@ impl Record {
                 || (push.kind() == RefKind::Tag && RefKind::of(&pipeline.ref_name).is_branch());
             pipeline.ref_name != push.change.ref_name
                 && pipeline.commit == push.change.after
-                && pipeline.approved_at.unwrap_or(pipeline.at).poll_period >= push.at.poll_period
+                // A pipeline that starts with a poll reports in the next period.
+                && pipeline.approved_at.unwrap_or(pipeline.at).poll_period + 1 >= push.at.poll_period
                 && has_fitting_contexts
         };
         let covering = self.polled_with(update).chain(self.successors(update));
