@@ -118,6 +118,13 @@ pub mod event_webhooks {
     pub use crate::store::operate::redeliver::redeliver_in;
 }
 
+/// The rows that retention has kept.
+pub mod kept {
+    pub use crate::store::retention::kept::{
+        HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS, stored_deliveries,
+    };
+}
+
 /// The state of the receivers behind endpoints.
 pub mod receivers {
     pub use crate::store::monitoring::receivers::{ReceiverState, states};

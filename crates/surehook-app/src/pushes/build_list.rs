@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_core::model::builds::pull_request::number_in;
 use surehook_core::model::builds::{Ending, ExpectationState, QueuePlace};
 use surehook_outbox::internal::endpoints::{BuildDeadline, build_deadlines};
+use surehook_outbox::internal::kept;
 use surehook_outbox::store::operate::history::EventSelection;
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::list::{self, BuildSelection, BuildSubset};
@@ -281,7 +282,9 @@ async fn views(
     let endings = expected::endings(&app.database, &event_ids).await?;
     let places = queues::places(&app.database, deadlines, &builds).await?;
     let similar = similar_updates(app, deadlines, &builds).await?;
-    let stored = list::stored_deliveries(&app.database, &builds).await?;
+    // A missing build outlives its delivery.
+    let delivery_ids = Vec::from_iter(builds.iter().map(|build| build.delivery_id));
+    let stored = kept::stored_deliveries(&app.database, &delivery_ids).await?;
 
     let view = |build: ExpectedBuild| {
         let endpoint = deadlines.iter().find(|deadline| deadline.endpoint_id == build.endpoint_id);

@@ -1,6 +1,7 @@
 //! The `build_checks` table, and the upkeep of expected builds and statuses.
 
 use jiff::Timestamp;
+use surehook_outbox::internal::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::postgres::session::Params;
@@ -93,10 +94,18 @@ pub async fn forget_others(database: &Database, storage_id: Uuid, endpoint_ids: 
 /// Deletes a batch of the statuses, builds and their facts that are older than the retention period, and returns whether more remain.
 /// Missing builds stay, and so do the facts that a later decision needs.
 pub async fn prune(database: &Database, retention_days: i32) -> Result<bool, DatabaseError> {
-    statement!(PRUNE_STATUSES = include_str!("sql/prune_statuses.sql"), RETENTION_START, PRUNED_MAX);
-    statement!(PRUNE_BUILDS = include_str!("sql/prune_builds.sql"), RETENTION_START, PRUNED_MAX);
+    statement!(
+        PRUNE_STATUSES = include_str!("sql/prune_statuses.sql"),
+        HEADS_AWAITING_BUILDS,
+        LETTERS_AWAITING_BUILDS,
+        STORED_EVENTS,
+        RETENTION_START,
+        PRUNED_MAX
+    );
+    statement!(PRUNE_BUILDS = include_str!("sql/prune_builds.sql"), STORED_EVENTS, RETENTION_START, PRUNED_MAX);
     statement!(
         PRUNE_PULL_REQUEST_CHANGES = include_str!("sql/prune_pull_request_changes.sql"),
+        STORED_EVENTS,
         RETENTION_START,
         PRUNED_MAX,
         IS_OPEN

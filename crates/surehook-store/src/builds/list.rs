@@ -122,19 +122,3 @@ pub async fn missed(database: &Database, event_ids: &[Uuid]) -> Result<Vec<(Uuid
     let rows = fetch_planned(Plan::Indexed, database, &LIST_MISSED, &[&event_ids]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
-
-/// The deliveries of those builds that can still be sent again. A missing build outlives its delivery and its event.
-pub async fn stored_deliveries(database: &Database, builds: &[ExpectedBuild]) -> Result<Vec<Uuid>, DatabaseError> {
-    // Each `LIMIT 1` keeps its subquery a lookup.
-    statement!(
-        LIST_STORED_DELIVERIES = "
-        SELECT b.delivery_id FROM unnest($1::uuid[]) AS b (delivery_id),
-               LATERAL (SELECT event_id, event_created_at FROM outbox_deliveries
-                         WHERE delivery_id = b.delivery_id LIMIT 1) AS d,
-               LATERAL (SELECT FROM outbox_events
-                         WHERE event_id = d.event_id AND created_at = d.event_created_at AND NOT is_erased LIMIT 1) AS e"
-    );
-    let ids = Vec::from_iter(builds.iter().map(|build| build.delivery_id));
-    let rows = fetch_planned(Plan::Indexed, database, &LIST_STORED_DELIVERIES, &[&ids]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}

@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 
 use source::{Reference, Source, crate_directory, files, is_word};
 use surehook_outbox::internal::LONG_LOCKED_LANES;
+use surehook_outbox::internal::kept::{HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS};
 
 /// Rows of top-level modules, highest first. Modules in one row may import each other, but not in a cycle.
 type Layers = &'static [&'static [&'static str]];
@@ -100,8 +101,9 @@ fn the_product_queries_no_outbox_table() {
     let mut found = BTreeSet::new();
     for (path, sql) in statements::declared_statements() {
         if !is_within(&path, "surehook_outbox") {
-            // The outbox provides this fragment.
-            let sql = sql.replace(LONG_LOCKED_LANES, "");
+            // The outbox provides these fragments.
+            let fragments = [LONG_LOCKED_LANES, HEADS_AWAITING_BUILDS, LETTERS_AWAITING_BUILDS, STORED_EVENTS];
+            let sql = fragments.iter().fold(sql, |sql, fragment| sql.replace(fragment, ""));
             let words: BTreeSet<&str> = sql.split(|character| !is_word(character)).collect();
             found.extend(words.intersection(&tables).map(|table| format!("{path} queries {table}")));
         }

@@ -86,18 +86,22 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
     let expected = [
         "outbox_delivery_hash",
         "outbox_enqueue", // The application's overload.
+        "outbox_event_source",
         "outbox_find_by_scope",
         "outbox_fingerprint",
         "outbox_ignores_case",
         "outbox_is_gone",
+        "outbox_is_repository_event",
         "outbox_is_withheld",
         "outbox_matching_endpoints",
+        "outbox_ref_class",
         "outbox_scope_key",
         "outbox_scope_matches",
         "outbox_scoped_endpoints",
         "outbox_selecting_endpoints",
         "outbox_staged_by_name",
         "outbox_staged_of_key",
+        "outbox_subject_hash",
         "outbox_subscribed_endpoints",
         "outbox_subscribes_to",
         "outbox_uuid_v7",
@@ -105,7 +109,7 @@ async fn all_functions_but_the_inlined_helpers_have_a_pinned_search_path() {
         "surehook_released_reason_code",
     ];
     let unpinned: Vec<String> = world.sql.query_one(unpinned, &[]).await.unwrap().get(0);
-    assert_eq!(unpinned, expected, "add new functions to store/migrate/functions.sql");
+    assert_eq!(unpinned, expected, "add new functions to store/installation/migrate/functions.sql");
     let exposed = "SELECT count(*) FROM pg_proc
                     WHERE prosecdef AND (proconfig IS NULL OR has_function_privilege('public', oid, 'EXECUTE'))";
     assert_eq!(world.count(exposed).await, 0);
