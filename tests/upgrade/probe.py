@@ -126,7 +126,7 @@ class Probe:
 
     def push_steps(self):
         """Each step makes one push."""
-        steps = [partial(self.push_on_disk, "imported")]
+        steps = [self.push_with_late_rescue if self.number >= 6 else partial(self.push_on_disk, "imported")]
         if self.number >= 2:
             steps += [partial(self.push_on_disk, scenario_2.WATCHED, scenario_2.AS_ALICE), self.push_to_followed]
         if self.number >= 3:
@@ -192,6 +192,13 @@ class Probe:
     def wait_for_first_missing_build(self):
         """The oldest alert gives a shared page its subject."""
         self.site.wait_for_rows(1, "alerts WHERE kind = 'build_missing' AND name = 'unbuilt'")
+
+    def push_with_late_rescue(self):
+        """On a slow machine, one check would otherwise open the alerts of both endpoints."""
+        self.site.cli("endpoint set rescuing --expect-within 1h")
+        self.push_on_disk("imported")
+        self.wait_for_first_missing_build()
+        self.site.cli("endpoint set rescuing --expect-within 1s")
 
     def push_with_precedent(self, name):
         self.wait_for_first_missing_build()
