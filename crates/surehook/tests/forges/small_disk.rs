@@ -13,18 +13,21 @@ const LARGE_BYTES: u64 = 6 << 20;
 
 #[tokio::test]
 async fn a_repository_of_unknown_size_that_does_not_fit_is_downloaded_once() {
-    let site = Site::new(Dialect::Gitlab).await;
+    let mut site = Site::new(Dialect::Gitlab).await;
+    // With a variable, commands run in their own process, where the fetches of other tests claim no space.
+    site.world.environment.push(("TEST_TIMINGS", surehook_testkit::TIMINGS.into()));
     let world = &site.world;
     let root = world.data().join("repositories");
     let Some(_volume) = SmallVolume::mount(&root) else { return };
     site.create("acme/small", &[]);
+    site.run("forge add acme {forge} --org acme");
     create_large_repository(&site);
     let requests = || site.mock.requests().iter().filter(|request| request.path.contains("large.git")).count();
 
-    let added = site.run("forge add acme {forge} --org acme");
-    assert_eq!(added["skipped"].as_array().unwrap().len(), 1, "{added}");
-    assert_eq!(added["skipped"][0]["name"], LARGE);
-    assert!(added["skipped"][0]["reason"].to_string().contains("--exclude"), "{added}");
+    let synced = site.sync();
+    assert_eq!(synced["skipped"].as_array().unwrap().len(), 1, "{synced}");
+    assert_eq!(synced["skipped"][0]["name"], LARGE);
+    assert!(synced["skipped"][0]["reason"].to_string().contains("--exclude"), "{synced}");
     let first_attempt = requests();
 
     site.mock.commit("acme/small", "main");

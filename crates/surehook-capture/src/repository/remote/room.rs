@@ -61,7 +61,9 @@ impl Poller {
             loop {
                 let claimed = CLAIMED_BYTES.load(Ordering::Relaxed);
                 let spare = spare_bytes(&self.storage.root).await?;
-                if spare <= needed {
+                // A running download that has used all the space is about to be discarded.
+                let will_be_freed = spare == 0 && claimed > 0;
+                if spare <= needed && !will_be_freed {
                     return Err(too_large(remote, needed));
                 }
                 if claimed == 0 || claimed.saturating_add(claim) <= spare {
