@@ -220,5 +220,5 @@ class SinceFormat1:
 
     def check_backup_data_survives(self):
         self.fixture.restore("backup")
-        self.drain()
-        self.assert_pending_work_arrived()
+        for line in ("event list", "delivery list", "dlq list"):
+            self.assert_contains(self.site.cli(line), self.expected["listings"][line], line)
