@@ -48,7 +48,8 @@ def blocks(text, language):
 
 
 def comparable_lines(text):
-    """The lines of an output, without commit ids, ages and column widths."""
+    """The lines of an output, without commit ids, the hosts of their links, ages and column widths."""
+    text = re.sub(r"https?://[^/\s]+(/\S+/commit/)\S+", r"\1COMMIT", text)
     text = re.sub(r"\b[0-9a-f]{7}\b", "COMMIT", text)
     text = re.sub(r"\b(\d+ \w+ )+ago\b|\b(just )?now\b", "AGE", text)
     return [" ".join(line.split()) for line in text.splitlines()]
