@@ -300,3 +300,21 @@ async fn a_long_first_comparison_reads_each_page_of_its_search_once() {
     pulls.push(110, "b", 1);
     assert_eq!(pulls.compare().await, ["ci updated 110 b*"]);
 }
+
+#[tokio::test]
+async fn the_first_comparison_does_not_read_old_pull_requests_whose_heads_are_listed() {
+    let pulls = PullSite::new(Dialect::Github).await;
+    let ForgeSite { test, mock, .. } = &pulls.site;
+    let _worker = test.start_worker();
+    // The search has room for ten pages, so the repository is listed instead.
+    mock.set_page_size_max(2);
+    for _ in 0..21 {
+        pulls.open("a", 120);
+    }
+
+    pulls.assert_nothing_is_sent().await;
+    assert_eq!(requests_with(&pulls.site, "/pulls/"), 0);
+
+    pulls.push(21, "b", 1);
+    assert_eq!(pulls.compare().await, ["ci updated 21 b*"]);
+}

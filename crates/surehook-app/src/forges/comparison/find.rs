@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::forges::budget::{Backlog, Priority, PullSweep};
-use surehook_core::model::forges::comparison::{ListedVerdict, judge_listed};
+use surehook_core::model::forges::comparison::{ListedVerdict, PullSource, PullState, judge_listed};
 use surehook_forge::ListedPull;
 use surehook_outbox::DatabaseError;
 use surehook_store::forges::comparisons::{self, ComparedRepository};
@@ -105,14 +105,44 @@ impl Comparer<'_> {
         if by_key.is_empty() {
             return Ok(());
         }
-        let session = self.app.database.session().await?;
-        let recorded = pull_requests::find(&session, connection_id, &Vec::from_iter(by_key.keys().copied())).await?;
+
+        let keys = Vec::from_iter(by_key.keys().copied());
+        let recorded = pull_requests::find(&self.app.database.session().await?, connection_id, &keys).await?;
         let mut changed = Vec::new();
         for (key, pull) in by_key {
+            if is_baseline
+                && let Some(state) = self.state_without_event(&pull)
+                && self.record_first_state(key, state).await?
+            {
+                continue;
+            }
             if judge_listed(recorded.get(&key), pull.updated_at, pull.state.as_ref()) == ListedVerdict::Changed {
                 changed.push(ChangedPull { key, changed_at: pull.updated_at });
             }
         }
-        pull_reads::add_changed(&session, connection_id, &changed, is_baseline).await
+        pull_reads::add_changed(&self.app.database.session().await?, connection_id, &changed, is_baseline).await
+    }
+
+    /// The listed state of an open pull request that is older than all endpoints. A read for the baseline would only
+    /// record that state, and thousands of reads would spend the rate limit.
+    fn state_without_event<'p>(&self, pull: &'p ListedPull) -> Option<&'p PullState> {
+        let created_at = pull.created_at?.checked_sub(self.skew()).ok()?;
+        if self.run.selections.values().any(|since| *since <= created_at) || self.is_recent(pull.updated_at) {
+            return None;
+        }
+        pull.state.as_ref().filter(|state| state.is_open && !state.head.is_empty())
+    }
+
+    /// Returns false if the pull request already has a state, as after a webhook.
+    async fn record_first_state(&self, key: PullKey, state: &PullState) -> Result<bool, DatabaseError> {
+        let mut session = self.app.database.session().await?;
+        let transaction = session.transaction().await?;
+        let is_first = pull_requests::lock(&transaction, key).await?.is_none();
+        if is_first {
+            pull_requests::save(&transaction, key, state, PullSource::Unsent, None).await?;
+            pull_requests::set_compared(&transaction, key, Some(state.updated_at)).await?;
+        }
+        transaction.commit().await?;
+        Ok(is_first)
     }
 }
