@@ -78,7 +78,8 @@ impl WaitArgs {
 /// Says on standard error how much the first fetches will download.
 pub(super) fn print_estimate(forge: &ForgeView) {
     match forge.unfetched_bytes {
-        Some(bytes) => eprintln!("The first fetches will download about {}.", size_words(bytes)),
+        // A forge lists a new or tiny repository with the size 0.
+        Some(bytes) => eprintln!("The first fetches will download about {}.", size_words(bytes.max(1))),
         None if forge.pending > 0 => {
             eprintln!("The forge lists no sizes. A first fetch stops before it fills the disk.");
         }
