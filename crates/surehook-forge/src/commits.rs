@@ -48,10 +48,11 @@ impl Client {
 fn listed_commit(fields: &Value) -> Option<ListedCommit> {
     let id = commit(&fields["sha"]).or_else(|| commit(&fields["id"]))?;
     let committed_at = time(&fields["commit"]["committer"]["date"]).or(time(&fields["committed_date"]))?;
+    let author = text(&fields["commit"]["author"]["name"]).or_else(|| text(&fields["author_name"]));
     let committer = text(&fields["commit"]["committer"]["name"]).or_else(|| text(&fields["committer_name"]));
     let message = fields["commit"]["message"].as_str().or(fields["message"].as_str()).unwrap_or_default();
     Some(ListedCommit {
-        commit: BranchCommit::new(id, committer.unwrap_or_default(), committed_at, message),
+        commit: BranchCommit::new(id, author, committer.unwrap_or_default(), committed_at, message),
         first_parent: commit(&fields["parents"][0]["sha"]).or_else(|| commit(&fields["parent_ids"][0])),
     })
 }

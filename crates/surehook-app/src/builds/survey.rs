@@ -25,7 +25,7 @@ use super::heads::read_repository;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
 
 /// The existing heads that are read for one class.
-pub(super) const SAMPLED_HEADS_MAX: usize = 8;
+const SAMPLED_HEADS_MAX: usize = 8;
 
 /// One survey of one repository.
 struct Survey<'a> {

@@ -15,7 +15,7 @@ use crate::forges::new_site;
 pub(super) const HOUR: SignedDuration = SignedDuration::from_hours(1);
 
 /// Adds a commit with an old date to a branch, and reports these contexts for it. The message `Edit FILE` changes
-/// that file.
+/// that file. A bot commits the changes of `VERSION`, and Ada all others.
 pub(super) fn commit(site: &ForgeSite, name: &str, branch: &str, message: &str, contexts: &[&str]) -> String {
     let mock = &site.mock;
     let ref_name = format!("refs/heads/{branch}");
@@ -28,7 +28,8 @@ pub(super) fn commit(site: &ForgeSite, name: &str, branch: &str, message: &str, 
     }
     let tree = mock.git(name, ["write-tree"]);
 
-    let person = "Ada <ada@example.org> 1700000000 +0000";
+    let committer = if message == "Edit VERSION" { "bot" } else { "Ada" };
+    let person = format!("{committer} <ada@example.org> 1700000000 +0000");
     let text = format!("tree {tree}{parent}\nauthor {person}\ncommitter {person}\n\n{message}\n");
     std::fs::write(mock.path(name).join("new-commit"), text).unwrap();
     let sha = mock.git(name, ["hash-object", "-w", "-t", "commit", "new-commit"]);
@@ -68,9 +69,10 @@ async fn unbuilt_heads_are_found_with_and_without_a_mirror() {
         commit(&site, "acme/app", "main", "Built", &["ci/test", "preview"]);
         let lost = commit(&site, "acme/app", "main", "Lost", &["preview"]);
         commit(&site, "acme/skipped", "main", "Built", &["ci/test"]);
-        commit(&site, "acme/skipped", "main", "Tidy [skip ci]", &[]);
+        let marked = commit(&site, "acme/skipped", "main", "Tidy [skip ci]", &[]);
         site.mock.open_pull("acme/app", &commit(&site, "acme/app", "a", "Built too", &["ci/test"]), HOUR);
-        site.mock.open_pull("acme/app", &commit(&site, "acme/app", "b", "Tidy [skip ci]", &[]), HOUR);
+        let marked_pull = commit(&site, "acme/app", "b", "Tidy [skip ci]", &[]);
+        site.mock.open_pull("acme/app", &marked_pull, HOUR);
         let lost_pull = commit(&site, "acme/app", "c", "Lost too", &[]);
         site.mock.open_pull("acme/app", &lost_pull, HOUR);
         if is_cloned {
@@ -84,11 +86,13 @@ async fn unbuilt_heads_are_found_with_and_without_a_mirror() {
 
         let report = check(&site, "early", json!({ "expect_status": "200", "expect_builds": "usual" })).await;
         assert_eq!(commits(&report, "too_recent"), json!([lost]), "{report}");
+        assert_eq!(commits(&report, "unbuilt"), json!([lost_pull]), "{report}");
         assert_warns(&report, "stay unconfirmed");
 
         site.test.execute("UPDATE remote_hints SET activity_at = activity_at - interval '1 hour'").await;
         let report = check(&site, "ci", json!({ "expect_status": "*" })).await;
-        assert_eq!(commits(&report, "unbuilt"), json!([lost, lost_pull]), "{report}");
+        // An endpoint that expects all builds ignores skip markers, as its alert does.
+        assert_eq!(commits(&report, "unbuilt"), json!([lost, marked_pull, lost_pull, marked]), "{report}");
         assert_eq!(report["findings"]["unbuilt"][0]["branch"], "main");
         assert_eq!(report["findings"]["without_ci"], json!(["acme/empty"]));
         assert_warns(&report, "endpoint set ci --expect-status 'ci/*'");

@@ -131,6 +131,26 @@ async fn a_head_has_the_excuses_that_its_push_would_have() {
 }
 
 #[tokio::test]
+async fn earlier_commits_excuse_a_bot_and_reveal_a_long_outage() {
+    let site = new_site(Dialect::Github).await;
+    create(&site, "acme/outage", HOUR, &["Lost"; 9]);
+    for (name, beneath) in [("acme/released", &["ci"][..]), ("acme/code", &[][..])] {
+        create(&site, name, HOUR, &[]);
+        for _ in 0..2 {
+            commit(&site, name, "main", "Edit VERSION", &[]);
+            commit(&site, name, "main", "Built", &["ci"]);
+        }
+        commit(&site, name, "main", "Edit main.rs", beneath);
+        commit(&site, name, "main", "Edit VERSION", &[]);
+    }
+    site.connect_without_fetching(json!({})).await;
+
+    let report = check_usual(&site).await;
+    assert_eq!(named(&report), ["code", "outage"], "{report}");
+    assert_eq!(report["findings"]["unbuilt"][0]["unbuilt_ancestor"]["title"], "Edit main.rs");
+}
+
+#[tokio::test]
 async fn scheduled_runs_do_not_hide_the_build_of_a_head() {
     for dialect in Dialect::ALL {
         let site = new_site(dialect).await;

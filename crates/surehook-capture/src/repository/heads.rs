@@ -99,8 +99,9 @@ pub fn default_branch(git_dir: &Path, repository_id: Uuid, count: usize) -> Opti
     for id in ids {
         let committed_at = Timestamp::from_second(objects.link(id).ok()?.seconds).unwrap_or_default();
         let bytes = objects.commit(id).ok()?;
-        let object::Commit { committer, message, .. } = object::commit(&bytes)?;
-        commits.push(BranchCommit::new(id.to_string(), text(committer.name), committed_at, &text(message)));
+        let object::Commit { author, committer, message, .. } = object::commit(&bytes)?;
+        let author = Some(text(author.name));
+        commits.push(BranchCommit::new(id.to_string(), author, text(committer.name), committed_at, &text(message)));
     }
     Some((ref_name.strip_prefix("refs/heads/")?.to_owned(), commits))
 }

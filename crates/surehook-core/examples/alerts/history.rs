@@ -7,6 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Deserialize;
 use surehook_core::model::builds::keys::{EventKeys, UpdateKeys};
 use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::sample::SampledHead;
 use surehook_core::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 use surehook_core::model::builds::{
     BuildTarget, Report, SkipRequest, Update, UpdateKind, is_only_documentation, short_ref_name,
@@ -91,6 +92,21 @@ impl Line {
             origin: StatusOrigin { branch: Some(short_ref_name(&self.ref_name).into()), ..StatusOrigin::default() },
         };
         (0..).zip(&self.contexts).map(report).collect()
+    }
+
+    /// A push, as a check would read its head.
+    pub(crate) fn sampled_head(&self) -> SampledHead {
+        SampledHead {
+            branch: short_ref_name(&self.ref_name).into(),
+            commit: self.sha(),
+            person: self.committer.clone().unwrap_or_default(),
+            has_other_author: self.author != self.committer,
+            changed_at: time(self.t.into()),
+            has_skip_marker: self.skip_marker,
+            paths: self.paths.clone(),
+            reports: if self.starts_build { self.reports() } else { Vec::new() },
+            ..SampledHead::default()
+        }
     }
 
     /// A mirror lacks the commits of a fork.

@@ -1,6 +1,7 @@
 //! `benches/run alerts`: replays the histories on standard input through the rules about builds, and counts false alerts
 //! and silent losses. `benches/histories/README.md` describes the data and the method.
 
+mod first_check;
 mod history;
 mod replay;
 
@@ -57,6 +58,9 @@ fn measure(repositories: &[Vec<Event>]) -> Result<(), String> {
     }
 
     print_causes(&healthy);
+
+    let named = first_check::false_findings(repositories);
+    println!("\nA first check falsely names {} of {} default branches: {named:?}", named.len(), repositories.len());
     Ok(())
 }
 

@@ -8,6 +8,7 @@ mod sampler;
 mod selection;
 mod text;
 
+use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
@@ -19,7 +20,7 @@ use surehook_core::model::endpoints::filter::BuildRules;
 use surehook_core::model::forges::DORMANT_AFTER;
 use surehook_core::model::message::Warning;
 use surehook_outbox::Database;
-use surehook_outbox::internal::endpoints::build_deadlines;
+use surehook_outbox::internal::endpoints::{SendMode, build_deadlines};
 use surehook_store::builds::samples::{self, SampledRepository};
 use surehook_store::installation;
 use utoipa::ToSchema;
@@ -97,6 +98,11 @@ struct CheckRun<'a> {
     rules: BuildRules,
     within: SignedDuration,
     expects_only_usual: bool,
+    /// The alert ignores bots, and previews beside a CI server.
+    chooses_contexts: bool,
+    honors_skip_markers: bool,
+    /// The number of earlier commits that it has examined for excuses.
+    examined_commits: AtomicUsize,
     is_installation_paused: bool,
     extent: CheckExtent,
 }
@@ -123,6 +129,7 @@ pub async fn check_to_extent(
     let filter = Routing::load(&database.session().await?, endpoint.endpoint_id).await?.filter;
     let glob = ContextGlob::parse(&deadline.context).map_err(AppError::invalid)?;
     let is_installation_paused = installation::is_paused(database).await?;
+    let honors_skip_markers = deadline.expects_only_usual || deadline.send == SendMode::IfMissing || filter.skip_ci;
     let run = CheckRun {
         database,
         endpoint_id: endpoint.endpoint_id,
@@ -131,6 +138,9 @@ pub async fn check_to_extent(
         rules: BuildRules { is_in_scope: true, filter, pull_requests: expected_pull_requests(&deadline) },
         within: SignedDuration::from_secs(deadline.within_s.into()),
         expects_only_usual: deadline.expects_only_usual,
+        chooses_contexts: deadline.expects_only_usual && deadline.context == "*",
+        honors_skip_markers,
+        examined_commits: AtomicUsize::new(0),
         is_installation_paused,
         extent,
     };
@@ -189,8 +199,7 @@ impl BuildCheck {
         self.warnings = text::gap_warnings(&gaps);
 
         self.findings = SampleFindings::of(&samples, &run.glob, run.clock.as_of);
-        // With these settings, the alert itself ignores previews and bots.
-        if run.expects_only_usual && self.expect_status == "*" {
+        if run.chooses_contexts {
             self.findings.masking_contexts.clear();
             self.findings.suggested_glob = None;
         }

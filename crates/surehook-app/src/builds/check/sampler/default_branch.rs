@@ -1,27 +1,31 @@
 //! Reads the head of the default branch, and as many of its first parents as its verdict needs.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use jiff::Timestamp;
 use surehook_capture::repository::{heads, pull_request};
-use surehook_core::model::builds::is_only_documentation;
-use surehook_core::model::builds::sample::{BranchCommit, HeadVerdict, SampledHead, is_conclusive};
+use surehook_core::model::builds::sample::{
+    BranchCommit, HeadVerdict, LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, SampledHead, is_conclusive, probed_depths,
+    teaching_depths,
+};
 use surehook_forge::ChangeSet;
 
 use super::{Gap, Sampler};
 use crate::builds::heads::read_repository;
 use crate::builds::reader::ReadError;
-use crate::builds::survey::SAMPLED_HEADS_MAX;
 
 /// Stands for the default branch, whatever its name.
 const UNNAMED_BRANCH: &str = "HEAD";
+/// For one check. In an outage every head is unbuilt, and the search for their excuses would spend the rate limit.
+const EXAMINED_COMMITS_MAX: usize = 200;
 
 impl Sampler<'_> {
     pub(super) async fn read_default_branch(&mut self) -> Result<(), ReadError> {
         let Some((branch, commits)) = self.default_branch().await? else { return Ok(()) };
-        let chain = Vec::from_iter(commits.into_iter().map(|commit| self.head_of_commit(&branch, commit)));
-        for commit in &chain {
-            self.add_head(commit.clone()).await?;
+        self.heads = Vec::from_iter(commits.into_iter().map(|commit| self.head_of_commit(&branch, commit)));
+        for depth in probed_depths(&self.heads) {
+            self.read_statuses(depth).await?;
             if is_conclusive(&self.heads, &self.run.glob) || self.heads[0].is_partial {
                 break;
             }
@@ -29,7 +33,7 @@ impl Sampler<'_> {
 
         let Some(due_at) = self.deadline_of_unbuilt_head() else { return Ok(()) };
         if self.run.expects_only_usual {
-            Box::pin(self.read_excuses(&chain)).await?;
+            Box::pin(self.read_excuses()).await?;
         }
         self.heads[0].due_at = Some(due_at);
         Ok(())
@@ -38,7 +42,7 @@ impl Sampler<'_> {
     /// Its name and its latest commits: from the disk, or else from the forge.
     async fn default_branch(&mut self) -> Result<Option<(String, Vec<BranchCommit>)>, ReadError> {
         if self.forge.is_none() || !self.repository.is_outdated {
-            let read = |git_dir: &Path, id| heads::default_branch(git_dir, id, SAMPLED_HEADS_MAX);
+            let read = |git_dir: &Path, id| heads::default_branch(git_dir, id, LISTED_COMMITS_MAX);
             if let Some(found) = read_repository(self.run.database, self.repository.repository_id, read).await? {
                 return Ok(Some(found));
             }
@@ -48,7 +52,8 @@ impl Sampler<'_> {
             self.gap = Some(Gap::NoFiles);
             return Ok(None);
         };
-        let commits = client.first_parents(source.upstream_id, &source.name, UNNAMED_BRANCH, SAMPLED_HEADS_MAX).await?;
+        let commits =
+            client.first_parents(source.upstream_id, &source.name, UNNAMED_BRANCH, LISTED_COMMITS_MAX).await?;
         let branch = self.repository.default_branch.as_deref().unwrap_or(UNNAMED_BRANCH);
         Ok(Some((branch.to_owned(), commits)))
     }
@@ -59,9 +64,11 @@ impl Sampler<'_> {
             url: self.repository.web_url.as_ref().map(|url| format!("{url}/commit/{}", commit.id)),
             commit: commit.id,
             title: commit.title,
+            has_other_author: commit.author.as_ref().is_some_and(|author| *author != commit.committer),
             person: commit.committer,
             changed_at: commit.committed_at,
-            has_skip_marker: commit.has_skip_marker,
+            has_skip_marker: commit.has_skip_marker && self.run.honors_skip_markers,
+            is_unread: true,
             ..SampledHead::default()
         }
     }
@@ -79,54 +86,92 @@ impl Sampler<'_> {
     }
 
     /// Reads the files of the commits since the last build, until one of them is not excused.
-    async fn read_excuses(&mut self, chain: &[SampledHead]) -> Result<(), ReadError> {
-        let usual = self.known.with(&self.heads);
-        let unbuilt = self.heads.iter().take_while(|head| !head.is_built(&self.run.glob)).count();
-        for index in 0..unbuilt {
-            self.heads[index].paths = self.changed_paths(chain, index).await?;
+    async fn read_excuses(&mut self) -> Result<(), ReadError> {
+        let unbuilt = self.heads.iter().take_while(|head| !head.is_unread && !head.is_built(&self.run.glob)).count();
+        for depth in 0..unbuilt {
+            self.read_paths(depth).await?;
+            self.read_similar_commits(depth).await?;
 
             // Another service may build documentation that this endpoint's CI server skips.
-            let commit = &self.heads[index];
-            match usual.judge(commit) {
+            match self.verdict(depth) {
                 HeadVerdict::Excused => {}
-                HeadVerdict::Missing if commit.is_documentation() => {}
+                HeadVerdict::Missing if self.heads[depth].is_documentation() => {}
                 HeadVerdict::Missing | HeadVerdict::Unproven => return Ok(()),
             }
         }
 
-        if self.heads.iter().any(SampledHead::is_documentation) {
-            self.read_earlier_documentation(chain, unbuilt).await?;
+        if self.heads[..unbuilt].iter().any(SampledHead::is_documentation) {
+            self.read_earlier_documentation(unbuilt).await?;
+            // With a precedent, documentation needs a learned excuse too.
+            for depth in 0..unbuilt {
+                self.read_similar_commits(depth).await?;
+            }
+        }
+        Ok(())
+    }
+
+    fn verdict(&self, depth: usize) -> HeadVerdict {
+        self.known.with_history(&self.heads, &self.run.glob).judge(&self.heads[depth])
+    }
+
+    /// Reads earlier changes of the same areas by the same committer, until they excuse an unbuilt commit or cannot.
+    async fn read_similar_commits(&mut self, depth: usize) -> Result<(), ReadError> {
+        let keys = self.heads[depth].keys().keys;
+        for earlier in teaching_depths(&self.heads, &self.heads[depth].person, &self.run.glob) {
+            if keys.is_empty() || self.verdict(depth) != HeadVerdict::Missing {
+                break;
+            }
+            if self.run.examined_commits.fetch_add(1, Ordering::Relaxed) >= EXAMINED_COMMITS_MAX {
+                break;
+            }
+
+            self.read_paths(earlier).await?;
+            let earlier_keys = self.heads[earlier].keys().keys;
+            if earlier_keys.is_disjoint(&keys) {
+                continue;
+            }
+
+            self.read_statuses(earlier).await?;
+            if !self.heads[earlier].is_built(&self.run.glob) {
+                // A miss counts only after a later build.
+                self.read_statuses(earlier - 1).await?;
+            } else if earlier_keys.is_subset(&keys) {
+                break;
+            }
         }
         Ok(())
     }
 
     /// Reads the commits from `start` on that can be a precedent for documentation, as a survey would.
-    async fn read_earlier_documentation(&mut self, chain: &[SampledHead], start: usize) -> Result<(), ReadError> {
-        for index in start..chain.len().saturating_sub(1) {
-            let paths = self.changed_paths(chain, index).await?;
-            if !is_only_documentation(paths.iter().flatten()) {
-                continue;
+    async fn read_earlier_documentation(&mut self, start: usize) -> Result<(), ReadError> {
+        let oldest = self.heads.len().min(LATEST_COMMITS_MAX) - 1;
+        for depth in start..oldest {
+            self.read_paths(depth).await?;
+            if self.heads[depth].is_documentation() {
+                // The precedent needs the statuses of its parent too.
+                self.read_statuses(depth).await?;
+                self.read_statuses(depth + 1).await?;
             }
-
-            // The precedent needs the statuses of its parent too.
-            while self.heads.len() <= index + 1 {
-                self.add_head(chain[self.heads.len()].clone()).await?;
-            }
-            self.heads[index].paths = paths;
         }
         Ok(())
     }
 
-    /// The files that one commit of the chain changes: from the disk, or else from the forge.
-    async fn changed_paths(&self, chain: &[SampledHead], index: usize) -> Result<Option<Vec<String>>, ReadError> {
-        let commit = chain[index].commit.clone();
-        let parent = chain.get(index + 1).map(|parent| parent.commit.clone());
-        let read = move |git_dir: &Path, id| pull_request::read(git_dir, id, &commit, parent.as_deref())?.paths;
-        if let Some(paths) = read_repository(self.run.database, self.repository.repository_id, read).await? {
-            return Ok(Some(paths));
+    /// Reads the files that one commit changes: from the disk, or else from the forge.
+    async fn read_paths(&mut self, depth: usize) -> Result<(), ReadError> {
+        let parent = self.heads.get(depth + 1).map(|parent| parent.commit.clone());
+        let head = &mut self.heads[depth];
+        if head.paths.is_none() {
+            let commit = head.commit.clone();
+            let read = move |git_dir: &Path, id| pull_request::read(git_dir, id, &commit, parent.as_deref())?.paths;
+            head.paths = read_repository(self.run.database, self.repository.repository_id, read).await?;
         }
 
-        let Some((client, source)) = &self.forge else { return Ok(None) };
-        Ok(client.changed_paths(source.upstream_id, &source.name, ChangeSet::Commit(&chain[index].commit)).await?)
+        if head.paths.is_none()
+            && let Some((client, source)) = &self.forge
+        {
+            let change = ChangeSet::Commit(&head.commit);
+            head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
+        }
+        Ok(())
     }
 }

@@ -113,9 +113,12 @@ pub(super) async fn read(
     let is_final = earlier.is_some() || sampler.forge.is_none() || sampler.gap.is_some() || sampler.is_dormant;
     let gap = sampler.gap.take().or_else(|| sampler.unseen_results());
     let Sampler { mut heads, known, unreadable_runs, is_dormant, .. } = sampler;
+    heads.truncate(heads.iter().rposition(|head| !head.is_unread).map_or(0, |last| last + 1));
+    heads.shrink_to_fit();
 
     let others = facts::latest_statuses(run.database, repository.repository_id).await?;
-    let mut sample = RepositorySample::new(&repository.name, &heads, &others, &known);
+    let mut sample = RepositorySample::new(&repository.name, &heads, &others, &known, &run.glob);
+    sample.accepts_previews = run.chooses_contexts;
     sample.is_incomplete = gap.is_some() || !is_final;
     for head in &mut heads {
         head.reports = Vec::new();
@@ -162,9 +165,14 @@ impl Sampler<'_> {
         Ok(())
     }
 
-    /// Reads the statuses of a head, and adds it. The connection's request budget applies, but not the budget for extra
+    /// Reads the statuses of a head once. The connection's request budget applies, but not the budget for extra
     /// reads, which is left to the builds that are expected.
-    async fn add_head(&mut self, mut head: SampledHead) -> Result<(), ReadError> {
+    async fn read_statuses(&mut self, index: usize) -> Result<(), ReadError> {
+        let head = &mut self.heads[index];
+        if !head.is_unread {
+            return Ok(());
+        }
+
         let repository_id = self.repository.repository_id;
         if let Some((client, source)) = &self.forge {
             let mut reader = Reader::new(self.run.database, client.clone(), self.run.clock);
@@ -175,7 +183,7 @@ impl Sampler<'_> {
 
         let mut stored = facts::statuses_of(self.run.database, repository_id, &[&head.commit]).await?;
         head.reports = stored.remove(&head.commit).unwrap_or_default();
-        self.heads.push(head);
+        head.is_unread = false;
         Ok(())
     }
 

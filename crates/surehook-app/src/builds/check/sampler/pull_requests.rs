@@ -75,9 +75,11 @@ impl Sampler<'_> {
             person: pull.author.clone().unwrap_or_default(),
             changed_at: pull.updated_at,
             url: self.repository.web_url.as_ref().map(|url| client.pull_request_url(url, pull.number)),
+            is_unread: true,
             ..SampledHead::default()
         };
-        self.add_head(head).await
+        self.heads.push(head);
+        self.read_statuses(self.heads.len() - 1).await
     }
 
     /// Reads what can excuse those that lack a build. It asks the forge, because the mirror lacks the commits of forks.
@@ -93,8 +95,10 @@ impl Sampler<'_> {
                 continue;
             }
 
-            let commits = client.first_parents(source.upstream_id, &source.name, &head.commit, 1).await?;
-            head.has_skip_marker = commits.iter().any(|commit| commit.has_skip_marker);
+            if self.run.honors_skip_markers {
+                let commits = client.first_parents(source.upstream_id, &source.name, &head.commit, 1).await?;
+                head.has_skip_marker = commits.iter().any(|commit| commit.has_skip_marker);
+            }
             if self.run.expects_only_usual && !head.has_skip_marker {
                 let change = ChangeSet::PullRequest(pull.number);
                 head.paths = client.changed_paths(source.upstream_id, &source.name, change).await?;
@@ -107,7 +111,7 @@ impl Sampler<'_> {
     fn needs_build(&self, pull: &ListedPull) -> bool {
         pull.state.as_ref().is_some_and(|state| state.is_open && !state.is_draft)
             && self.run.clock.as_of.duration_since(pull.updated_at) <= PULL_REQUEST_AGE_MAX
-            && !pull.facts.has_skip_marker
+            && !(pull.facts.has_skip_marker && self.run.honors_skip_markers)
             && matches!(self.run.rules.demand(DeliveredChange::PullRequest(&pull.facts)), Demand::Build { .. })
     }
 }

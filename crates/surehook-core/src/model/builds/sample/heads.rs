@@ -23,6 +23,8 @@ const TITLE_CHARS_MAX: usize = 100;
 pub struct BranchCommit {
     pub id: String,
     pub title: String,
+    /// `None` if the forge names none.
+    pub author: Option<String>,
     pub committer: String,
     pub committed_at: Timestamp,
     pub has_skip_marker: bool,
@@ -38,6 +40,8 @@ pub struct SampledHead {
     pub title: String,
     /// The name of the committer, or the account of a pull request's author.
     pub person: String,
+    /// Its committer is not its author, as after a merge in the forge.
+    pub has_other_author: bool,
     pub changed_at: Timestamp,
     pub url: Option<String>,
     pub has_skip_marker: bool,
@@ -48,6 +52,8 @@ pub struct SampledHead {
     pub reports: Vec<Report>,
     /// It has more results than `reports`.
     pub is_partial: bool,
+    /// Its results have not been requested.
+    pub is_unread: bool,
 }
 
 /// What is known about the builds of one repository.
@@ -63,13 +69,20 @@ pub enum HeadVerdict {
     Missing,
     /// It needs no build, but its parent may.
     Excused,
-    /// Nothing is known against it or its parents: its results are partial, or its skip marker may cover them all.
+    /// Nothing is known against it or its parents: its results are unknown, or its skip marker may cover them all.
     Unproven,
 }
 
 impl BranchCommit {
-    pub fn new(id: String, committer: String, committed_at: Timestamp, message: &str) -> Self {
-        Self { id, title: title_of(message), committer, committed_at, has_skip_marker: has_skip_marker(message) }
+    pub fn new(id: String, author: Option<String>, committer: String, committed_at: Timestamp, message: &str) -> Self {
+        Self {
+            id,
+            title: title_of(message),
+            author,
+            committer,
+            committed_at,
+            has_skip_marker: has_skip_marker(message),
+        }
     }
 }
 
@@ -91,7 +104,7 @@ impl SampledHead {
         }
     }
 
-    fn keys(&self) -> UpdateKeys {
+    pub fn keys(&self) -> UpdateKeys {
         match (self.pull_request, self.paths.as_deref()) {
             (Some(_), paths) => UpdateKeys::of_pull_request(Some(&self.person), paths),
             (None, Some(paths)) => UpdateKeys::of_change(self.class(), &self.person, paths),
@@ -139,7 +152,7 @@ impl UsualBuilds {
 
     /// What the alert would decide if this head were pushed alone, and its build never started.
     pub fn judge(&self, head: &SampledHead) -> HeadVerdict {
-        if head.is_partial {
+        if head.is_partial || head.is_unread {
             return HeadVerdict::Unproven;
         }
 

@@ -6,6 +6,7 @@
 
 mod contexts;
 mod heads;
+mod history;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +19,8 @@ use utoipa::ToSchema;
 use self::contexts::glob_for;
 pub(super) use self::contexts::is_auxiliary;
 pub use self::heads::{BranchCommit, HeadVerdict, SampledHead, UsualBuilds, is_conclusive, title_of};
+pub use self::history::{LATEST_COMMITS_MAX, LISTED_COMMITS_MAX, probed_depths, teaching_depths};
+use super::reporter::Reporter;
 use super::status::Trigger;
 use super::{ContextGlob, Report};
 
@@ -30,6 +33,8 @@ pub struct RepositorySample {
     pub name: String,
     /// Some of its results could not be read.
     pub is_incomplete: bool,
+    /// Its previews are its builds if it has no CI server.
+    pub accepts_previews: bool,
     has_statuses: bool,
     contexts: BTreeSet<String>,
     usual: UsualBuilds,
@@ -91,7 +96,7 @@ pub struct UnbuiltAncestor {
 
 impl RepositorySample {
     /// `others` are statuses of any of its commits, such as those of tags. `known` is what the alert has learned.
-    pub fn new(name: &str, heads: &[SampledHead], others: &[Report], known: &UsualBuilds) -> Self {
+    pub fn new(name: &str, heads: &[SampledHead], others: &[Report], known: &UsualBuilds, glob: &ContextGlob) -> Self {
         let mut contexts = contexts_of(others);
         contexts.extend(heads.iter().flat_map(|head| contexts_of(&head.reports)));
 
@@ -105,14 +110,24 @@ impl RepositorySample {
         }
 
         // A check holds the samples of all repositories, so only those that need them keep what is usual.
-        let usual = if awaited.is_empty() { UsualBuilds::default() } else { known.with(heads) };
+        let usual = if awaited.is_empty() { UsualBuilds::default() } else { known.with_history(heads, glob) };
         let has_statuses = heads.iter().any(|head| !head.reports.is_empty());
-        Self { name: name.to_owned(), is_incomplete: false, has_statuses, contexts, usual, awaited }
+        Self { name: name.to_owned(), has_statuses, contexts, usual, awaited, ..Self::default() }
     }
 
     /// Whether reading it has failed before any head showed a status.
     pub fn is_unread(&self) -> bool {
         self.is_incomplete && !self.has_statuses
+    }
+
+    /// The contexts of its previews in lowercase, if those are its builds.
+    fn previews_as_builds(&self) -> Option<BTreeSet<String>> {
+        let builder = Reporter::builder_among(self.contexts.iter().map(|context| Reporter::named_in(context)));
+        if !self.accepts_previews || builder.max(self.usual.precedents.builder()) == Reporter::CiServer {
+            return None;
+        }
+        let previews = self.contexts.iter().filter(|context| Reporter::named_in(context) == Reporter::Preview);
+        Some(previews.map(|context| context.to_lowercase()).collect())
     }
 }
 
@@ -144,7 +159,7 @@ impl SampleFindings {
 
         let builds = BTreeSet::from_iter(builds.into_iter().map(str::to_lowercase));
         for sample in samples {
-            findings.add(sample, &builds, now);
+            findings.add(sample, sample.previews_as_builds().as_ref().unwrap_or(&builds), now);
         }
 
         findings.unbuilt.sort();

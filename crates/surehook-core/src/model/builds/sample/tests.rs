@@ -1,5 +1,7 @@
 //! Tables of samples and their findings.
 
+use jiff::SignedDuration;
+
 use super::*;
 use crate::model::builds::status::{CommitStatus, StatusOrigin, StatusState};
 
@@ -20,13 +22,17 @@ fn report(context: &str) -> Report {
 }
 
 /// Each head is a kind and its contexts. `main` and `pull` are due, `new` is not yet, and the others need no build.
-/// A colon adds a changed file, a skip marker, or that its results are partial.
+/// A colon adds a changed file, a skip marker, or that its results are partial. `@` adds a committer.
 fn sample(heads: &str) -> RepositorySample {
     let mut sampled = Vec::new();
     for (index, head) in heads.split("; ").enumerate() {
         let (kind, contexts) = head.split_once(' ').unwrap_or((head, ""));
         let (kind, detail) = kind.split_once(':').unwrap_or((kind, ""));
+        let (kind, person) = kind.split_once('@').unwrap_or((kind, ""));
         sampled.push(SampledHead {
+            person: person.into(),
+            has_other_author: person == "forge",
+            changed_at: NOW - SignedDuration::from_hours(index as i64),
             branch: "main".into(),
             pull_request: matches!(kind, "pull" | "closed").then_some(index as i64),
             commit: index.to_string(),
@@ -42,7 +48,7 @@ fn sample(heads: &str) -> RepositorySample {
             ..SampledHead::default()
         });
     }
-    RepositorySample::new("app", &sampled, &[], &UsualBuilds::default())
+    RepositorySample::new("app", &sampled, &[], &UsualBuilds::default(), &ContextGlob::parse("*").unwrap())
 }
 
 fn findings(samples: &[RepositorySample], glob: &str) -> SampleFindings {
@@ -88,6 +94,14 @@ fn the_first_commit_that_the_alert_does_not_excuse_decides() {
         ("main:partial; parent ci", None),
         ("main:README.md; parent:partial; parent ci", None),
         ("pull:README.md; closed; closed ci", None),
+        // Two earlier misses are an excuse, but not for the code beneath.
+        ("main@bot:v.py; old ci; old@bot:v.py; old ci; old@bot:v.py", None),
+        ("main@bot:v.py; old:v.py; old ci; old@bot:v.py; old ci; old@bot:v.py", Some("1")),
+        ("main@bot:v.py; old ci; old@bot:v.py; old; old@bot:v.py", Some("0")),
+        ("main@bot:v.py; old@bot:v.py ci; old ci; old@bot:v.py; old ci; old@bot:v.py", Some("0")),
+        // Separate merges are misses, but not the commits within one person's push.
+        ("main@forge:a.rs; old@forge ci; old@forge:a.rs; old@forge ci; old@forge:a.rs", None),
+        ("main@ada:a.rs; old@ada ci; old@ada:a.rs; old@ada ci; old@ada:a.rs", Some("0")),
     ] {
         let head = findings(&[sample(heads)], "*").unbuilt.pop();
         let deciding = head.map(|head| head.unbuilt_ancestor.map_or(head.commit, |ancestor| ancestor.commit));
@@ -127,4 +141,31 @@ fn a_suggested_glob_matches_its_contexts_and_can_be_quoted() {
     let glob = ContextGlob::parse(&text).unwrap();
     assert!(wanted.iter().all(|context| glob.matches(context)), "{text}");
     assert!(!glob.matches("Vercel") && !text.contains('\''), "{text}");
+}
+
+#[test]
+fn a_preview_is_the_build_only_without_a_ci_server() {
+    let named = |name: &str, heads| RepositorySample { name: name.into(), accepts_previews: true, ..sample(heads) };
+    let samples = [
+        named("app", "main Vercel; parent Vercel ci/test"),
+        named("built", "main Vercel"),
+        named("lost", "main codecov; parent Vercel"),
+        named("only-bots", "main; parent codecov"),
+    ];
+    let found = findings(&samples, "*");
+    assert_eq!(Vec::from_iter(found.unbuilt.iter().map(|head| head.repository.as_str())), ["app", "lost"]);
+    assert_eq!(found.without_ci, ["only-bots"]);
+}
+
+#[test]
+fn the_search_for_a_build_ends_a_month_before_the_head() {
+    for (hours_apart, deepest) in [(1, 99), (24, 31), (24 * 7, 7)] {
+        let commit = |depth: i64| SampledHead {
+            changed_at: NOW - SignedDuration::from_hours(depth * hours_apart),
+            ..SampledHead::default()
+        };
+        let depths = probed_depths(&Vec::from_iter((0..100).map(commit)));
+        assert_eq!(depths.last(), Some(&deepest));
+        assert!(depths.len() <= 11, "{depths:?}");
+    }
 }

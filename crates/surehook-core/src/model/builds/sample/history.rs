@@ -1,0 +1,76 @@
+//! What the earlier commits of a default branch teach a check that has seen none of its pushes.
+//!
+//! Suppose that `main` has, newest first, three unbuilt commits of a release bot, each on top of a person's built one.
+//! The alert would have counted two misses, so the head is excused. A person who pushes three commits at once also
+//! leaves two unbuilt, so a commit is a miss only if it was probably the head of a push.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{HeadVerdict, SampledHead, UsualBuilds};
+use crate::model::builds::ContextGlob;
+use crate::model::builds::excuses::{Excuses, MISSES_TO_EXCUSE};
+
+/// One page of a forge's list.
+pub const LISTED_COMMITS_MAX: usize = 100;
+/// The latest commits, which are read one by one.
+pub const LATEST_COMMITS_MAX: usize = 8;
+/// Only this many can teach an excuse.
+const TEACHING_COMMITS_MAX: usize = 30;
+/// A branch that has had unbuilt commits for longer has probably lost its builds on purpose.
+const OUTAGE_MAX: SignedDuration = SignedDuration::from_hours(30 * 24);
+/// The commits of one rebase are closer together.
+const MERGE_GAP_MIN: SignedDuration = SignedDuration::from_mins(10);
+
+/// The positions in `chain` at which to search for a build: the latest commits, and three from before a long outage.
+pub fn probed_depths(chain: &[SampledHead]) -> Vec<usize> {
+    let Some(head) = chain.first() else { return Vec::new() };
+    let recent = chain.iter().take_while(|commit| head.changed_at.duration_since(commit.changed_at) <= OUTAGE_MAX);
+    let deepest = recent.count().min(chain.len() - 1);
+
+    let spread = [deepest / 2, deepest * 3 / 4, deepest];
+    (0..chain.len()).filter(|depth| *depth < LATEST_COMMITS_MAX || spread.contains(depth)).collect()
+}
+
+/// The positions of one committer's commits from the last build on. Empty if they cannot teach an excuse.
+pub fn teaching_depths(chain: &[SampledHead], committer: &str, glob: &ContextGlob) -> Vec<usize> {
+    let Some(last_build) = chain.iter().position(|commit| commit.is_built(glob)) else { return Vec::new() };
+    let end = chain.len().min(TEACHING_COMMITS_MAX);
+    let own = Vec::from_iter((last_build..end).filter(|depth| chain[*depth].person == committer));
+
+    let former_heads = own.iter().filter(|depth| was_head(chain, **depth)).count();
+    if former_heads < MISSES_TO_EXCUSE as usize { Vec::new() } else { own }
+}
+
+impl UsualBuilds {
+    /// Adds the precedents that these heads prove, and the excuses that the alert would have learned from those of the
+    /// default branch. A count that the alert already has stays as it is.
+    pub fn with_history(&self, heads: &[SampledHead], glob: &ContextGlob) -> Self {
+        let mut usual = self.with(heads);
+        let length = heads.iter().take_while(|head| head.pull_request.is_none()).count();
+
+        let mut learned = Excuses::default();
+        // Only the order matters, which the dates of commits do not always show.
+        let mut pushed_at = Timestamp::UNIX_EPOCH;
+        for (depth, commit) in heads[..length].iter().enumerate().rev() {
+            pushed_at += SignedDuration::from_secs(1);
+            if commit.is_built(glob) {
+                learned.record_build(&commit.keys(), pushed_at);
+            } else if was_head(heads, depth) && usual.judge(commit) == HeadVerdict::Missing {
+                learned.record_miss(&commit.keys(), pushed_at);
+            }
+        }
+
+        for (key, count) in learned.0 {
+            usual.excuses.0.entry(key).or_insert(count);
+        }
+        usual
+    }
+}
+
+/// Whether the next commit belongs to a later push: it has another committer, or was merged separately.
+fn was_head(chain: &[SampledHead], depth: usize) -> bool {
+    let Some(child) = chain[..depth].last() else { return true };
+    let commit = &chain[depth];
+    let gap = child.changed_at.duration_since(commit.changed_at);
+    child.person != commit.person || (commit.has_other_author && gap > MERGE_GAP_MIN)
+}
