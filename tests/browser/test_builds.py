@@ -108,6 +108,9 @@ def test_the_list_tells_passed_failed_rescued_and_missing_pushes_apart(page, pro
     page.emulate_media(color_scheme="dark")
     check_page(page)
 
+    page.get_by_text("More", exact=True).click()
+    page.get_by_role("link", name="Rescued").click()
+    expect(rows.locator(".row-link")).to_have_text(["Lost once"])
     follow(page, "Failed")
     expect(rows.locator(".row-link")).to_have_text(["Broken"])
     follow(page, "Missing")
@@ -116,3 +119,37 @@ def test_the_list_tells_passed_failed_rescued_and_missing_pushes_apart(page, pro
     see(page, "No matching pushes")
     page.goto(f"deliveries?repository={project.full_name}")
     expect(page.get_by_role("row").filter(has_text="Good").get_by_role("cell").nth(2)).to_have_text("Withheld")
+
+
+def test_the_menu_of_results_works_on_a_phone_by_keyboard_and_during_updates(page, project):
+    page.set_viewport_size({"width": 360, "height": 740})
+    page.goto(f"pushes?repository={project.full_name}")
+    tabs = page.get_by_role("navigation", name="Builds")
+    toggle = tabs.locator("summary")
+    choice = tabs.get_by_role("link", name="Unconfirmed")
+    expect(tabs.get_by_role("link")).to_have_text(["All", "Failed", "Missing", "Running"])
+
+    toggle.press("Enter")
+    choice.focus()
+    project.push("Behind the menu")
+    see(page, "Behind the menu")
+    expect(choice).to_be_focused()
+    expect(choice).to_be_in_viewport(ratio=1)
+
+    page.keyboard.press("Enter")
+    expect(toggle).to_have_text("Unconfirmed")
+    expect(toggle).to_be_in_viewport(ratio=1)
+    toggle.click()
+    check_page(page)
+
+    choice.press("Escape")
+    expect(choice).to_be_hidden()
+    expect(toggle).to_be_focused()
+
+    toggle.click()
+    tabs.get_by_role("link").last.press("Tab")
+    expect(choice).to_be_hidden()
+
+    toggle.click()
+    page.get_by_role("heading", level=1).click()
+    expect(choice).to_be_hidden()

@@ -86,6 +86,22 @@ async fn only_a_commit_that_was_built_has_a_result_of_its_own() {
 }
 
 #[tokio::test]
+async fn a_tab_shows_every_state_that_a_url_can_select() {
+    let test = TestApp::new().await;
+    let browser = Browser::sign_in(&test).await;
+
+    for state in build_list::BuildFilter::WORDS {
+        let page = browser.page(&format!("/-/builds?state={state}")).await;
+        let (_, from_tabs) = page.split_once("aria-label=\"Builds\"").unwrap();
+        let (visible_tabs, _) = from_tabs.split_once("</summary>").unwrap();
+
+        let selected = format!("aria-current=\"true\">{}<", state.replace('_', " "));
+        assert!(visible_tabs.to_lowercase().contains(&selected), "{state}: {visible_tabs}");
+        assert_eq!(visible_tabs.matches("aria-current").count(), 1, "{state}: {visible_tabs}");
+    }
+}
+
+#[tokio::test]
 async fn a_missing_build_leads_to_its_commit_and_to_commands_that_can_be_run() {
     let receiver = Receiver::accepting().await;
     let test = observed_app().await;

@@ -26,6 +26,21 @@ document.addEventListener("keydown", (event) => {
   }
 });
 
+// An open menu closes on Escape, and when a click or the focus goes elsewhere.
+document.addEventListener("keydown", ({ key }) => {
+  const opened = document.querySelector(".menu[open]");
+  if (!opened || key !== "Escape") return;
+  opened.open = false;
+  opened.querySelector("summary").focus();
+});
+// Not focusin: Safari focuses no link on a click, so the menu would close before the click arrives.
+for (const type of ["click", "keyup"]) {
+  document.addEventListener(type, ({ target }) => {
+    const opened = document.querySelector(".menu[open]");
+    if (opened && !opened.contains(target)) opened.open = false;
+  });
+}
+
 document.addEventListener("click", async ({ target }) => {
   if (!target.matches(".code button")) return;
   const text = target.previousElementSibling;

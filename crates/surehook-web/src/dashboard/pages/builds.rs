@@ -58,7 +58,7 @@ async fn list(visit: Visit) -> PageResult {
         (Field::new("endpoint", "Endpoint").input(name))
     };
     let has_more = found.as_ref().is_ok_and(|page| page.next_cursor.is_some());
-    visit.list(pushes::screen(&visit, dismiss_all), fields, found, |builds| html! {
+    visit.list(pushes::screen(&visit, params.text("state"), dismiss_all), fields, found, |builds| html! {
         @if builds.is_empty() && has_more {
             (ui::empty("No match so far", html! { p { "The next page searches earlier pushes." } }))
         } @else if builds.is_empty() {

@@ -14,6 +14,7 @@ mod forges;
 mod health;
 mod jobs;
 mod overview;
+mod push_tabs;
 mod pushes;
 mod remotes;
 mod repositories;

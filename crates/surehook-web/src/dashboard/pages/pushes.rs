@@ -9,23 +9,7 @@ use surehook_app::pushes::progress::{PushOutcome, PushResult};
 use uuid::Uuid;
 
 use super::ui::{self, Icon, Tone};
-use super::{PageResult, Screen, Visit, events, links};
-
-/// The value of `state`, and the label.
-const TABS: &[(&str, &str)] = &[
-    ("", "All"),
-    ("failed", "Failed"),
-    ("missing", "Missing"),
-    ("waiting", "Waiting"),
-    ("running", "Running"),
-    ("passed", "Passed"),
-    ("cancelled", "Cancelled"),
-    ("covered", "Covered"),
-    ("no_build", "No build"),
-    ("unconfirmed", "Unconfirmed"),
-    ("missed", "Missed"),
-    ("rescued", "Rescued"),
-];
+use super::{PageResult, Screen, Visit, events, links, push_tabs};
 
 /// One push or pull request in a table.
 pub(super) struct PushRow<'a> {
@@ -41,7 +25,7 @@ pub(super) struct PushRow<'a> {
 pub(super) async fn list(visit: Visit) -> PageResult {
     let found = async { visit.caller().changes(events::query(&visit)?, visit.page()).await }.await;
     let fields = events::filter_fields(&visit);
-    visit.list(screen(&visit, html! {}), fields, found, |changes| html! {
+    visit.list(screen(&visit, "", html! {}), fields, found, |changes| html! {
         @if !changes.is_empty() {
             (table(changes))
         } @else if visit.is_filtered() {
@@ -54,24 +38,13 @@ pub(super) async fn list(visit: Visit) -> PageResult {
     })
 }
 
-/// The heading of the list, with the tabs that filter it by the result of a build.
-pub(super) fn screen(visit: &Visit, actions: Markup) -> Screen {
+/// The heading of the list, with the tabs that filter it by the result of a build. `state` is the applied filter.
+pub(super) fn screen(visit: &Visit, state: &str, actions: Markup) -> Screen {
     let params = visit.params();
-    let tabs = html! {
-        nav.tabs aria-label="Builds" {
-            @for (state, label) in TABS {
-                @let kept = ["endpoint", "repository", "ref", "commit", "since", "until"].map(|name| (name, params.text(name)));
-                @let path = if state.is_empty() && !params.has("endpoint") { "pushes" } else { "builds" };
-                @let query = [("state", *state)].into_iter().chain(kept);
-                @let current = (params.text("state") == *state).then_some("true");
-                a href=(links::with_query(path, query)) aria-current=[current] { (label) }
-            }
-        }
-    };
     Screen::new("Pushes")
         .section("pushes")
-        .subtitle("Every push and pull request, and what became of it.")
-        .actions(html! { @if visit.is_admin() { (tabs) (actions) } })
+        .subtitle(push_tabs::explanation(state))
+        .actions(html! { @if visit.is_admin() { (push_tabs::render(params, state)) (actions) } })
 }
 
 pub(super) fn table(events: &[EventView]) -> Markup {
