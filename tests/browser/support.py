@@ -1,15 +1,18 @@
 """A receiver, a repository to push to, and the steps and checks that several tests share."""
 
 import os
+import re
 import subprocess
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from harness.directories import public_directory
 from harness.history import Clone
-from harness.processes import TIMEOUT_S, environment
+from harness.processes import TIMEOUT_S, environment, server, wait_for
 from harness.surehook import Repository
 from playwright.sync_api import Page, expect
 
@@ -31,10 +34,21 @@ def receiver():
             self.end_headers()
             self.wfile.write(f"Response {MARKUP}".encode())
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as listener:
+        threading.Thread(target=listener.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{listener.server_port}"
+        listener.shutdown()
+
+
+@contextmanager
+def demo(page: Page, log: Path) -> Iterator[Path]:
+    """Runs `surehook demo`, opens its dashboard, and yields its data directory. Closes the page afterwards."""
+    binary = Path(os.environ["SUREHOOK_BINARY"]).absolute()
+    with public_directory() as data, server([binary, "demo", "--data", data], None, log), page:
+        link = wait_for("the link", lambda: re.search(r"(http\S+code=\S+)\n", log.read_text()))
+        page.goto(link[1])
+        press(page, "Open the dashboard")
+        yield data
 
 
 class Project(Repository):

@@ -2,10 +2,8 @@
 
 import re
 
-from harness.directories import public_directory
-from harness.processes import server, wait_for
 from playwright.sync_api import expect
-from support import MARKUP, check_page, fill, follow, press, see
+from support import MARKUP, check_page, demo, fill, follow, press, see
 
 
 def test_a_failed_push_is_found_fixed_and_replayed(page, project, receiver_url):
@@ -132,22 +130,18 @@ def test_an_endpoint_is_managed_without_showing_or_losing_credentials(page, proj
     see(page, f"Removed endpoint {project.name}")
 
 
-def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, surehook, tmp_path):
-    page, log = new_page(), tmp_path / "log"
-    with public_directory() as data:
-        with server([surehook.command[0], "demo", "--data", data], None, log):
-            page.goto(wait_for("the link", lambda: re.search(r"(http\S+code=\S+)\n", log.read_text()))[1])
-            press(page, "Open the dashboard")
-            endpoints = page.get_by_role("table", name="Endpoints").get_by_role("row")
-            expect(endpoints.filter(has_text="demo-silent")).to_contain_text("DegradedBuild missing")
-            expect(endpoints.filter(has_text="demo-flaky")).to_contain_text("Healthy")
-            results = page.get_by_role("table", name="Pushes").locator(".badge").all_inner_texts()
-            assert sorted(results) == ["Failed", "Missing", "Passed"]
-            follow(page, "Add a greeting and a build script")
-            see(page, "Payload")
-            follow(page, "demo-flaky")
-            see(page, re.compile("Attempt 2: .*HTTP 503.*Attempt 3: delivered", re.DOTALL))
-            page.close()
+def test_the_demo_links_to_a_receiver_that_failed_and_recovered(new_page, tmp_path):
+    page = new_page()
+    with demo(page, tmp_path / "log"):
+        endpoints = page.get_by_role("table", name="Endpoints").get_by_role("row")
+        expect(endpoints.filter(has_text="demo-silent")).to_contain_text("DegradedBuild missing")
+        expect(endpoints.filter(has_text="demo-flaky")).to_contain_text("Healthy")
+        results = page.get_by_role("table", name="Pushes").locator(".badge").all_inner_texts()
+        assert sorted(results) == ["Failed", "Missing", "Passed"]
+        follow(page, "Add a greeting and a build script")
+        see(page, "Payload")
+        follow(page, "demo-flaky")
+        see(page, re.compile("Attempt 2: .*HTTP 503.*Attempt 3: delivered", re.DOTALL))
 
 
 def test_the_form_sets_and_clears_every_delivery_option(page, project, surehook, receiver_url):

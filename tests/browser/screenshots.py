@@ -1,0 +1,55 @@
+"""Retakes the manual's screenshots from the demo. Only `tests/browser/run --screenshots` collects this file."""
+
+import os
+from pathlib import Path
+
+from harness.processes import environment, run
+from playwright.sync_api import Browser, Page, expect
+from support import demo, follow, see
+
+GUIDES = Path(__file__).parents[2] / "docs/guides"
+# The commits of each branch that is pushed after the demo's own three.
+BRANCHES = {
+    "search": ["Add an index for order search"],
+    "payments": ["Record failed payments", "Retry failed payments"],
+    "gift-cards": ["Store the balance of a card", "Accept gift cards at checkout"],
+}
+
+
+def test_retake_the_screenshots(browser: Browser, tmp_path: Path) -> None:
+    page = browser.new_page(viewport={"width": 1200, "height": 720}, locale="en-US", timezone_id="UTC")
+    with demo(page, tmp_path / "log") as data:
+        for branch, messages in BRANCHES.items():
+            push_branch(data / "work/demo", branch, messages)
+
+        follow(page, "Pushes")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Pushes")
+        results = page.get_by_role("table", name="Pushes").locator(".badge")
+        expect(results.filter(has_text="Passed")).to_have_count(1 + len(BRANCHES))
+        expect(results.filter(has_not_text="Passed")).to_have_count(2)
+        save(page, "dashboard.png", data)
+
+        follow(page, "Accept gift cards at checkout")
+        see(page, "Webhooks and builds")
+        save(page, "push.png", data)
+
+
+def push_branch(work: Path, branch: str, messages: list[str]) -> None:
+    def git(*arguments: str) -> None:
+        run(["git", *arguments], cwd=work, env=environment(GIT_CONFIG_GLOBAL=os.devnull))
+
+    git("switch", "--create", branch, "main")
+    for message in messages:
+        git("commit", "--allow-empty", f"--message={message}")
+    git("push", "origin", branch)
+
+
+def save(page: Page, name: str, data: Path) -> None:
+    page.wait_for_load_state()
+    text = page.locator("body").inner_text()
+    for local in (str(data), os.environ["SUREHOOK_BINARY"], "127.0.0.1"):
+        assert local not in text, f"{name} would show {local}"
+
+    # The pointer would highlight the element below it.
+    page.mouse.move(0, 0)
+    page.screenshot(path=GUIDES / name)
