@@ -39,6 +39,7 @@ type setup struct {
 	timeout, cooldown time.Duration
 	poll              time.Duration
 	inserters         int
+	plainSQL          bool
 }
 
 type command struct {
@@ -72,6 +73,7 @@ func main() {
 	flag.IntVar(&timeoutMs, "timeout-ms", 0, "the request timeout")
 	batched := flag.Bool("batched", false, "trade latency for throughput")
 	flag.DurationVar(&given.poll, "poll", 0, "fetch at this interval, without notifications")
+	flag.BoolVar(&given.plainSQL, "sql", false, "add single jobs with a plain INSERT instead of InsertTx")
 	flag.Parse()
 	// A client notifies at most once per cooldown. Rotating through many clients makes every insert notify.
 	given.cooldown, given.inserters = river.FetchCooldownMin, 256

@@ -7,6 +7,14 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/jackc/pgx/v5"
+)
+
+const (
+	insertJob = `INSERT INTO river_job (kind, args, max_attempts) VALUES ($1, $2, 25)`
+	// River's own client sends this notification in a second statement.
+	insertJobAndNotify = insertJob + ` RETURNING pg_notify('public.river_insert', '{"queue": "default"}')`
 )
 
 // start is the id of a committed job, and the time before its COMMIT was sent.
@@ -49,9 +57,22 @@ func (c *contender) commitOne(ctx context.Context, all load, n int) (start, erro
 		return start{}, err
 	}
 	defer transaction.Rollback(ctx)
-	if _, err := c.inserters[n%len(c.inserters)].InsertTx(ctx, transaction, job, nil); err != nil {
+	if err := c.insert(ctx, transaction, job, n); err != nil {
 		return start{}, err
 	}
 	commitNs := time.Now().UnixNano()
 	return start{int64(job.ID), commitNs}, transaction.Commit(ctx)
+}
+
+// insert adds the nth job of a load.
+func (c *contender) insert(ctx context.Context, transaction pgx.Tx, job deliver, n int) (err error) {
+	switch {
+	case !c.setup.plainSQL:
+		_, err = c.inserters[n%len(c.inserters)].InsertTx(ctx, transaction, job, nil)
+	case c.setup.poll > 0:
+		_, err = transaction.Exec(ctx, insertJob, job.Kind(), job)
+	default:
+		_, err = transaction.Exec(ctx, insertJobAndNotify, job.Kind(), job)
+	}
+	return err
 }

@@ -144,7 +144,8 @@ impl Contender {
         if name.starts_with("river") {
             command = Command::new(std::env::current_exe()?.with_file_name("peers-river"));
             command.args((name == "river-batched").then_some("--batched"));
-            if let Some(every_ms) = name.strip_prefix("river-poll-") {
+            command.args(name.ends_with("-sql").then_some("--sql"));
+            if let Some(every_ms) = name.trim_end_matches("-sql").strip_prefix("river-poll-") {
                 command.arg(format!("--poll={every_ms}ms"));
             }
         } else {

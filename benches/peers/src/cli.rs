@@ -130,7 +130,7 @@ impl Options {
             _ if !self.only.is_empty() => return self.only.clone(),
             Scenario::Produce => &["surehook", "insert", "surehook-enqueue", "river-batched", "graphile-256"],
             Scenario::Sustained => {
-                &["surehook", "river-poll-20", "river-poll-100", "graphile-poll-20", "graphile-poll-100"]
+                &["surehook", "river-poll-20-sql", "river-poll-100-sql", "graphile-poll-20", "graphile-poll-100"]
             }
             Scenario::Drain | Scenario::Many => {
                 &["surehook", "surehook-enqueue", "river", "river-batched", "graphile-256"]

@@ -87,6 +87,6 @@ async fn saturate(producer: &mut Contender, options: &Options, seconds: u32) -> 
     Ok(produced)
 }
 
-fn rate_until(produced: &Response, end_ns: u64) -> f64 {
+pub(super) fn rate_until(produced: &Response, end_ns: u64) -> f64 {
     produced.starts.len() as f64 * 1e9 / end_ns.saturating_sub(produced.begun_ns) as f64
 }
