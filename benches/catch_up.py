@@ -6,7 +6,7 @@ the last delivery is recorded. The endpoint is then disabled and misses as many 
 command. Both are the sum of surehook's and PostgreSQL's time.
 
 The job keeps its default rate, which sets the size of its steps, but does not pause between them unless you pass --paced.
-A baseline is measured at the smallest size only. Prints rows of the summary table.
+Each round has a new server. Prints rows of the summary table.
 """
 
 import argparse
@@ -14,11 +14,13 @@ import shutil
 import sys
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import median
 
 from customers import PAYLOAD
 from follow import serve
 from long_run_site import Site
 from push import row, wait_for
+from rounds import ROUNDS, ratios, with_range
 from sink import Sink, start_sink
 
 RATIO_MAX = 3
@@ -81,29 +83,47 @@ def measure(binary: Path, orders: int, is_paced: bool) -> tuple[float, float]:
         return round(shop.cpu_s() - before_s, 2), round(live_s, 2)
 
 
+def report(title: str, rounds: list[tuple[float, float]]) -> None:
+    catch_up_s = [seconds for seconds, _ in rounds]
+    live_s = [seconds for _, seconds in rounds]
+    by_round = ratios(catch_up_s, live_s)
+
+    target = f"at most {RATIO_MAX}: {'met' if median(by_round) <= RATIO_MAX else 'missed'}"
+    row(title, f"{median(catch_up_s):.2f} s", f"live delivery {median(live_s):.2f}", with_range(by_round), target)
+
+
+def compare(arguments: argparse.Namespace, orders: int) -> None:
+    ours = []
+    baseline = []
+    for _ in range(1 if arguments.smoke else arguments.rounds):
+        ours.append(measure(arguments.binary, orders, arguments.paced))
+        if arguments.baseline:
+            baseline.append(measure(arguments.baseline, orders, arguments.paced))
+
+    report(f"CPU time for a catch-up of {orders:,} orders", ours)
+    if baseline:
+        report("The same with the baseline", baseline)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path, help="surehook")
     parser.add_argument("--baseline", type=Path, help="another surehook binary to measure in the same run")
-    parser.add_argument("--orders", type=int, nargs="+", default=[3000, 30_000], help="default: 3000 30000")
+    parser.add_argument("--orders", type=int, nargs="+", default=[3000], help="default: 3000")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="default: %(default)s")
     parser.add_argument("--paced", action="store_true", help="send 100 orders a second, as in production")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     arguments = parser.parse_args()
     sizes = [200] if arguments.smoke else arguments.orders
     if min(sizes) < 200:
         parser.error("--orders must be at least 200")
+    if arguments.rounds < 1:
+        parser.error("--rounds must be at least 1")
     for program in filter(None, (arguments.binary, arguments.baseline)):
         if not shutil.which(program.absolute()):
             parser.error(f"cannot find {program}")
     for orders in sizes:
-        catch_up_s, live_s = measure(arguments.binary, orders, arguments.paced)
-        compared = f"live delivery {live_s:.2f}"
-        if arguments.baseline and orders == min(sizes):
-            baseline_s, baseline_live_s = measure(arguments.baseline, orders, arguments.paced)
-            compared += f"; baseline {baseline_s:.2f}, and {baseline_live_s:.2f} live"
-        ratio = catch_up_s / live_s
-        target = f"at most {RATIO_MAX}: {'met' if ratio <= RATIO_MAX else 'missed'}"
-        row(f"CPU time for a catch-up of {orders:,} orders", f"{catch_up_s:.2f} s", compared, f"{ratio:.2f}", target)
+        compare(arguments, orders)
 
 
 if __name__ == "__main__":

@@ -27,8 +27,9 @@ from urllib.parse import urlsplit
 from follow import serve
 from git_servers import ARRIVALS, Client, Contender, argument_parser, create_history, gitea, start_receiver
 from push import Servers, row, wait_for
+from rounds import with_range
 
-PUSHES = 30
+PUSHES_PER_ROUND = 6
 WARM_UP_PUSHES = 2
 # From the arrival of both webhooks to the next push.
 PAUSE_S = (0.3, 1.0)
@@ -104,27 +105,37 @@ def measure(clients: dict[str, Client], pushes: int) -> dict[str, list[Sample]]:
     return samples
 
 
+def round_ratios(samples: list[Sample]) -> list[float]:
+    """Divides each round's median delay by its median push."""
+    ratios = []
+    for first in range(0, len(samples), PUSHES_PER_ROUND):
+        pushes = samples[first : first + PUSHES_PER_ROUND]
+        delay_ms = statistics.median(sample.delay_ms for sample in pushes)
+        push_ms = statistics.median(sample.push_ms for sample in pushes)
+        ratios.append(delay_ms / push_ms)
+    return ratios
+
+
 def report(title: str, samples: list[Sample]) -> None:
     delays = [sample.delay_ms for sample in samples]
     print("delays", *(f"{delay:.0f}" for delay in delays), file=sys.stderr)
     delay_ms = round(statistics.median(delays))
     push_ms = round(statistics.median(sample.push_ms for sample in samples))
-    ratio = round(delay_ms / push_ms, 2)
+    ratios = round_ratios(samples)
     row(
         title,
         f"{delay_ms:.0f} ms, at most {max(delays):.0f}",
         f"the push to Gitea {push_ms:.0f}",
-        ratio,
-        f"at most {TARGET_RATIO}: {'met' if ratio <= TARGET_RATIO else 'missed'}",
+        with_range(ratios),
+        f"at most {TARGET_RATIO}: {'met' if statistics.median(ratios) <= TARGET_RATIO else 'missed'}",
     )
 
 
 def main() -> None:
     parser = argument_parser(__doc__)
-    parser.add_argument("--pushes", type=int, default=PUSHES)
     arguments = parser.parse_args()
-    if arguments.pushes < 1:
-        parser.error("--pushes must be at least 1")
+    if arguments.rounds < 1:
+        parser.error("--rounds must be at least 1")
     binaries = {"acme": arguments.binary.absolute()}
     if arguments.baseline:
         binaries["baseline"] = arguments.baseline.absolute()
@@ -134,7 +145,7 @@ def main() -> None:
     if not shutil.which(arguments.gitea.absolute()):
         print("The forge path is left out; `tests/interop/run gitea` installs Gitea", file=sys.stderr)
         return
-    pushes = WARM_UP_PUSHES + (1 if arguments.smoke else arguments.pushes)
+    pushes = WARM_UP_PUSHES + (1 if arguments.smoke else arguments.rounds * PUSHES_PER_ROUND)
     with start_receiver() as receiver, ExitStack() as running:
         servers = {org: running.enter_context(serve(binary)) for org, binary in binaries.items()}
         forge = running.enter_context(gitea(arguments.gitea.absolute(), servers["acme"].root / "gitea", receiver))

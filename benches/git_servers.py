@@ -34,6 +34,7 @@ from pathlib import Path
 from typing import Any
 
 from push import ENVIRONMENT, HISTORY_COMMITS, Servers, free_port, row, run, server, start_servers, wait_for
+from rounds import ROUNDS, ratios, with_range
 
 CLIENTS = 8
 PUSHES_ALONE = 15
@@ -274,8 +275,7 @@ def report_costs(measured: list[tuple[Servers, Contender]], pushes: int) -> None
     has_baseline = len(measured) > 1
     title = "CPU time for each of those pushes in surehook / PostgreSQL / git"
     row(title, f"{cpu[0]} ms", f"baseline {cpu[1]}" if has_baseline else "", "", "")
-    comparison = (f"baseline {memory[1]}", memory[0] / memory[1]) if has_baseline else ("", "")
-    row("Peak memory of that server", f"{memory[0]} MB", *comparison, "")
+    row("Peak memory of that server", f"{memory[0]} MB", f"baseline {memory[1]}" if has_baseline else "", "", "")
 
 
 def report(contenders: list[Contender]) -> None:
@@ -283,10 +283,12 @@ def report(contenders: list[Contender]) -> None:
         measured = [each for each in contenders if metric in each.samples]
         medians = {each.name: round(statistics.median(each.samples[metric]), 1) for each in measured}
         ours = medians.pop("surehook")
-        peer, *_ = medians.values()
-        ratio = round(ours / peer, 2)
         others = "; ".join(f"{name} {value}" for name, value in medians.items())
-        row(title, f"{ours}{unit}", others if PLAIN in medians else f"{PLAIN} {others}", ratio, target(ratio))
+        compared = others if PLAIN in medians else f"{PLAIN} {others}"
+
+        # surehook is first, and the plainest server with this metric is second.
+        by_round = ratios(measured[0].samples[metric], measured[1].samples[metric])
+        row(title, f"{ours}{unit}", compared, with_range(by_round), target(statistics.median(by_round)))
 
     verdict = {True: "met", False: "missed"}
     print_row("A one-commit push", "push", " ms", lambda ratio: f"at most 1.05: {verdict[ratio <= 1.05]}")
@@ -304,13 +306,13 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
     parser.add_argument("binary", nargs="?", type=Path, default=binary, help="default: $SUREHOOK_BINARY")
     parser.add_argument("--gitea", type=Path, default=installed, help="default: on PATH, or that of tests/interop/run")
     parser.add_argument("--baseline", type=Path, help="another surehook binary to measure in the same run")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="default: %(default)s")
     parser.add_argument("--smoke", action="store_true", help="a tiny run that only checks the benchmark")
     return parser
 
 
 def main() -> None:
     parser = argument_parser(__doc__)
-    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--no-gitea", action="store_true", help="leave Gitea out, which takes most of the time")
     arguments = parser.parse_args()
     if arguments.rounds < 1:

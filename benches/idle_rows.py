@@ -83,7 +83,8 @@ def main() -> None:
         f"Rows that an idle server reads, with {many:,} repositories and as many endpoints",
         f"{large:,.0f}/s",
         f"{small:,.0f}/s with {few}",
-        f"{ratio:.1f}",
+        # One round is too few for a published ratio.
+        "",
         f"at most {many // few}: {'met' if ratio <= many / few else 'missed'}",
     )
 
