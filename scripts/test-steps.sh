@@ -136,7 +136,10 @@ step_licences() {
 
 # Also fails on warnings in the documentation.
 step_rust_api() {
-    scripts/rustdoc-json.sh "$target/rust-api"
+    # These are the variables that `cargo clippy -- -D warnings` sets. Without them, cargo checks every crate again.
+    RUSTC_WORKSPACE_WRAPPER="$(rustc --print sysroot)/bin/clippy-driver" \
+        CLIPPY_ARGS=-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__ \
+        scripts/rustdoc-json.sh "$target/rust-api"
     python3 tests/upgrade/rust_api.py "$target/rust-api"
 }
 
