@@ -65,14 +65,26 @@ conda_tools() (
     echo "$prefix/bin"
 )
 
+# shared_pip: installs pip once, and prints its path. A copy in every virtual environment would take seconds each.
+shared_pip() (
+    prefix=$tools/pip
+    lock_tool pip
+    if [ ! -e "$prefix/.installed" ]; then
+        python3 -m venv "$prefix" >&2 || exit 1
+        touch "$prefix/.installed"
+    fi
+    echo "$prefix/bin/pip"
+)
+
 # python_tools NAME REQUIREMENT...: installs Python packages once in a virtual environment, and prints its bin directory.
 python_tools() (
     prefix=$tools/$1
     lock_tool "$1"
     shift
     if [ "$(cat "$prefix/.installed" 2>/dev/null)" != "$*" ]; then
-        python3 -m venv "$prefix" >&2 || exit 1
-        "$prefix/bin/pip" install --quiet --disable-pip-version-check "$@" >&2 || exit 1
+        pip=$(shared_pip) || exit 1
+        python3 -m venv --without-pip "$prefix" >&2 || exit 1
+        "$pip" --python "$prefix/bin/python" install --quiet --disable-pip-version-check "$@" >&2 || exit 1
         echo "$*" >"$prefix/.installed"
     fi
     echo "$prefix/bin"
