@@ -211,6 +211,11 @@ step_watch_follow() {
 
 step_browser() {
     binaries
+    # The same engine without the browser's own interface. It needs less processor time.
+    if [ -z "${CHROMIUM:-}" ] && { have chromium-headless-shell || apt_tools chromium-headless-shell; }; then
+        CHROMIUM=$(command -v chromium-headless-shell)
+        export CHROMIUM
+    fi
     tests/browser/run
 }
 
