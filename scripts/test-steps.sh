@@ -6,6 +6,9 @@ build_steps='build-main build'
 # The steps of ./test, and those that ./test --full adds. They share one queue, so the longest come first.
 main_steps='build-main main-tests demo'
 remaining_steps='build upgrade interop other-tests browser watch-follow limits clippy drill ownership rust-api api readme site schema reference lint-scripts doc-tests dependencies format licences units'
+# These only compute, and would wait for each other's lock on the target directory. They run one by one beside the queue,
+# at a low priority, and so use the time in which the tests wait.
+background_steps='clippy rust-api'
 long_steps='pooled slow properties fuzz kills drills failover naive newest git-defaults postgres-upgrade upgrade-between rolling-upgrade interop-long schemathesis timeouts capacity first-run benches package lint-release install container'
 
 # The main steps need none of these.
