@@ -12,19 +12,19 @@
 //! In a backlog, `outbox_share_batch` divides each batch among scopes and aggregates.
 
 mod deferred;
+mod pacing;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use self::deferred::{Deferred, may_concern_one_event};
+use self::pacing::Pacing;
 use super::Shared;
 use super::handover::{Open, WorkerLink};
 use crate::crash::point;
 use crate::error::error_chain;
 use crate::store::postgres::conditions;
-use crate::store::publishing::staged::{
-    self, BATCH_KEYS_MAX, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via,
-};
+use crate::store::publishing::staged::{self, Batch, BatchOutcome, Connection, Floor, Role, Selection, Via};
 use crate::store::{DatabaseError, Pooler, retention};
 use crate::supervision::log_throttle::LogThrottle;
 
@@ -33,14 +33,6 @@ const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 /// The bounds of the polling interval, which grows with the time since the last event.
 const POLL_MIN: Duration = Duration::from_millis(1);
 const POLL_MAX: Duration = Duration::from_millis(100);
-/// The longest pause after a batch that took every staged event, unless the load is heavy.
-const CAUGHT_UP_PAUSE_MAX: Duration = Duration::from_millis(8);
-/// Under a heavy load, a pause is this many times as long as its batch. Starting the statements of a batch, its claim
-/// and its record costs as much as about 20 events, so fewer batches leave more of a saturated database to producers.
-const HEAVY_PAUSE_FACTOR: u32 = 3;
-/// Such a pause ends at most this long after the start of its batch. Each pause makes the next batch larger and slower,
-/// so without this limit the delay would grow steeply.
-const HEAVY_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// The longest pause of a standby, after a failure, and between attempts to connect.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// After this long without an event, a loop that cannot listen runs an empty batch only once in the same time.
@@ -49,10 +41,6 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 const NO_WAIT: Duration = Duration::from_micros(50);
 /// Polling starts after this many consecutive batches that had several events or followed no wait.
 const BUSY_BATCHES: u32 = 4;
-/// A batch of up to this many events shows a light load.
-const LIGHT_EVENTS_MAX: i32 = 3;
-/// A batch of this many events shows a heavy load. Its duration alone does not, because a commit can be slow.
-const HEAVY_EVENTS_MIN: i32 = 16;
 
 pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
     let deferred = Deferred::default();
@@ -64,9 +52,8 @@ pub(super) async fn run(shared: Arc<Shared>, link: WorkerLink) {
         connection: None,
         connect_at: now,
         floor: Floor::new(),
-        took: Duration::ZERO,
+        pacing: Pacing::default(),
         last_event_at: now,
-        waited: Duration::MAX,
         busy_batches: 0,
         claimed_each_event: true,
     };
@@ -87,11 +74,8 @@ struct FanOut<'a> {
     connection: Option<Connection>,
     connect_at: Instant,
     floor: Floor,
-    /// The duration of the last batch.
-    took: Duration,
+    pacing: Pacing,
     last_event_at: Instant,
-    /// The length of the last wait.
-    waited: Duration,
     busy_batches: u32,
     /// Whether each event of the last batch had one lane, which the batch claimed.
     claimed_each_event: bool,
@@ -128,7 +112,7 @@ impl FanOut<'_> {
             if log.failures() == 0 && !self.may_listen() && self.last_event_at.elapsed() >= IDLE_AFTER {
                 shared.stops.graceful.run_until_cancelled(self.poll_for_events()).await;
             }
-            self.waited = began.elapsed();
+            self.pacing.waited = began.elapsed();
         }
     }
 
@@ -193,10 +177,8 @@ impl FanOut<'_> {
         };
         self.floor.observe(&batch);
 
-        // Pauses grow with the duration of batches. A single slow one, as after a slow disk flush, must not multiply its delay.
-        let previous_took = self.took;
-        self.took = began.elapsed();
-        let took = self.took.min(previous_took);
+        self.pacing.record_batch(began.elapsed());
+        let took = self.pacing.batch_time();
 
         let pause = match batch.outcome {
             BatchOutcome::Locked => {
@@ -205,7 +187,7 @@ impl FanOut<'_> {
             }
             BatchOutcome::Busy => self.poll_interval(took).max(10 * POLL_MIN),
             BatchOutcome::Done if batch.events == 0 => self.after_empty_batch(took).await?,
-            BatchOutcome::Done | BatchOutcome::More => self.after_batch(&batch, took).await?,
+            BatchOutcome::Done | BatchOutcome::More => self.after_batch(&batch).await?,
         };
 
         if let Some(connection) = &mut self.connection {
@@ -279,9 +261,9 @@ impl FanOut<'_> {
         Err(error)
     }
 
-    async fn after_batch(&mut self, batch: &Batch, took: Duration) -> Result<Duration, DatabaseError> {
+    async fn after_batch(&mut self, batch: &Batch) -> Result<Duration, DatabaseError> {
         self.last_event_at = Instant::now();
-        let is_busy = batch.events > 1 || self.waited < NO_WAIT;
+        let is_busy = batch.events > 1 || self.pacing.waited < NO_WAIT;
         self.busy_batches = if is_busy { self.busy_batches.saturating_add(1) } else { 0 };
 
         if self.role() == Role::Listening && batch.outcome == BatchOutcome::Done && self.busy_batches < BUSY_BATCHES {
@@ -290,7 +272,7 @@ impl FanOut<'_> {
         if let Some(connection) = &mut self.connection {
             connection.stop_listening().await?;
         }
-        Ok(pause_after(batch, took))
+        Ok(self.pacing.pause_after(batch))
     }
 
     async fn after_empty_batch(&mut self, took: Duration) -> Result<Duration, DatabaseError> {
@@ -314,24 +296,6 @@ impl FanOut<'_> {
     }
 }
 
-/// The pause after a batch with events, while polling. A batch locks its lanes: the pause lets claims and the recorder have
-/// them, and lets the next batch fill.
-fn pause_after(batch: &Batch, took: Duration) -> Duration {
-    let pause = match batch.outcome {
-        // The next batch has other keys, or else spends a good part of its time on reading events before it locks their lanes.
-        BatchOutcome::More if batch.events >= BATCH_KEYS_MAX => POLL_MIN,
-        BatchOutcome::More => took / 4,
-        // Only an empty batch ends polling. With a pause, even a light load would have an event ready for every batch.
-        _ if batch.events <= LIGHT_EVENTS_MAX && !batch.has_unclaimed => return Duration::ZERO,
-        _ if batch.events < HEAVY_EVENTS_MIN => took.min(CAUGHT_UP_PAUSE_MAX),
-        _ => {
-            let pause_max = HEAVY_INTERVAL_MAX.saturating_sub(took).max(CAUGHT_UP_PAUSE_MAX);
-            (took * HEAVY_PAUSE_FACTOR).min(pause_max)
-        }
-    };
-    pause.clamp(POLL_MIN, POLL_MAX)
-}
-
 /// Wakes the loops that have work after a committed batch.
 fn wake_for(shared: &Shared, batch: &Batch) {
     if batch.has_unclaimed {
@@ -341,34 +305,5 @@ fn wake_for(shared: &Shared, batch: &Batch) {
     }
     if batch.needs_router {
         shared.wake.jobs().notify_one();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_light_batch_that_claimed_all_its_lanes_skips_the_pause() {
-        let pause_ms = |outcome, events, has_unclaimed| {
-            let mut batch = Batch::empty(outcome);
-            batch.events = events;
-            batch.has_unclaimed = has_unclaimed;
-            pause_after(&batch, Duration::from_millis(8)).as_millis()
-        };
-        assert_eq!(pause_ms(BatchOutcome::Done, 2, false), 0);
-        assert_eq!(pause_ms(BatchOutcome::Done, 2, true), 8);
-        assert_eq!(pause_ms(BatchOutcome::Done, 8, false), 8);
-        assert_eq!(pause_ms(BatchOutcome::More, 2, false), 2);
-        assert_eq!(pause_ms(BatchOutcome::More, BATCH_KEYS_MAX, true), 1);
-    }
-
-    #[test]
-    fn only_a_heavy_load_has_long_pauses_and_they_shrink_when_batches_get_slow() {
-        for (events, took_ms, pause_ms) in [(8, 20, 8), (20, 2, 6), (50, 20, 60), (200, 60, 40), (500, 150, 8)] {
-            let mut batch = Batch::empty(BatchOutcome::Done);
-            batch.events = events;
-            assert_eq!(pause_after(&batch, Duration::from_millis(took_ms)).as_millis(), pause_ms, "{events} events");
-        }
     }
 }
