@@ -220,8 +220,9 @@ async fn gather_finished(
     reports: &mut Vec<Report>,
     deadline: Instant,
 ) {
+    let can_wait = |report: &Report| report.can_wait() && !shared.unrecorded.is_urgent(report.request_time());
     let collect = async {
-        while Instant::now() < deadline && reports.len() < GROUP_MAX && reports.last().is_some_and(Report::can_wait) {
+        while Instant::now() < deadline && reports.len() < GROUP_MAX && reports.last().is_some_and(can_wait) {
             let Some(report) = inbox.recv().await else { return };
             reports.push(report);
         }

@@ -68,6 +68,11 @@ impl Report {
         self.charges.first().map(|charge| charge.since)
     }
 
+    /// How long its requests took.
+    pub(super) fn request_time(&self) -> Duration {
+        self.attempts.iter().map(|attempt| attempt.duration).sum()
+    }
+
     /// Whether it is the success of a lane's last known delivery, so that no delivery waits until it is written.
     pub(super) fn can_wait(&self) -> bool {
         self.succeeded && self.lane.as_ref().is_some_and(|lane| lane.release == Some(Release::Now))

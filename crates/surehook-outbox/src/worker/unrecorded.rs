@@ -19,7 +19,7 @@ const RESULT_BYTES: usize = 1024;
 /// The most results that fit in the limit.
 pub(super) const RESULTS_MAX: usize = BYTES_MAX / RESULT_BYTES;
 /// After work has had to wait for a claim, results are written without delay for this long.
-const URGENT_FOR: Duration = Duration::from_secs(1);
+const URGENT_FOR: Duration = Duration::from_millis(100);
 
 /// The results of a worker that are not written yet.
 #[derive(Debug, Default)]
@@ -86,11 +86,15 @@ impl Unrecorded {
         self.urged.notify_waiters();
     }
 
+    /// Whether new work may have reached a lane during its last request, which took this long, or shortly before.
+    pub(super) fn is_urgent(&self, request_time: Duration) -> bool {
+        self.urged_at.lock().is_some_and(|at| at.elapsed() < request_time + URGENT_FOR)
+    }
+
     /// Resolves when results must be written without delay. Cancel safe.
     pub(super) async fn wait_until_urgent(&self) {
         let urged = self.urged.notified();
-        let is_urgent = self.urged_at.lock().is_some_and(|at| at.elapsed() < URGENT_FOR);
-        if !is_urgent {
+        if !self.is_urgent(Duration::ZERO) {
             urged.await;
         }
     }
@@ -118,6 +122,14 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_result_is_urgent_if_work_arrived_during_its_request() {
+        let unrecorded = Unrecorded::default();
+        *unrecorded.urged_at.lock() = Instant::now().checked_sub(Duration::from_millis(500));
+        assert!(!unrecorded.is_urgent(Duration::from_millis(5)));
+        assert!(unrecorded.is_urgent(Duration::from_secs(600)));
+    }
 
     #[test]
     fn lanes_with_unrecorded_results_leave_room_for_others() {
