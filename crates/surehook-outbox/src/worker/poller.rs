@@ -25,9 +25,11 @@ const REMEMBER: Duration = Duration::from_secs(60);
 /// The maximum number of idle endpoints in the workload. Others return when a poll finds work for them.
 const REMEMBERED_MAX: usize = 64;
 /// After a poll, the poller pauses for this multiple of its duration, so that slow polls do not take the server's CPU
-/// from deliveries. One slow poll does not count: it has probably opened a connection or made a plan.
+/// from deliveries.
 const PAUSE_FACTOR: u32 = 9;
-/// The upper bound of that pause.
+/// The fastest of this many polls counts. The first on each connection is slow, because it makes a plan.
+const RECENT_POLLS: usize = 8;
+/// The upper bound of the pause.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// The delay of [`Poller::request_poll_soon`].
 const SOON: Duration = Duration::from_millis(50);
@@ -94,7 +96,7 @@ impl Poller {
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut log = LogThrottle::default();
     let mut tracker = shared.settings.pulse.track_failures("scout").reporting_unusable_data();
-    let mut took_before = Duration::ZERO;
+    let mut recent = [Duration::ZERO; RECENT_POLLS];
     let mut large_settings = LargeSettings::default();
     while !shared.stops.graceful.is_cancelled() {
         shared.progress.poller.mark_busy();
@@ -106,8 +108,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
         match result {
             Ok(()) => {
                 log.reset();
-                let took = began.elapsed();
-                pause(&shared, took.min(std::mem::replace(&mut took_before, took))).await;
+                recent.rotate_right(1);
+                recent[0] = began.elapsed();
+                pause(&shared, recent.into_iter().min().unwrap_or_default()).await;
             }
             Err(error) => {
                 if log.record_failure() {
