@@ -220,7 +220,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             }
         }
         // A dead letter pins its week for as long as it is stored.
-        if self.keys_and_letters(session, horizons).await? == Proceed::No
+        if self.letters(session, horizons).await? == Proceed::No
             || self.weeks(session, horizons, busy).await? == Proceed::No
             || self.rows(session, horizons).await? == Proceed::No
             // It needs free disk space, so it follows the steps that release some.
@@ -393,21 +393,26 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         Ok(Proceed::Yes)
     }
 
-    /// Removes expired idempotency keys and resolved dead letters.
-    async fn keys_and_letters(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
-        loop {
-            let keys = rows::remove_keys(session, horizons.published).await?;
-            let letters = rows::remove_settled_letters(session, horizons.published).await?;
-            self.summary.rows += keys.removed() + letters.removed();
-            if matches!((keys, letters), (Page::Last(_), Page::Last(_))) {
-                return Ok(Proceed::Yes);
-            }
+    /// Removes resolved dead letters.
+    async fn letters(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
+        while self.count_page(rows::remove_settled_letters(session, horizons.published).await?) {
             return_if_interrupted!(self, session);
         }
+        Ok(Proceed::Yes)
     }
 
-    /// Removes stale workers and expired response bodies.
+    /// Adds the rows of a page to the summary. Returns whether another page follows.
+    fn count_page(&mut self, page: Page) -> bool {
+        self.summary.rows += page.removed();
+        matches!(page, Page::Full(_))
+    }
+
+    /// Removes expired idempotency keys, stale workers and expired response bodies.
     async fn rows(&mut self, session: &Session, horizons: Horizons) -> Result<Proceed, DatabaseError> {
+        while self.count_page(rows::remove_keys(session, horizons.published).await?) {
+            return_if_interrupted!(self, session);
+        }
+
         self.summary.rows += rows::remove_workers(session).await?;
         for (partition, ends_at, blocks) in rows::with_responses(session, horizons.answers).await? {
             let mut block = 0;
