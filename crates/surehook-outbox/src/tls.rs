@@ -61,6 +61,7 @@ pub(crate) fn client_config_with(
     extra: Vec<CertificateDer<'static>>,
     identity: Option<Arc<CertifiedKey>>,
 ) -> ClientConfig {
+    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange, and builds much faster than AWS-LC")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Verifier { roots: OnceLock::new(), extra, algorithms: provider.signature_verification_algorithms };
     let builder = ClientConfig::builder_with_provider(provider)

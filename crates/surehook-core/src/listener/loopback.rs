@@ -82,6 +82,7 @@ fn check_validity(chain: &[CertificateDer<'_>], now: Timestamp) -> io::Result<()
 }
 
 fn tls_connector() -> io::Result<TlsConnector> {
+    #[expect(deprecated, reason = "ring lacks only post-quantum key exchange, and builds much faster than AWS-LC")]
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = Arc::new(AnyIssuer(provider.signature_verification_algorithms));
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();

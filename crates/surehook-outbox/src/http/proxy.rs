@@ -37,10 +37,9 @@ impl Proxy {
         const EXPECTED: &str = "expected http://HOST:PORT or http://USER:PASSWORD@HOST:PORT";
         let is_bare = |url: &Url| url.path() == "/" && url.query().is_none() && url.fragment().is_none();
         let url = Url::parse(url).ok().filter(|url| url.scheme() == "http" && is_bare(url)).ok_or(EXPECTED)?;
-        // The matcher ignores a URL that it cannot parse, which would bypass the proxy.
-        url.as_str().parse::<Uri>().map_err(|_| EXPECTED)?;
         let no_proxy = no_proxy.join(",").replace("*.", ".");
-        Ok(Self(Arc::new(Matcher::builder().all(url.as_str()).no(no_proxy).build())))
+        let matcher = Matcher::builder().all(url.as_str()).no(no_proxy).build_strict().map_err(|_| EXPECTED)?;
+        Ok(Self(Arc::new(matcher)))
     }
 
     /// Uses this proxy for every webhook connection that this process opens from now on.
