@@ -87,7 +87,7 @@ async fn only_a_commit_that_was_built_has_a_result_of_its_own() {
 
 #[tokio::test]
 async fn a_tab_shows_every_state_that_a_url_can_select() {
-    let test = TestApp::new().await;
+    let test = observed_app().await;
     let browser = Browser::sign_in(&test).await;
 
     for state in build_list::BuildFilter::WORDS {
