@@ -21,8 +21,6 @@ prepare_steps() {
     target=$(target_dir)
     # Debian's /usr/bin/psql is a Perl wrapper that costs more than most queries.
     PATH="$(postgres_bin):$PATH"
-    # The compiler's allocator, jemalloc, uses huge pages only on request. They save it most of its page faults.
-    export MALLOC_CONF="${MALLOC_CONF-thp:always,metadata_thp:always}"
     export SUREHOOK_BINARY="$target/debug/surehook"
     # Most tests wait for another process, so there are more threads than cores. Many more would slow the suite down,
     # because each test's server polls for as long as the test lasts.

@@ -20,8 +20,6 @@ from receiver import Receiver
 DATABASES = ("surehook", "inbox")
 TIMEOUT_S = 90
 POSTGRES_ACCOUNT = {"user": "nobody"} if os.geteuid() == 0 else {}
-# As in surehook-testkit: short-lived backends would otherwise spend much of their time in page faults.
-HUGE_PAGES = {"GLIBC_TUNABLES": "glibc.malloc.top_pad=16777216:glibc.malloc.hugetlb=1"}
 
 
 def wait_for(description, condition):
@@ -117,8 +115,7 @@ class Installation(ExitStack):
         cluster = self.root / "cluster"
         self.run("cp", "-a", empty_cluster, cluster)
         settings = ["--listen_addresses=", "--fsync=off", "--full_page_writes=off", "--timezone=UTC", "--jit=off"]
-        environment = self.environment | HUGE_PAGES
-        self.spawn("postgres", "-D", cluster, "-k", cluster, *settings, env=environment, **POSTGRES_ACCOUNT)
+        self.spawn("postgres", "-D", cluster, "-k", cluster, *settings, **POSTGRES_ACCOUNT)
         wait_for("PostgreSQL", lambda: self.attempt("pg_isready", "-d", self.url("postgres")).returncode == 0)
 
     def __exit__(self, kind, *rest):

@@ -21,10 +21,6 @@ use crate::{DEADLINE, eventually, try_eventually, wait::simulate_delay};
 /// The delay between backends that resume after a pause.
 const BETWEEN_BACKENDS: Duration = Duration::from_millis(100);
 
-/// Makes each backend's heap grow in huge pages. Most backends of a test are short-lived, and would otherwise spend much
-/// of their time in page faults.
-const HUGE_PAGES: &str = "glibc.malloc.top_pad=16777216:glibc.malloc.hugetlb=1";
-
 /// Creates the data directory as `$3` says, from the source `$4`, reports the result, and removes everything once the
 /// test process closes its input. initdb always runs to completion: interrupting it leaks shared memory.
 const GUARDIAN: &str = r#"
@@ -295,7 +291,6 @@ impl Cluster {
         server.args(["-c", "dynamic_shared_memory_type=mmap"]);
         server.args(["-c", "listen_addresses=", "-c", "max_connections=300", "-c", "log_min_messages=fatal"]);
         if !self.settings.durable {
-            server.env("GLIBC_TUNABLES", HUGE_PAGES);
             server.args(["-c", "fsync=off", "-c", "full_page_writes=off"]);
             // Tests restart clusters hundreds of times, and each start initializes all shared memory.
             server.args(["-c", "shared_buffers=16MB", "-c", "max_connections=120"]);
