@@ -169,6 +169,8 @@ async fn the_newest_head_is_rescued_once_its_statuses_can_be_read() {
     site.mock.recover();
     // The first read restarts the deadlines.
     check.states_after(2).await;
+    // A rescue needs a recent poll, and no poller runs here.
+    site.fetch(APP).await;
     assert_eq!(check.states_after(2).await, "expected expected dismissed");
     test.drained().await;
     let requests = receiver.requests();
