@@ -16,7 +16,7 @@ def save(site, contents, archive):
         dump = site.run("pg_dump", "--no-owner", site.url(database))
         # Older versions of psql do not know these commands.
         (site.root / f"{database}.sql").write_text(re.sub(r"(?m)^\\(un)?restrict .*", "", dump))
-    site.run("tar", "-czf", archive, *contents, *(f"{database}.sql" for database in DATABASES))
+    site.run("tar", "--acls", "-czf", archive, *contents, *(f"{database}.sql" for database in DATABASES))
 
 
 class Fixture:
@@ -31,7 +31,8 @@ class Fixture:
         site.credentials = self.expected["tokens"]
 
     def unpack(self, archive, *options):
-        self.site.run("tar", "--no-same-owner", "-xzf", self.directory / archive, *options)
+        tar = ("tar", "--no-same-owner", "--preserve-permissions", "--acls")
+        self.site.run(*tar, "-xzf", self.directory / archive, *options)
 
     def load(self, archive=INSTALLATION_ARCHIVE, old_root=None):
         """Sets up the release's installation, which was in `old_root`. The site's binary has not opened it yet."""

@@ -15,6 +15,7 @@ import scenario_5
 import scenario_6
 import scenario_7
 import scenario_8
+import scenario_9
 from installation import concurrently, http, wait_for
 from scenario import SERVE
 from scenario_1 import SECRET, add_endpoint, git_url
@@ -141,6 +142,8 @@ class Probe:
             steps += [partial(self.push_with_precedent, scenario_7.USUAL), self.work_on_selection]
         if self.number >= 8:
             steps.append(partial(self.push_with_precedent, scenario_8.DOCUMENTED))
+        if self.number >= 9:
+            steps.append(partial(self.push_with_precedent, scenario_9.EXCUSED))
         return steps
 
     def push(self, url, name, options=()):
@@ -227,3 +230,5 @@ class Probe:
             scenario_5.publish(self.site, "returning", 3)
         if self.number >= 7:
             scenario_5.publish(self.site, "lapsed", 3)
+        if self.number >= 9:
+            scenario_9.publish_release(self.site, "probed")

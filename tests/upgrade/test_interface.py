@@ -46,6 +46,9 @@ class Interface(unittest.TestCase):
         self.assertIsInstance(page["alert"], str)
         self.site.cli(f"event list --aggregate {page['aggregate_id']}")
         self.site.cli(f"event show {page['event_id']}")
+        # Not every page names repositories.
+        of_builds = "outbox_events WHERE starts_with(aggregate_id, 'surehook.alerts/build_missing/')"
+        self.site.cli("event show " + self.site.sql(f"SELECT event_id FROM {of_builds} ORDER BY created_at LIMIT 1"))
         current = interface.describe(self.site, scenario.operate(server, address))
         released = formats.facts("interface.txt")
         missing = formats.missing(released, lambda line: interface.is_still_available(self.site, line, current))

@@ -12,6 +12,7 @@ import scenario_5
 import scenario_6
 import scenario_7
 import scenario_8
+import scenario_9
 from base_checks import SinceFormat1
 from installation import concurrently, http, wait_for
 from scenario import SERVE
@@ -350,6 +351,32 @@ class SinceFormat8(SinceFormat7):
         scenario_7.wait_for_build(site, "documented", scenario_8.push_documentation(site, address), "missing")
 
 
+class SinceFormat9(SinceFormat8):
+    def repository_checks(self):
+        added = [self.assert_excuses_continue, self.assert_old_letters_need_force, self.assert_shared_pushes_continue]
+        return [*super().repository_checks(), *added]
+
+    def assert_excuses_continue(self, address):
+        site, name = self.site, scenario_9.EXCUSED
+        self.clone(git_url(site, address, name, "admin"), f"work-{name}")
+        site.cli(f"build dismiss {site.credentials['unexcused commit']} --remember")
+        for file, state in (("VERSION", "dismissed"), ("settings.toml", "dismissed"), ("main.txt", "missing")):
+            scenario_7.wait_for_build(site, "excusing", scenario_9.push_file(site, address, file), state)
+
+    def assert_old_letters_need_force(self, _address):
+        site = self.site
+        letters = [letter["delivery_id"] for letter in site.cli("dlq list --endpoint releases")]
+        replays = {letter: site.attempt(*site.command(f"dlq replay {letter}")) for letter in letters}
+        self.assertEqual([replay.returncode for replay in replays.values()], [1, 1])
+        # Only the summary still knows the newer delivery.
+        self.assertIn(site.credentials["expired delivery"], replays[site.credentials["outdated letter"]].stderr)
+
+    def assert_shared_pushes_continue(self, _address):
+        site, name = self.site, scenario_9.SHARED
+        before = self.clone(site.root / f"{name}.git", f"work-{name}")
+        self.assert_continues(scenario_2.wait_for_push(site, scenario_3.push_upstream(site, name)), name, before)
+
+
 class Format1(OnlyFormat1, SinceFormat1, unittest.TestCase):
     number = 1
 
@@ -382,7 +409,11 @@ class Format8(SinceFormat8, unittest.TestCase):
     number = 8
 
 
-FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8)
+class Format9(SinceFormat9, unittest.TestCase):
+    number = 9
+
+
+FORMATS = (Format1, Format2, Format3, Format4, Format5, Format6, Format7, Format8, Format9)
 DATA_CHECKS = ("test_migrations_keep_every_row", "check_stored_data_survives", "check_backup_data_survives")
 
 
