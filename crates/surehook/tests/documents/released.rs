@@ -2,7 +2,7 @@
 
 use super::references::{resolves, root};
 
-/// The alert kinds of 0.8.0, which include those of earlier releases.
+/// The alert kinds of 0.9.0, which include those of earlier releases.
 const ALERT_KINDS: [&str; 49] = [
     "alert_endpoint_failing",
     "build_missing",
@@ -55,7 +55,7 @@ const ALERT_KINDS: [&str; 49] = [
     "workers_away",
 ];
 
-/// Links in the Prometheus rules of 0.1.0 to 0.8.0, other than those to alert kinds.
+/// Links in the Prometheus rules of 0.1.0 to 0.9.0, other than those to alert kinds.
 const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/operating.md#a-loop-that-died",
     "docs/operating.md#retention",
@@ -73,7 +73,7 @@ const IN_PROMETHEUS_RULES: [&str; 14] = [
     "docs/runbook.md#watchdog-cannot-send",
 ];
 
-/// Other links in the messages, help texts and packaged files of 0.3.0 to 0.8.0. The pages had other paths before.
+/// Other links in the messages, help texts and packaged files of 0.3.0 to 0.9.0. The pages had other paths before.
 const IN_MESSAGES: [&str; 23] = [
     "docs/README.md",
     "docs/guides/alerts.md#alert-kinds",
