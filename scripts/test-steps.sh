@@ -13,7 +13,7 @@ long_steps='pooled slow properties fuzz kills drills failover naive newest git-d
 
 # The main steps need none of these.
 install_test_tools() {
-    apt_tools curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
+    apt_tools acl curl gitolite3 openssh-client openssh-server openssl pgbouncer procps prometheus python3-venv shellcheck ||
         say "tests whose tools are missing will be skipped"
 }
 

@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::process::{Dropped, GitProcess};
 use super::spawn;
 use crate::owner::{Owner, Relation};
+use crate::sharing::acl::FileAccess;
 
 const OUTPUT_BYTES_MAX: u64 = 1024 * 1024;
 const ADVERTISEMENT_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -263,15 +264,13 @@ impl Git {
     /// Runs `git config` on the repository's own file.
     async fn config(&self, repository: &Path, arguments: &[&str]) -> Result<Vec<u8>, GitError> {
         let file = repository.join("config");
-        let before = Owner::of(&file);
+        let before = FileAccess::of(&file);
         let mut command = self.command(Some(repository), &[]);
         command.arg("config").arg(joined("--file=", &file)).args(arguments).stdin(Stdio::null());
         let output = Self::finish("config", command).await?;
 
-        // Git replaces the file, and those who cannot read the new one cannot push.
-        if let Ok(before) = before {
-            crate::sharing::share_with_group(&file, before.group);
-        }
+        // Git replaces the file without its group and ACL, and those who cannot read the new one cannot push.
+        let _ = before.and_then(|before| before.restore(repository, &file));
         Ok(output)
     }
 

@@ -3,6 +3,8 @@
 //! It adds a reflog setting, an id and hooks, all as the repository's owner. Existing settings and
 //! hooks are never replaced, so [`ImportedRepository::release`] restores the original state.
 
+pub mod reflogs;
+
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -16,16 +18,11 @@ use super::hosted::ID_KEY;
 use super::network_disk;
 use super::scope::{RefScope, SCOPE_KEY};
 use crate::owner::{Owner, Relation, git_command, quoted};
-use crate::sharing::SharedRepository;
 
 const LOG_KEY: &str = "core.logAllRefUpdates";
 const LOG_ALWAYS: &str = "always";
-/// Set if the import added the reflog setting.
-const LOG_ADDED_KEY: &str = "surehook.addedLogAllRefUpdates";
 /// Set if the import created the hooks directory.
 const HOOKS_ADDED_KEY: &str = "surehook.addedHooksFolder";
-/// Set if a watch enabled the reflogs of branches.
-const BRANCH_LOGS_ADDED_KEY: &str = "surehook.addedBranchReflogs";
 /// The storage that watches the repository. It identifies the installation after its database is restored.
 pub const WATCHED_BY_KEY: &str = "surehook.watchedBy";
 
@@ -155,21 +152,13 @@ impl ImportedRepository {
         Ok(Self { git: git.acting_as(owner), path, owner, object_format, id: None })
     }
 
-    /// Enables reflogs for all refs and writes the id. Idempotent.
+    /// Writes the id, and enables reflogs for all refs unless they can lock out a pusher. Idempotent.
     ///
     /// # Errors
     /// Partial changes remain until [`Self::release`] undoes them.
     pub async fn adopt(&self, id: Uuid) -> Result<(), ImportedError> {
-        let git = &self.git;
-        let path = &self.path;
-        let logs = git.config_value(path, LOG_KEY).await?;
-        if !logs.is_some_and(|value| value.eq_ignore_ascii_case(LOG_ALWAYS)) {
-            self.prepare_reflogs()?;
-            // The marker comes first, so that `release` can undo an interrupted import.
-            git.set_config_value(path, LOG_ADDED_KEY, "true").await?;
-            git.add_config_value(path, LOG_KEY, LOG_ALWAYS).await?;
-        }
-        Ok(git.set_config_value(path, ID_KEY, &id.to_string()).await?)
+        reflogs::enable_for_all_refs(self).await?;
+        Ok(self.git.set_config_value(&self.path, ID_KEY, &id.to_string()).await?)
     }
 
     /// Prepares the repository for a watch. Only branches get reflogs: on the refs of pull requests, they would keep
@@ -177,20 +166,8 @@ impl ImportedRepository {
     pub async fn adopt_watched(&self, id: Uuid, storage_id: Uuid, scope: RefScope) -> Result<(), ImportedError> {
         let git = &self.git;
         let path = &self.path;
-        if self.setting(LOG_ADDED_KEY)?.is_some() {
-            self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
-            let logs = path.join("logs/refs/pull");
-            if logs.exists() {
-                self.owner.act(|| std::fs::remove_dir_all(&logs)).map_err(failed("removing", &logs))?;
-            }
-        }
-        if !open(path).map(|repository| logs_branches(&repository))? {
-            self.prepare_reflogs()?;
-            git.set_config_value(path, BRANCH_LOGS_ADDED_KEY, "true").await?;
-            git.add_config_value(path, LOG_KEY, "true").await?;
-        }
-        self.create_hooks_directory().await?;
-        self.install_recording_hooks()?;
+        reflogs::enable_for_branches(self).await?;
+        reflogs::record_with_hooks(self).await?;
         let is_limited = (scope == RefScope::BranchesAndTags).to_string();
         for (key, value) in
             [(SCOPE_KEY, is_limited), (WATCHED_BY_KEY, storage_id.to_string()), (ID_KEY, id.to_string())]
@@ -208,11 +185,16 @@ impl ImportedRepository {
     }
 
     /// Installs the `post-receive` hook, unless another one exists. If there is a `post-receive.d` directory, as in
-    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. Idempotent.
+    /// Gitea, the hook goes there, and the hooks that record the pusher are installed too. A repository without
+    /// reflogs also gets those. Idempotent.
     ///
     /// # Errors
     /// As [`Self::adopt`].
     pub async fn install_hook(&self, id: Uuid, notify_command: &NotifyCommand) -> Result<Hook, ImportedError> {
+        if !keeps_logs(&self.git, &self.path).await {
+            reflogs::record_with_hooks(self).await?;
+        }
+
         let elsewhere = self.git.config_value(&self.path, "core.hooksPath").await?;
         let hook = self.path.join("hooks").join(POST_RECEIVE);
         let line = hook_line_for(id, notify_command);
@@ -258,8 +240,7 @@ impl ImportedRepository {
             Ok(())
         });
         removed.map_err(failed("removing surehook's files from", path))?;
-        self.remove_log_setting(LOG_ADDED_KEY, "^always$").await?;
-        self.remove_log_setting(BRANCH_LOGS_ADDED_KEY, "^true$").await?;
+        reflogs::withdraw(self).await?;
         for key in [HOOKS_ADDED_KEY, SCOPE_KEY, WATCHED_BY_KEY] {
             git.unset_config_value(path, key).await?;
         }
@@ -272,22 +253,6 @@ impl ImportedRepository {
             Ok(())
         });
         removed.map_err(failed("removing surehook's files from", path))
-    }
-
-    /// Removes the reflog setting that matches `pattern`, if `marker` shows that surehook added it.
-    async fn remove_log_setting(&self, marker: &'static str, pattern: &'static str) -> Result<(), GitError> {
-        if self.git.config_value(&self.path, marker).await?.is_some() {
-            self.git.remove_config_value(&self.path, LOG_KEY, pattern).await?;
-            self.git.unset_config_value(&self.path, marker).await?;
-        }
-        Ok(())
-    }
-
-    /// Keeps the reflogs that are about to be enabled from rejecting another account's push.
-    fn prepare_reflogs(&self) -> Result<(), ImportedError> {
-        let Some(shared) = SharedRepository::detect(&self.path) else { return Ok(()) };
-        let prepare = || self.owner.act(|| shared.prepare_reflogs());
-        surehook_core::blocking::in_place(prepare).map_err(failed("enabling reflogs in", &self.path))
     }
 
     async fn create_hooks_directory(&self) -> Result<(), ImportedError> {

@@ -64,16 +64,28 @@ impl Owner {
         read_entries("/etc/passwd").into_iter().find(|entry| entry.id == self.user)
     }
 
-    /// Whether the group has the user's name and no other member. Many systems give such users the umask 002.
+    /// Whether the group is the user's primary group, and has no other member. Many systems give such users the umask 002.
     pub(crate) fn has_private_group(self) -> bool {
-        let Some(Entry { name, .. }) = self.account() else { return false };
-        let Some(group) = read_entries("/etc/group").into_iter().find(|entry| entry.id == self.group) else {
-            return false;
-        };
+        self.is_alone_in_group(&read_entries("/etc/passwd"), &read_entries("/etc/group"))
+    }
 
-        let lists_others = group.membership.split(',').any(|member| !member.is_empty() && member != name);
-        let is_other_member = |account: &Entry| account.id != self.user && account.membership.parse() == Ok(self.group);
-        group.name == name && !lists_others && !read_entries("/etc/passwd").iter().any(is_other_member)
+    fn is_alone_in_group(self, accounts: &[Entry], groups: &[Entry]) -> bool {
+        let account = accounts.iter().find(|account| account.id == self.user);
+        let group = groups.iter().find(|group| group.id == self.group);
+        let is_primary_of = |account: &Entry| account.membership.parse() == Ok(self.group);
+        if accounts.iter().any(|other| other.id != self.user && is_primary_of(other)) {
+            return false;
+        }
+
+        match (account, group) {
+            (Some(account), Some(group)) => {
+                let lists_others = group.membership.split(',').any(|name| !name.is_empty() && name != account.name);
+                is_primary_of(account) && !lists_others
+            }
+            // The members are unknown for the ids of a container or a directory service. A private group has its user's.
+            (_, None) => self.user == self.group,
+            (None, Some(group)) => self.user == self.group && group.membership.is_empty(),
+        }
     }
 
     /// The words with which root runs a shell command as this account. They do not depend on this process's account,
@@ -148,11 +160,15 @@ struct Entry {
 }
 
 fn read_entries(path: &str) -> Vec<Entry> {
+    parse_entries(&String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()))
+}
+
+fn parse_entries(text: &str) -> Vec<Entry> {
     let parse = |line: &str| {
         let [name, _, id, membership, ..] = Vec::from_iter(line.split(':'))[..] else { return None };
         Some(Entry { name: name.to_owned(), id: id.parse().ok()?, membership: membership.to_owned() })
     };
-    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).lines().filter_map(parse).collect()
+    text.lines().filter_map(parse).collect()
 }
 
 /// If this process is root, gives root's files in `path` to the owner of its parent directory, so that a server running
@@ -200,6 +216,23 @@ impl Owner {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_is_private_if_no_other_account_is_known_to_be_in_it() {
+        let accounts = parse_entries("ann:x:1:1\ngit:x:2:2\nbob:x:3:100\neve:x:4:100\nci:x:5:50");
+        let groups = parse_entries("ann:x:1:ann\ngit:x:2:ann\nusers:x:100:\nbuild:x:50:\nteam:x:60:ann");
+        for (case, user, group, is_private) in [
+            ("the user's own group", 1, 1, true),
+            ("a primary group with another name", 5, 50, true),
+            ("a container's user", 900, 900, true),
+            ("a group that lists another member", 2, 2, false),
+            ("the primary group of two users", 3, 100, false),
+            ("a team that is about to grow", 1, 60, false),
+            ("a group of a directory service", 1, 900, false),
+        ] {
+            assert_eq!(Owner { user, group }.is_alone_in_group(&accounts, &groups), is_private, "{case}");
+        }
+    }
 
     #[test]
     fn files_written_as_the_owner_belong_to_the_owner() {

@@ -8,12 +8,14 @@ pub mod records;
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use sha2::{Digest as _, Sha256};
 use surehook_core::files::if_exists;
+
+use crate::sharing::acl::FileAccess;
 
 /// Notifies the server of a push to an imported repository.
 pub(super) const POST_RECEIVE: &str = "post-receive";
@@ -62,17 +64,7 @@ pub(super) fn read_executable(path: &Path) -> Option<String> {
 
 /// Installs or repairs the hooks that record pushers, except where another hook has their place. Idempotent.
 pub fn install_recording(git_dir: &Path) -> io::Result<()> {
-    let directory = records::directory(git_dir);
-    match fs::create_dir(&directory) {
-        // Everyone who can update refs must be able to write a record.
-        Ok(()) => {
-            let refs = fs::metadata(git_dir.join("refs"))?;
-            crate::sharing::share_with_group(&directory, refs.gid());
-            fs::set_permissions(&directory, refs.permissions())?;
-        }
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
-        Err(error) => return Err(error),
-    }
+    create_records_directory(git_dir)?;
     upgrade_recording(git_dir)?;
     if is_gitolite(git_dir) && !runs_directory(git_dir, PRE_RECEIVE) {
         // Gitolite executes every `pre-receive.*`, so such a directory would fail each push.
@@ -83,7 +75,7 @@ pub fn install_recording(git_dir: &Path) -> io::Result<()> {
         if !parent.exists() && git_dir.join("hooks").is_dir() && parent.extension().is_some() {
             fs::create_dir(parent)?;
             // The umask must not hide the hooks from those who push.
-            fs::set_permissions(parent, fs::metadata(git_dir.join("hooks"))?.permissions())?;
+            FileAccess::of(&git_dir.join("hooks"))?.apply_to(parent)?;
             File::create(parent.join(CREATED))?;
         }
         if is_available(&path) {
@@ -129,6 +121,24 @@ pub(super) fn remove(git_dir: &Path) -> io::Result<()> {
     paths.filter(|path| is_ours(path)).try_for_each(fs::remove_file)?;
     remove_from_directories(git_dir)?;
     if_exists(fs::remove_dir_all(records::directory(git_dir))).map(drop)
+}
+
+/// Everyone who can update refs must be able to write a record.
+fn create_records_directory(git_dir: &Path) -> io::Result<()> {
+    let directory = records::directory(git_dir);
+    let refs = FileAccess::of(&git_dir.join("refs"))?;
+    match fs::create_dir(&directory) {
+        Ok(()) => refs.apply_to(&directory),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            // Releases up to 0.9.0 copied only the mode. An ACL that the directory already has is an administrator's.
+            if refs.has_acl() && !directory.is_symlink() && !FileAccess::of(&directory)?.has_acl() {
+                // This fails if another account owns the directory, which must not keep the hooks from being installed.
+                let _ = refs.apply_to(&directory);
+            }
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
 }
 
 /// Removes the hooks for Forgejo, and the directories that only they needed.

@@ -9,6 +9,7 @@ use surehook_capture::capture::capturer::{CaptureError, Captured, Capturer};
 use surehook_capture::capture::scan;
 use surehook_capture::capture::waits::CaptureWaits;
 use surehook_capture::repository::hosted::Storage;
+use surehook_capture::repository::imported::repair_reflogs;
 use surehook_core::model::alerts::problem::{Cause, Kind, LocalProblems, Problem};
 use surehook_core::model::installation::self_check::SelfCheckStatus;
 use surehook_outbox::internal::periodic::{LoopProgress, NextRun, OnStall, PeriodicTask, TaskSpec, resume_panic};
@@ -139,7 +140,17 @@ impl Scan {
             return None;
         }
         let capturer = Arc::clone(&self.capturer);
-        let capture = async move { scan::capture_if_changed(&capturer, &repository).await };
+        let path = git_dir.clone();
+        let capture = async move {
+            let captured = scan::capture_if_changed(&capturer, &repository).await?;
+            // The next scan retries, and `doctor` reports a reflog that locks out a pusher.
+            if repository.origin == Origin::Imported
+                && let Err(error) = Box::pin(repair_reflogs(&capturer, id, path)).await
+            {
+                tracing::warn!(repository = repository.name, error = error_chain(&error), "cannot repair the reflogs");
+            }
+            Ok(captured)
+        };
         let mut capture = AbortOnDropHandle::new(tokio::spawn(capture));
         loop {
             if let Ok(joined) = tokio::time::timeout(POLL_EVERY, &mut capture).await {

@@ -43,13 +43,9 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
     }
     if !keeps_logs(&git, git_dir).await {
         let found = "git does not log every change of a ref, so consecutive pushes may be merged into one event";
-        add(
-            problem(Kind::ReflogsOff, found),
-            format!(
-                "Turn them on as its owner: {}",
-                git_command(git_dir, "config --replace-all core.logAllRefUpdates always")
-            ),
-        );
+        let path = git_dir.to_owned();
+        let command = on_disk(git_dir, move || enable_reflogs_command(&path, "always")).await?;
+        add(problem(Kind::ReflogsOff, found), format!("To turn them on, run as root: {command}"));
     }
     let directory = git_dir.to_owned();
     // The capture opens the alert for these.
@@ -61,9 +57,18 @@ pub(super) async fn check(repository: &Repository, git_dir: &Path) -> Result<Vec
     Ok(findings)
 }
 
-/// Warns if the reflogs of an imported or watched repository can make Git reject a push. Blocking.
+/// The shell command that sets `core.logAllRefUpdates`, and locks out no pusher. Blocking.
+pub(super) fn enable_reflogs_command(git_dir: &Path, value: &str) -> String {
+    let enable = git_command(git_dir, &format!("config --replace-all core.logAllRefUpdates {value}"));
+    match SharedRepository::detect(git_dir) {
+        Some(shared) => format!("{} && {enable}", shared.repair_command()),
+        None => enable,
+    }
+}
+
+/// Warns if the reflogs of an imported or watched repository make Git reject a push. Blocking.
 pub(super) fn exclusive_reflogs(name: &str, git_dir: &Path) -> Option<Finding> {
-    let shared = SharedRepository::detect(git_dir).filter(SharedRepository::may_reject_pushes)?;
+    let shared = SharedRepository::detect(git_dir).filter(SharedRepository::has_exclusive_reflog)?;
     let found = format!("{name}: several accounts can push, but Git rejects those who cannot write its reflogs");
     Some(Finding::warn("reflogs", found, format!("As root, run: {}", shared.repair_command())))
 }

@@ -6,9 +6,10 @@ use std::path::Path;
 use surehook_core::model::alerts::problem::{Kind, Problem};
 use surehook_git::hooks;
 use surehook_git::imported::logs_branches;
-use surehook_git::owner::git_command;
+use surehook_git::sharing::SharedRepository;
 use surehook_store::repositories::watches::{Member, Watch};
 
+use super::imported::enable_reflogs_command;
 use super::{Finding, Level};
 use crate::repositories::watches::{OnlyWorkTrees, only_work_trees};
 use crate::wording::{count, shell_quote};
@@ -20,7 +21,10 @@ enum Defect {
     MissingHook(&'static str),
     MissingInGitolite(&'static str),
     HooksPath,
-    NoReflogs,
+    /// A shared repository needs another command.
+    NoReflogs {
+        is_shared: bool,
+    },
 }
 
 pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> Vec<Finding> {
@@ -54,7 +58,7 @@ pub(super) fn check(watch: &Watch, members: &[Member], storage_root: &Path) -> V
         let (found, advice) = defect.describe(&command, example);
         let subject = count(number, "repository", "repositories");
         let details = format!("in {subject}, including {}, {found}", example.display());
-        let kind = if defect == Defect::NoReflogs { Kind::ReflogsOff } else { Kind::HookMissing };
+        let kind = if matches!(defect, Defect::NoReflogs { .. }) { Kind::ReflogsOff } else { Kind::HookMissing };
         Finding::problem(Problem::new(kind, watch.watch_id, "", details)).with_advice(advice)
     }));
     findings
@@ -67,7 +71,9 @@ fn defects(git_dir: &Path) -> Vec<Defect> {
         |name| if hooks::is_gitolite(git_dir) { Defect::MissingInGitolite(name) } else { Defect::MissingHook(name) };
     let mut defects: Vec<Defect> = hooks::missing_recording(git_dir).map(missing).collect();
     defects.extend(repository.config_snapshot().string("core.hooksPath").map(|_| Defect::HooksPath));
-    defects.extend((!logs_branches(&repository)).then_some(Defect::NoReflogs));
+    if !logs_branches(&repository) {
+        defects.push(Defect::NoReflogs { is_shared: SharedRepository::detect(git_dir).is_some() });
+    }
     defects
 }
 
@@ -94,13 +100,13 @@ impl Defect {
                 format!("core.hooksPath is set, {effect}"),
                 "Make sure that the hooks there also run each repository's hooks/NAME or hooks/NAME.d/*.".into(),
             ),
-            Self::NoReflogs => (
-                "reflogs are off, so consecutive pushes may be merged into one event".into(),
-                format!(
-                    "Turn them on in each, as its owner: {}",
-                    git_command(example, "config --replace-all core.logAllRefUpdates true")
-                ),
-            ),
+            Self::NoReflogs { is_shared } => {
+                let sharing = if *is_shared { "several accounts can push and " } else { "" };
+                (
+                    format!("{sharing}reflogs are off, so consecutive pushes may be merged into one event"),
+                    format!("To turn them on, run as root for each: {}", enable_reflogs_command(example, "true")),
+                )
+            }
         }
     }
 }

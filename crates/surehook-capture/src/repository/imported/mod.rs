@@ -1,6 +1,7 @@
 //! Imports and detaches repositories that another program hosts. An interrupted operation can be repeated, and a
 //! rejected one changes nothing.
 
+mod reflogs;
 mod resume;
 
 use std::os::unix::ffi::OsStrExt as _;
@@ -18,6 +19,7 @@ use surehook_store::repositories::{
 };
 use uuid::Uuid;
 
+pub use self::reflogs::repair_reflogs;
 pub(crate) use self::resume::{Resumed, hash_kind};
 use crate::capture::capturer::{Baseline, CaptureError, Capturer};
 use crate::capture::directory::HIGH_WATER_FILE;
