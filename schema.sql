@@ -88,6 +88,8 @@
 --  71. crates/surehook-outbox/migrations/m0158_removed_history.sql
 --  72. crates/surehook-outbox/migrations/m0159_merged_partitions.sql
 --  73. crates/surehook-outbox/migrations/m0161_expired_history.sql
+--  74. crates/surehook-outbox/migrations/m0176_partition_owners.sql
+--  75. crates/surehook-outbox/migrations/m0177_kept_events.sql
 
 -- The endpoints with an owner or disable_after_s whose requests have failed since their last success.
 CREATE TABLE endpoint_failures (
@@ -771,6 +773,32 @@ CREATE INDEX outbox_jobs_running ON outbox_jobs (next_at) WHERE state = 'running
 CREATE UNIQUE INDEX outbox_jobs_one_backfill ON outbox_jobs (endpoint_id) WHERE kind = 'backfill'::text
     AND state = 'running'::text;
 
+-- Internal. The expired events that have a subject, and that retention keeps for a delivery or dead letter. Only they
+-- get a summary in outbox_expired_subjects.
+CREATE TABLE outbox_kept_events (
+    -- The event.
+    event_id uuid NOT NULL,
+    -- The endpoint that it is kept for.
+    endpoint_id uuid NOT NULL,
+    -- As in outbox_events.
+    event_type text NOT NULL,
+    -- When it was created.
+    event_created_at timestamp with time zone NOT NULL,
+    -- The repository, or else the ordering key. Only the payloads of events with the same value are compared.
+    scope text NOT NULL,
+    -- See outbox_subject_hash.
+    subject_hash bytea NOT NULL,
+    -- As in outbox_expired_subjects.
+    happened_at timestamp with time zone NOT NULL,
+    -- As in outbox_expired_subjects.
+    tiebreak bigint NOT NULL,
+    -- As in outbox_expired_subjects.
+    lasting_state text,
+    CONSTRAINT outbox_kept_events_pkey PRIMARY KEY (event_id, endpoint_id)
+);
+CREATE INDEX outbox_kept_events_by_scope ON outbox_kept_events (scope);
+CREATE INDEX outbox_kept_events_by_subject ON outbox_kept_events (subject_hash, endpoint_id, happened_at, tiebreak);
+
 -- Maps an endpoint and ordering key to a lane. Rows are inserted and deleted with their lanes, and never updated.
 CREATE TABLE outbox_lane_keys (
     -- The receiver.
@@ -989,6 +1017,12 @@ CREATE TABLE outbox_retention (
     partitions_checked_at timestamp with time zone,
     -- The end of the latest partition that was dropped or replaced. NULL if none is known.
     removed_until timestamp with time zone,
+    -- Earlier events are not read again for outbox_kept_events and outbox_expired_subjects.
+    events_read_until timestamp with time zone,
+    -- Earlier attempts are not read again for outbox_expired_successes.
+    attempts_read_until timestamp with time zone,
+    -- History before this time was removed although its summary had failed. Earlier events count as outdated.
+    unsummarized_until timestamp with time zone,
     CONSTRAINT outbox_retention_pkey PRIMARY KEY (only_row),
     CONSTRAINT outbox_retention_failed CHECK ((failed_at IS NULL) = (error IS NULL)),
     CONSTRAINT outbox_retention_held CHECK ((held_by IS NULL) = (held_until IS NULL)),
@@ -1265,6 +1299,49 @@ BEGIN
     EXCEPTION WHEN SQLSTATE 'SH010' THEN
         NULL;
     END;
+END $function$;
+
+-- Internal. Gives a partition the owner and the privileges of its table, if the caller's role can.
+CREATE OR REPLACE FUNCTION outbox_align_partition(child regclass, parent regclass)
+ RETURNS void
+ LANGUAGE plpgsql
+ SET lock_timeout TO '100ms'
+AS $function$
+DECLARE
+    owner regrole := (SELECT relowner FROM pg_class WHERE oid = parent);
+    command text;
+BEGIN
+    -- This also changes the owner of its indexes.
+    IF (SELECT relowner <> owner FROM pg_class WHERE oid = child) THEN
+        EXECUTE format('ALTER TABLE %s OWNER TO %s', child, owner);
+    END IF;
+
+    FOR command IN
+        WITH wanted AS (
+            SELECT a.grantee, a.privilege_type FROM pg_class AS c, aclexplode(c.relacl) AS a WHERE c.oid = parent
+        ), held AS (
+            SELECT a.grantee, a.privilege_type FROM pg_class AS c, aclexplode(c.relacl) AS a
+             WHERE c.oid = child AND a.grantor = owner
+        ), by_default AS (
+            -- An administrator has asked for these on every new table.
+            SELECT a.grantee, a.privilege_type FROM pg_class AS c, pg_default_acl AS d, aclexplode(d.defaclacl) AS a
+             WHERE c.oid = child AND d.defaclrole = owner AND d.defaclobjtype = 'r'
+               AND d.defaclnamespace IN (0, c.relnamespace)
+        ), changes (template, grantee, privilege_type) AS (
+            SELECT 'GRANT %s ON %s TO %s', * FROM (SELECT * FROM wanted EXCEPT SELECT * FROM held) AS missing
+            UNION ALL
+            SELECT 'REVOKE %s ON %s FROM %s CASCADE', *
+              FROM (SELECT * FROM held EXCEPT SELECT * FROM wanted EXCEPT SELECT * FROM by_default) AS surplus
+        )
+        SELECT format(template, string_agg(privilege_type, ', '), child,
+                      CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+          FROM changes WHERE grantee <> owner GROUP BY template, grantee
+    LOOP
+        EXECUTE command;
+    END LOOP;
+EXCEPTION WHEN insufficient_privilege THEN
+    -- The partition works nevertheless, and `doctor` prints the statement for an administrator.
+    RETURN;
 END $function$;
 
 -- Records one event for one idle lane, and claims that lane. Internal.
@@ -1663,30 +1740,63 @@ BEGIN
     RETURN QUERY SELECT * FROM outbox_fan_out($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, NULL);
 END $function$;
 
--- Creates missing weekly partitions and returns their number.
+-- Creates missing weekly partitions and returns their number. It also gives all partitions the owner and the privileges
+-- of their tables.
 CREATE OR REPLACE FUNCTION outbox_ensure_partitions(weeks_ahead integer DEFAULT 8)
  RETURNS integer
  LANGUAGE plpgsql
  SET lock_timeout TO '5s'
+ SET "DateStyle" TO 'ISO'
+ SET "TimeZone" TO 'UTC'
 AS $function$
 DECLARE
-    week date;
-    this_week date := date_trunc('week', now() AT TIME ZONE 'UTC')::date;
-    parent text;
+    this_week timestamptz := date_trunc('week', now());
+    parents regclass[] := '{outbox_events, outbox_bodies, outbox_deliveries, outbox_attempts}';
+    parent_table regclass;
+    covered tstzmultirange;
+    gap tstzrange;
     child text;
     made integer := 0;
 BEGIN
     PERFORM pg_advisory_xact_lock(hashtextextended('outbox_ensure_partitions', 0));
-    FOR week IN SELECT this_week + 7 * i FROM generate_series(-1, weeks_ahead) AS i LOOP
-        FOREACH parent IN ARRAY ARRAY['outbox_events', 'outbox_bodies', 'outbox_deliveries', 'outbox_attempts'] LOOP
-            child := parent || to_char(week, '_IYYY"w"IW');
-            IF to_regclass(quote_ident(child)) IS NULL THEN
-                EXECUTE format('CREATE TABLE %I (LIKE %I INCLUDING ALL) WITH (autovacuum_vacuum_insert_threshold = -1)', child, parent);
-                EXECUTE format('ALTER TABLE %I ATTACH PARTITION %I FOR VALUES FROM (%L) TO (%L)',
-                               parent, child, week::text || ' 00:00:00+00', (week + 7)::text || ' 00:00:00+00');
-                made := made + 1;
+
+    -- Step 1: fill the parts of each week that no partition covers. A default partition has no bounds.
+    FOREACH parent_table IN ARRAY parents LOOP
+        SELECT coalesce(range_agg(tstzrange(p.starts_at, p.ends_at)), '{}') INTO covered FROM outbox_partitions AS p
+         WHERE p.parent = parent_table::text AND num_nonnulls(p.starts_at, p.ends_at) > 0;
+        FOR gap IN SELECT unnest(tstzmultirange(tstzrange(week, week + interval '1 week')) - covered)
+                     FROM generate_series(this_week - interval '1 week', this_week + weeks_ahead * interval '1 week',
+                                          interval '1 week') AS week LOOP
+            child := parent_table::text || to_char(lower(gap), '_IYYY"w"IW');
+            IF to_regclass(quote_ident(child)) IS NOT NULL THEN
+                -- An operator has archived last week, which needs no replacement.
+                CONTINUE WHEN upper(gap) <= this_week;
+                child := child || '_' || left(gen_random_uuid()::text, 8);
             END IF;
+            EXECUTE format('CREATE TABLE %I (LIKE %s INCLUDING ALL) WITH (autovacuum_vacuum_insert_threshold = -1)',
+                           child, parent_table);
+            PERFORM outbox_align_partition(quote_ident(child)::regclass, parent_table);
+            EXECUTE format('ALTER TABLE %s ATTACH PARTITION %I FOR VALUES FROM (%L) TO (%L)',
+                           parent_table, child, lower(gap), upper(gap));
+            made := made + 1;
         END LOOP;
+    END LOOP;
+
+    -- Step 2: align the partitions that differ from their table. Waiting for one blocks inserts, so the first that is in
+    -- use ends this call. The random order keeps it from ending every call.
+    FOR child, parent_table IN
+        SELECT c.oid::regclass::text, p.oid FROM pg_class AS p
+          JOIN pg_inherits AS i ON i.inhparent = p.oid JOIN pg_class AS c ON c.oid = i.inhrelid
+         WHERE p.oid = ANY (parents::oid[]) AND pg_has_role(c.relowner, 'USAGE')
+           AND (c.relowner <> p.relowner OR c.relacl IS DISTINCT FROM p.relacl)
+         ORDER BY random()
+    LOOP
+        BEGIN
+            PERFORM outbox_align_partition(child::regclass, parent_table);
+        EXCEPTION WHEN OTHERS THEN
+            -- No failure here may undo the new partitions. The next call tries again, and `doctor` reports a wrong owner.
+            EXIT;
+        END;
     END LOOP;
     RETURN made;
 END $function$;

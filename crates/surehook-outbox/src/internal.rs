@@ -206,6 +206,11 @@ pub mod purges {
     };
 }
 
+/// Keeps all objects of an installation with one owner.
+pub mod ownership {
+    pub use crate::store::installation::migrate::ownership::{StrayObjects, find_strays, prepare_restore};
+}
+
 /// Whether the role of any process can maintain partitions.
 pub mod partition_roles {
     pub use crate::store::retention::partition_roles::{MissingRole, of_workers};

@@ -21,6 +21,7 @@ const KEPT: &[&str] = &[
     "outbox_expired_successes",
     "outbox_fan_out_turn",
     "outbox_identity",
+    "outbox_kept_events",
     "outbox_master_key",
     "outbox_partition_notes",
     "outbox_restored_aggregates",

@@ -2,6 +2,8 @@
 //!
 //! Only one run is active across all processes. A run can be repeated or killed at any point.
 
+mod summaries;
+
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -14,7 +16,8 @@ use crate::store::retention::compaction::{self, Compacted};
 use crate::store::retention::pins::{self, Pins};
 use crate::store::retention::removal::{self, Stepped};
 use crate::store::retention::rows::{self, Page};
-use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging, summaries};
+use crate::store::retention::summaries::Summarizer;
+use crate::store::retention::{self, Horizons, LeaseOutcome, PARENTS, Partition, PartitionRange, merging};
 use crate::store::{Database, DatabaseError, Session};
 use crate::supervision::loops::LoopProgress;
 use crate::supervision::periodic::{NextRun, OnFailure, OnStop, PeriodicTask, TaskSpec, run_unsupervised};
@@ -225,6 +228,7 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
             || self.rows(session, horizons).await? == Proceed::No
             // It needs free disk space, so it follows the steps that release some.
             || self.compact(session, horizons).await? == Proceed::No
+            || self.forget_summaries(session).await? == Proceed::No
         {
             return Ok(Proceed::No);
         }
@@ -272,8 +276,10 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         weeks.dedup();
         let Some(found) = self.pins(session, &weeks, horizons.published).await? else { return Ok(Proceed::No) };
         pins::save(session, &found).await?;
-        if let Some(until) = weeks.iter().map(|week| week.ends_at).max() {
-            self.report_progress_during(summaries::save(session, until, horizons.published)).await?;
+        if let Some(summarizer) = Summarizer::plan(session, &weeks, &found, horizons.published).await?
+            && self.summarize(session, summarizer).await? == Proceed::No
+        {
+            return Ok(Proceed::No);
         }
         self.compactable = weeks.iter().copied().filter(|week| found.hold_attempts(*week)).collect();
         self.summary.pinned = self.compactable.len();

@@ -14,7 +14,7 @@ const BYTES: &str = "SELECT sum(pg_total_relation_size(partition::regclass))::bi
                       WHERE ends_at < now() - interval '10 weeks'";
 
 /// Moves all history 20 weeks back.
-async fn expire(outbox: &Outbox) {
+pub(super) async fn expire(outbox: &Outbox) {
     outbox.week(20).await;
     let age = "interval '20 weeks'";
     let sql = format!(
@@ -36,7 +36,7 @@ async fn rows(outbox: &Outbox) -> Vec<i64> {
 }
 
 /// Ends the pending deliveries of the endpoints that match a condition.
-async fn deliver(outbox: &Outbox, endpoints: &str) {
+pub(super) async fn deliver(outbox: &Outbox, endpoints: &str) {
     let lanes = format!("endpoint_id IN (SELECT endpoint_id FROM endpoints WHERE {endpoints})");
     let sql = format!(
         "INSERT INTO outbox_attempts (lane_id, seq, attempt, delivery_id, outcome, ends, started_at, duration_ms, created_at)

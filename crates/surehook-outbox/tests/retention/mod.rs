@@ -6,4 +6,6 @@ mod fixture;
 mod locks;
 mod merging;
 mod partitions;
+mod ranges;
 mod rows;
+mod summaries;

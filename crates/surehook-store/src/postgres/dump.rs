@@ -24,7 +24,7 @@ pub async fn dump(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedEr
 
 /// Restores a dump into the empty database at `url` in one transaction. `version` is the server's major version.
 pub async fn restore(url: &str, version: u32, file: &Path) -> Result<(), EmbeddedError> {
-    restore_with(&parse(url)?, version, file).await
+    restore_with(&parse(url)?, version, file, None).await
 }
 
 /// Like [`dump`]. Returns the major version of the pg_dump that it used: the oldest that supports the server.
@@ -38,16 +38,24 @@ pub async fn dump_with(settings: &ConnectionSettings, version: u32, file: &Path)
     Ok(chosen.version())
 }
 
-/// Like [`restore`].
-pub async fn restore_with(settings: &ConnectionSettings, version: u32, file: &Path) -> Result<(), EmbeddedError> {
+/// Like [`restore`]. The restored objects belong to `role`, or else to the login.
+pub async fn restore_with(
+    settings: &ConnectionSettings,
+    version: u32,
+    file: &Path,
+    role: Option<&str>,
+) -> Result<(), EmbeddedError> {
     let found = Binaries::having("pg_restore");
     let chosen = found.iter().find(|found| found.version() >= version).or(found.last());
     let chosen = chosen.ok_or_else(|| missing("pg_restore", version))?;
     // Like owners and privileges, replication is the administrator's: creating it can need a superuser.
     let options = ["--single-transaction", "--exit-on-error", "--no-publications", "--no-subscriptions"];
     // This also skips CREATE SCHEMA, so that an administrator can provide the schema.
-    let schema = settings.schema().map(|schema| format!("--schema={schema}").into());
-    let arguments: Vec<OsString> = options.into_iter().map(OsString::from).chain(schema).chain([file.into()]).collect();
+    let schema = settings.schema().map(|schema| OsString::from(format!("--schema={schema}")));
+    let mut arguments = Vec::from(options.map(OsString::from));
+    arguments.extend(schema);
+    arguments.extend(role.map(|role| OsString::from(format!("--role={role}"))));
+    arguments.push(file.into());
     run(chosen, "pg_restore", settings, &arguments).await
 }
 

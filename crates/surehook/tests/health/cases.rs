@@ -145,12 +145,13 @@ pub(super) const CASES: &[Case] = &[
     Case {
         kind: "partitions_missing",
         details: "next week",
-        provoke: r#"for week in $(sql "SELECT inhrelid::regclass FROM pg_inherits WHERE inhparent = 'outbox_deliveries'::regclass"); do
-                      sql "ALTER TABLE $week RENAME TO hidden_$week"
-                  done"#,
-        repair: r#"for week in $(sql "SELECT substr(relname, 8) FROM pg_class WHERE starts_with(relname, 'hidden_')"); do
-                      sql "ALTER TABLE hidden_$week RENAME TO $week"
-                  done"#,
+        // The replaced function keeps the server from creating them again.
+        provoke: r#"sql "ALTER FUNCTION outbox_ensure_partitions RENAME TO hidden;
+                       CREATE FUNCTION outbox_ensure_partitions() RETURNS integer RETURN 0"
+                  sql "DROP TABLE $(sql "SELECT string_agg(partition, ', ') FROM outbox_partitions
+                                          WHERE parent = 'outbox_deliveries' AND starts_at > now()")""#,
+        repair: r#"sql "DROP FUNCTION outbox_ensure_partitions; ALTER FUNCTION hidden RENAME TO outbox_ensure_partitions;
+                      SELECT outbox_ensure_partitions()""#,
     },
     Case {
         kind: "retention_failing",

@@ -2,13 +2,14 @@
 
 use surehook_core::model::alerts::problem::{DATABASE_SUBJECT, Kind, Member, Problem};
 use surehook_outbox::Database;
+use surehook_outbox::internal::ownership;
 use surehook_outbox::store::monitoring::diagnostics;
 use surehook_store::access::database_roles;
 use surehook_store::alerts::capacity;
 use surehook_store::installation;
 use surehook_store::repositories::lookup::Health;
 
-use super::{Finding, Purpose, duplicate_ids};
+use super::{Finding, Level, Purpose, duplicate_ids};
 use crate::AppError;
 
 const TRANSACTION_AGE_MAX_S: f64 = 300.0;
@@ -58,7 +59,26 @@ async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppErr
     }
     members.extend(roles.iter().map(|role| Member::new(role, role)));
     revokes.extend(statements);
+    let mut advice = Vec::new();
+    if !revokes.is_empty() {
+        advice.push(format!("Run: {}\nA producer needs only EXECUTE on outbox_publish.", revokes.join(" ")));
+    }
+
+    let strays = ownership::find_strays(&database.session().await?, surehook_store::COMPONENTS).await?;
+    if let Some(strays) = &strays {
+        found.push(strays.problem());
+        advice.push(strays.remedy());
+        members.extend(strays.roles.iter().map(|role| Member::new(format!("owner {role}"), role)));
+    }
+
+    if found.is_empty() {
+        return Ok(None);
+    }
     let problem = Problem::new(Kind::DatabasePrivileges, DATABASE_SUBJECT, "", found.join("; ")).with_members(members);
-    let advice = format!("Run: {}\nA producer needs only EXECUTE on outbox_publish.", revokes.join(" "));
-    Ok((!found.is_empty()).then(|| Finding::problem(problem).with_advice(advice)))
+    let mut finding = Finding::problem(problem).with_advice(advice.join("\n"));
+    // Unlike a grant, a wrong owner is never intended, and it breaks backups.
+    if strays.is_some() {
+        finding.result = Level::Fail;
+    }
+    Ok(Some(finding))
 }

@@ -9,6 +9,7 @@ use surehook_capture::repository::hosted::STORAGE_DIRECTORY;
 use surehook_core::model::message::Warning;
 use surehook_git::owner::hand_over;
 use surehook_outbox::Database;
+use surehook_outbox::internal::ownership;
 use surehook_outbox::store::Schema;
 use surehook_outbox::store::installation::migrate;
 use surehook_outbox::store::lanes::repeats;
@@ -56,8 +57,10 @@ impl Restore {
             ));
         }
         let staged = self.stage_repositories().await.map_err(|error| file_error(&self.storage_root, &error))?;
-        migrate::create_schema(database).await.map_err(|error| AppError::of_database(error, database.settings()))?;
-        dump::restore_with(database.settings(), version, &self.source.join(DUMP)).await.map_err(program_error)?;
+        let owner = ownership::prepare_restore(database).await;
+        let owner = owner.map_err(|error| AppError::of_database(error, database.settings()))?;
+        let file = self.source.join(DUMP);
+        dump::restore_with(database.settings(), version, &file, owner.as_deref()).await.map_err(program_error)?;
         std::fs::rename(&staged, &self.storage_root).map_err(|error| file_error(&self.storage_root, &error))?;
         migrate::secure_functions(database).await?;
         // pg_restore commits asynchronously if that is the default.

@@ -33,6 +33,7 @@ const HARMLESS: &[(&str, &str)] = &[
          outbox_partition_notes.ends_at outbox_retention_pins.starts_at outbox_retention_pins.ends_at
          outbox_statistics.starts_at commit_statuses.created_at outbox_purges.after_at outbox_purges.published_until
          outbox_expired_subjects.happened_at outbox_expired_subjects.event_created_at
+         outbox_kept_events.happened_at outbox_kept_events.event_created_at
          outbox_expired_successes.succeeded_at expected_builds.expired_build_at",
     ),
     (

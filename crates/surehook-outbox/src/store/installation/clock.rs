@@ -43,6 +43,9 @@ pub enum TimeRule {
 const BEFORE_EVERY_WORKER: TimeRule =
     TimeRule::PastOr("least(clock_timestamp(), (SELECT min(w.started_at) FROM outbox_workers AS w))");
 
+/// A cursor of retention returns to before the rows that were written since the clock was set back.
+const BEFORE_EVERY_KEPT_WEEK: TimeRule = TimeRule::PastOr("clock.now - interval '2 weeks'");
+
 /// The lanes that wait for an attempt.
 const WAITING_LANES: TimeColumns = TimeColumns {
     table: "outbox_lanes",
@@ -136,6 +139,9 @@ pub const OUTBOX_TIMES: &[TimeColumns] = &[
             ("succeeded_at", TimeRule::Past),
             ("partitions_checked_at", TimeRule::Past),
             ("removed_until", TimeRule::Past),
+            ("events_read_until", BEFORE_EVERY_KEPT_WEEK),
+            ("attempts_read_until", BEFORE_EVERY_KEPT_WEEK),
+            ("unsummarized_until", TimeRule::Past),
         ],
     },
     TimeColumns { table: "outbox_statistics_progress", rows: "true", columns: &[("counted_until", TimeRule::Past)] },

@@ -2,6 +2,7 @@
 
 pub(crate) mod list;
 mod locks;
+pub(crate) mod ownership;
 mod plan;
 mod script;
 mod statements;
@@ -10,8 +11,10 @@ use sha2::{Digest as _, Sha256};
 use tokio_postgres::error::SqlState;
 
 use self::list::migrations;
+use self::ownership::OwnedObjects;
 use self::plan::Plan;
 pub use self::script::{pending_script, script};
+use crate::error::error_chain;
 use crate::store::postgres::sql::{RunStatement as _, statement};
 use crate::store::{Database, DatabaseError};
 
@@ -99,6 +102,8 @@ pub const OUTBOX: &[Migration] = migrations![
     "m0158_removed_history",
     "m0159_merged_partitions",
     "m0161_expired_history",
+    "m0176_partition_owners",
+    "m0177_kept_events",
 ];
 
 /// From this migration on, `functions.sql` applies.
@@ -132,7 +137,8 @@ pub async fn migrate(
 }
 
 /// Like [`migrate`], for several components in one transaction. Creates the database's [`Schema`](crate::store::Schema) if it
-/// is missing. If nothing is due, it runs no DDL and does not wait for the lock.
+/// is missing, and gives the owner of the tables any that belong to this login. If nothing is due, it runs no DDL and does
+/// not wait for the lock.
 pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
     database.refuse_unknown_pooler().await?;
     let session = database.session().await?;
@@ -146,10 +152,37 @@ pub async fn migrate_all(database: &Database, components: &[Component<'_>]) -> R
         END $$"
     );
     session.run_batch(&REFUSE_READ_ONLY).await?;
-    if Plan::read(&session, components).await?.is_empty() {
+    let plan = Plan::read(&session, components).await?;
+    if plan.may_have_strays
+        && let Some(objects) = OwnedObjects::of(components, &plan.migrations)
+        && let Err(error) = session.run_batch(&objects.hand_over()).await
+    {
+        // The process works nevertheless, and `doctor` reports the objects.
+        tracing::warn!(error = error_chain(&error), "cannot give all of surehook's tables the same owner");
+    }
+    if plan.is_empty() {
         return Ok(Migrated::UpToDate);
     }
     drop(session);
+
+    match apply_despite_deadlocks(database, components).await {
+        Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            Err(explain_refusal(database, OwnedObjects::of(components, &plan.migrations), error).await)
+        }
+        result => result,
+    }
+}
+
+/// Adds the repair of stray objects to an error. `doctor` cannot print it, because it needs the migration.
+async fn explain_refusal(database: &Database, objects: Option<OwnedObjects>, error: DatabaseError) -> DatabaseError {
+    let (Some(objects), Ok(session)) = (objects, database.session().await) else { return error };
+    match objects.find_strays(&session).await {
+        Ok(Some(strays)) => DatabaseError::Unsuitable(format!("{error}; {}. {}", strays.problem(), strays.remedy())),
+        Ok(None) | Err(_) => error,
+    }
+}
+
+async fn apply_despite_deadlocks(database: &Database, components: &[Component<'_>]) -> Result<Migrated, DatabaseError> {
     for _ in 0..DEADLOCK_RETRIES {
         match apply(database, components).await {
             Err(error) if error.code() == Some(&SqlState::T_R_DEADLOCK_DETECTED) => {}
@@ -180,12 +213,8 @@ pub async fn named_schemas(database: &Database, table: &str) -> Result<Vec<Strin
 }
 
 /// Creates the database's schema, if it has one and that is missing, for restoring a dump into. May be repeated.
-#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
 pub async fn create_schema(database: &Database) -> Result<(), DatabaseError> {
-    let mut session = database.session().await?;
-    let transaction = session.transaction().await?;
-    transaction.batch_execute(&statements::enter(database.settings().schema(), &[])).await?;
-    transaction.commit().await
+    ownership::prepare_restore(database).await.map(drop)
 }
 
 /// Revokes the producer functions from PUBLIC after a restore without privileges. Applies no migration. May be repeated.

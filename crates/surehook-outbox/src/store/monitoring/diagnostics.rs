@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::retention::PARTITION_RANGES;
 use crate::store::{Database, DatabaseError, read_row};
 
 /// A snapshot of the outbox and its database.
@@ -36,7 +37,7 @@ pub struct Health {
 /// Reads the snapshot in one statement.
 pub async fn health(database: &Database) -> Result<Health, DatabaseError> {
     let session = database.session().await?;
-    statement!(READ_HEALTH = include_str!("sql/diagnostics_health.sql"));
+    statement!(READ_HEALTH = include_str!("sql/diagnostics_health.sql"), PARTITION_RANGES);
     let row = session.fetch_one(&READ_HEALTH, &[]).await?;
     Ok(read_row!(row => Health {
         server_version, schema_version, endpoints_paused, dead_letters, pending, oldest_pending_at, lanes_blocked,

@@ -51,7 +51,7 @@ pub enum Replayed {
     },
     /// Refused: a newer event with the same subject was delivered, is pending, or was withheld because the forge sends it.
     Outdated {
-        /// The newer delivery. Nil if a release before 0.9.0 has removed the history that would show it.
+        /// The newer delivery. Nil if the history that would show it was removed without a summary.
         by: Uuid,
         /// Whether the newer delivery is published rather than pending or withheld.
         published: bool,

@@ -184,6 +184,8 @@ async fn replace(
     let first_day = group.range.starts_at.strftime("%Y%m%d").to_string();
     let copy = format!("{}_{first_day}_{:08x}", group.parent, Uuid::new_v4().as_fields().0);
     transaction.run_batch(&create_copy(group, &copy)).await?;
+    statement!(ALIGN_COPY = "SELECT outbox_align_partition($1::text::regclass, $2::text::regclass)");
+    transaction.run(&ALIGN_COPY, &[&copy, &group.parent]).await?;
     let mut rows = 0;
     for member in &group.members {
         rows += transaction.run(&fill_copy(member, &copy), params).await?;

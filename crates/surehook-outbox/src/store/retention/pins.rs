@@ -69,6 +69,12 @@ impl Pins {
         self.0.values().any(|pin| pin.week.overlaps(week))
     }
 
+    /// Whether this week keeps a delivery that is pending or has ended lately.
+    pub(super) fn hold_deliveries(&self, week: PartitionRange) -> bool {
+        let is_for_delivery = |pin: &Pin| matches!(pin.why, PinReason::Undelivered | PinReason::EndedLately);
+        self.0.values().any(|pin| pin.week.overlaps(week) && is_for_delivery(pin))
+    }
+
     /// Whether a backfill needs every event of this week.
     pub(crate) fn hold_whole(&self, week: PartitionRange) -> bool {
         self.0.values().any(|pin| pin.week.overlaps(week) && pin.why == PinReason::Backfill)
@@ -117,13 +123,18 @@ pub async fn by_older_partitions(
 
 /// The last id of the next `size` dead letters after `after`, or `None` if there are none.
 pub async fn letters_page(session: &Session, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
+    last_letter(session, after, size).await
+}
+
+/// Like [`letters_page`], also in a transaction.
+pub(super) async fn last_letter(client: &impl Sql, after: Uuid, size: i64) -> Result<Option<Uuid>, DatabaseError> {
     statement!(
         FIND_LAST_LETTER = "
         SELECT delivery_id
           FROM (SELECT delivery_id FROM outbox_dlq WHERE delivery_id > $1 ORDER BY delivery_id LIMIT $2) AS page
          ORDER BY delivery_id DESC LIMIT 1"
     );
-    let row = session.fetch_optional(&FIND_LAST_LETTER, &[&after, &size]).await?;
+    let row = client.fetch_optional(&FIND_LAST_LETTER, &[&after, &size]).await?;
     Ok(row.map(|row| row.try_get(0)).transpose()?)
 }
 

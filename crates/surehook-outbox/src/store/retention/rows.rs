@@ -24,7 +24,7 @@ pub enum Page {
 }
 
 impl Page {
-    fn of(removed: u64, page: i64) -> Self {
+    pub(super) fn of(removed: u64, page: i64) -> Self {
         if i64::try_from(removed).is_ok_and(|removed| removed < page) {
             Self::Last(removed)
         } else {

@@ -2,6 +2,7 @@
 
 mod copies;
 mod migrations;
+mod ownership;
 mod privileges;
 mod schemas;
 

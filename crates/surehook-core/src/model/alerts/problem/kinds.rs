@@ -243,9 +243,9 @@ kinds! {
         "Repeat the other changes that were lost, such as new endpoints and revoked tokens. Lost pushes are captured again.",
         "To resolve it now: surehook storage accept-database",
     ];
-    /// Other database roles can read or change surehook's tables or functions.
+    /// Other database roles can read, change or drop surehook's tables or functions.
     DatabasePrivileges = "database_privileges", Some(Warning), explained_by: [], remedy: [
-        "Show the statements that revoke the privileges: surehook doctor",
+        "Show the statements that correct this: surehook doctor",
     ];
     /// Next week's partitions do not exist, so events cannot be recorded then.
     PartitionsMissing = "partitions_missing", Some(Critical), explained_by: [DatabaseAway, DatabaseUnwritable], remedy: [

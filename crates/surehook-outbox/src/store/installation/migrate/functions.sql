@@ -14,7 +14,7 @@ DECLARE
     -- A role that may insert rows needs no privilege to change their sequence.
     sequence_checks text[] := ARRAY['outbox_check_sequence', 'outbox_check_staged_id'];
     internal text[] := ARRAY[
-        'outbox_advance_sequence', 'outbox_scope_omits_pushes',
+        'outbox_advance_sequence', 'outbox_align_partition', 'outbox_scope_omits_pushes',
         'outbox_append_claimed', 'outbox_choose_staged', 'outbox_deduplicate_events', 'outbox_extend_lanes', 'outbox_fit_staged',
         'outbox_insert_deliveries', 'outbox_insert_events', 'outbox_match_events', 'outbox_move_staged',
         'outbox_payload_json', 'outbox_reset_for_tests',
@@ -41,6 +41,11 @@ BEGIN
                                     UNION ALL SELECT to_regproc(unnest(internal))::oid, false LOOP
         -- A restored backup can be older than this list.
         CONTINUE WHEN signature IS NULL;
+        -- A function that an earlier release has left with another login must not stop the upgrade.
+        CONTINUE WHEN (SELECT NOT pg_has_role(proowner, 'USAGE') AND prosecdef = runs_as_owner
+                              AND format('search_path=%I, pg_temp', current_schema()) = ANY (proconfig)
+                              AND (NOT runs_as_owner OR proacl IS NOT NULL)
+                         FROM pg_proc WHERE oid = signature);
         -- Unless it is listed, pg_temp is searched first, and a caller's temporary table would replace ours.
         EXECUTE format('ALTER FUNCTION %s SET search_path = %I, pg_temp', signature, current_schema());
         IF runs_as_owner THEN

@@ -32,6 +32,8 @@ BEGIN
                     FOR poll IN 1..CASE WHEN attempt % 4 = 0 AND wait <= '0' THEN 20 ELSE 0 END LOOP
                         PERFORM pg_stat_clear_snapshot();
                         PERFORM CASE WHEN a.application_name ~ '^surehook( |$)' AND a.usename = session_user
+                                          -- A login that acts as the owner cannot cancel its own sessions.
+                                          AND pg_has_role(a.usesysid, 'USAGE')
                                           AND cardinality(pg_blocking_pids(a.pid)) > 0 THEN pg_cancel_backend(a.pid) END
                            FROM pg_locks AS l JOIN pg_stat_activity AS a USING (pid)
                           WHERE l.relation = member.name::oid AND l.granted AND a.pid <> pg_backend_pid() AND a.datname = current_database();

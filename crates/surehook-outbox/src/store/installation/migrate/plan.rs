@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::ownership::OTHER_OWNERS;
 use super::statements::{PARTITION_IS_MISSING, has_outbox};
 use super::{Component, Migration, is_built_in, secures_functions};
 use crate::store::postgres::sql::{RunStatement as _, statement};
@@ -13,12 +14,14 @@ pub(super) struct Plan<'a> {
     pub(super) migrations: Vec<(&'a str, Migration)>,
     pub(super) functions_are_due: bool,
     partition_is_due: bool,
+    /// The schema has several owners, and the role could change an object of another one. No migration is needed.
+    pub(super) may_have_strays: bool,
 }
 
 impl<'a> Plan<'a> {
     /// Fails if this version cannot use the database.
     pub(super) async fn read(sql: &impl Sql, components: &[Component<'a>]) -> Result<Self, DatabaseError> {
-        statement!(READ_STATE = include_str!("sql/plan_state.sql"), PARTITION_IS_MISSING);
+        statement!(READ_STATE = include_str!("sql/plan_state.sql"), PARTITION_IS_MISSING, OTHER_OWNERS);
         let state = sql.fetch_one(&READ_STATE, &[]).await?;
         let encoding: &str = state.try_get("encoding")?;
         if encoding != "UTF8" {
@@ -45,6 +48,7 @@ impl<'a> Plan<'a> {
         plan.functions_are_due =
             secures_functions(components) && (!plan.migrations.is_empty() || state.try_get("is_unsecured")?);
         plan.partition_is_due = has_outbox(components) && state.try_get("lacks_partition")?;
+        plan.may_have_strays = state.try_get("may_have_strays")?;
         Ok(plan)
     }
 

@@ -1,8 +1,10 @@
 //! The SQL around the migrations, shared by a direct run and a printed script.
 
+use super::ownership::OwnedObjects;
 use super::{Component, is_built_in, secures_functions};
 use crate::store::postgres::schema::{Schema, set_search_path};
 use crate::store::postgres::sql::fragment;
+use crate::store::retention::PARTITION_RANGES;
 
 pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 
@@ -14,7 +16,7 @@ const COPY_HISTORY: &str = fragment!(include_str!("sql/statements_copy_history.s
 
 /// After a long shutdown, or a restore of an old backup, nothing can be written until this week's partitions exist.
 pub(super) const PARTITION_IS_MISSING: &str =
-    r#"to_regclass('outbox_events' || to_char(now() AT TIME ZONE 'UTC', '_IYYY"w"IW')) IS NULL"#;
+    fragment!("(SELECT count(*) < 4 FROM {PARTITION_RANGES} AS p WHERE p.range @> now())", PARTITION_RANGES);
 
 /// The comment on `surehook_migrations` if its schema was chosen explicitly. `functions.sql` reads it too.
 pub(super) const IN_NAMED_SCHEMA: &str = "Applied migrations. Run surehook with --schema to use this installation.";
@@ -31,28 +33,31 @@ DO $$ BEGIN
 END $$;
 ";
 
-const BECOME_OWNER: &str = include_str!("sql/statements_become_owner.sql");
-
 /// Locks out other migrations, and selects the schema and the role for the rest of the transaction.
 pub(super) fn enter(schema: Option<&Schema>, components: &[Component<'_>]) -> String {
     let mut sql = LOCK.to_owned();
-    match schema {
-        // CREATE SCHEMA IF NOT EXISTS needs the CREATE privilege on the database even if the schema exists.
-        Some(name) => sql.push_str(&format!(
+
+    // An application's own migrations can depend on the rest of its search path, and on their role.
+    let are_built_in = components.iter().all(|(name, _)| is_built_in(name));
+    if schema.is_some() {
+        sql.push_str(&format!("{}\n", set_search_path("LOCAL", schema)));
+    } else if are_built_in {
+        sql.push_str(NARROW_SEARCH_PATH);
+    }
+
+    if let Some(objects) = OwnedObjects::of(components, &[]) {
+        sql.push_str(&format!("{}\n", objects.become_owner(are_built_in).text()));
+    }
+
+    // CREATE SCHEMA IF NOT EXISTS needs the CREATE privilege on the database even if the schema exists.
+    if let Some(name) = schema {
+        sql.push_str(&format!(
             "DO $$ BEGIN
     IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = '{name}') THEN CREATE SCHEMA {}; END IF;
 END $$;
-{}
 ",
-            name.quoted(),
-            set_search_path("LOCAL", schema)
-        )),
-        None if components.iter().all(|(name, _)| is_built_in(name)) => sql.push_str(NARROW_SEARCH_PATH),
-        // An application's own migrations can depend on the rest of its search path.
-        None => {}
-    }
-    if has_outbox(components) {
-        sql.push_str(BECOME_OWNER);
+            name.quoted()
+        ));
     }
     sql
 }
@@ -73,6 +78,9 @@ pub(super) fn finish(components: &[Component<'_>], functions_are_due: bool) -> S
         sql.push_str(&format!(
             "DO $$ BEGIN\n    PERFORM outbox_ensure_partitions() WHERE {PARTITION_IS_MISSING};\nEND $$;\n"
         ));
+    }
+    if let Some(objects) = OwnedObjects::of(components, &[]) {
+        sql.push_str(&format!("{}\n", objects.hand_over().text()));
     }
     sql
 }

@@ -1,4 +1,6 @@
 -- Reads a snapshot of the outbox and its database, as one row of `Health`.
+--
+-- {PARTITION_RANGES}  partition_ranges.sql
 SELECT current_setting('server_version') AS server_version,
        (SELECT max(name) FROM surehook_migrations) AS schema_version,
        ARRAY(SELECT name FROM endpoints WHERE state = 'paused'
@@ -15,9 +17,9 @@ SELECT current_setting('server_version') AS server_version,
        (SELECT count(*) FROM outbox_lanes WHERE ready_at = 'infinity') AS lanes_blocked,
        -- How many of the next eight weeks have a partition.
        (SELECT count(*)::integer FROM generate_series(1, 8) AS w
-         WHERE to_regclass('outbox_deliveries'
-                           || to_char(date_trunc('week', now() AT TIME ZONE 'UTC') + w * interval '1 week',
-                                     '_IYYY"w"IW')) IS NOT NULL) AS weeks_ahead,
+         WHERE date_trunc('week', now(), 'UTC') + w * interval '168 hours'
+               <@ (SELECT range_agg(p.range) FROM {PARTITION_RANGES} AS p
+                    WHERE p.parent = 'outbox_deliveries'::regclass)) AS weeks_ahead,
        (SELECT count(*) FROM outbox_workers WHERE heartbeat_at > now() - interval '15 s') AS workers,
        (SELECT coalesce(extract(epoch FROM max(clock_timestamp() - xact_start)), 0)::float8 FROM pg_stat_activity
          WHERE datname = current_database() AND pid <> pg_backend_pid()) AS oldest_transaction_s,

@@ -86,10 +86,13 @@ SELECT endpoint_id, source, ref_class, cause, deliveries, event_type, aggregate_
                                           WHERE l.endpoint_id = g.endpoint_id AND lane_id = d.lane_id AND seq = d.seq
                                             AND ends = 'published' LIMIT 1) AS a
                      WHERE a.started_at < began.at LIMIT 3) AS successes) END AS worked_at,
-       -- The same, among the attempts that retention has removed.
-       (SELECT s.succeeded_at FROM outbox_expired_successes AS s
+       -- The same, among the attempts that retention has removed. Those without a summary count as a success.
+       (SELECT max(s.succeeded_at)
+          FROM (SELECT succeeded_at FROM outbox_expired_successes WHERE endpoint_id = g.endpoint_id AND source = g.source
+                UNION ALL
+                SELECT unsummarized_until FROM outbox_retention) AS s
          WHERE g.cause IS NOT NULL AND (g.waited > interval '0') IS NOT TRUE
-           AND s.endpoint_id = g.endpoint_id AND s.source = g.source AND s.succeeded_at < began.at) AS expired_success_at
+           AND s.succeeded_at < began.at) AS expired_success_at
   FROM latest AS g,
        -- The failure began with the delivery's first attempt, if that is still stored.
        least(g.failed_at, (SELECT started_at FROM outbox_attempts WHERE lane_id = g.lane_id AND seq = g.seq

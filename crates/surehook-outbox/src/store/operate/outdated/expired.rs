@@ -3,15 +3,15 @@
 //! Push 1 to `main` becomes a dead letter, and push 2 is delivered a week later. Retention keeps push 1 for the letter,
 //! but removes push 2. Before it does, it stores "the newest expired push to `main` at this endpoint is push 2" in
 //! `outbox_expired_subjects`. A replay of push 1 finds that row, and is refused. The row is deleted after push 1.
+//! If that row could not be stored, push 1 is presumed to be outdated.
 //!
 //! A *subject query* reads the event `e`. It returns no row for another kind of event, and otherwise the `subject_hash`,
 //! `happened_at`, `tiebreak` and `lasting_state` that the table describes.
 
-use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::Original;
-use super::rule::{COUNTED_DELIVERY, Counted, NewerDelivery, OutdatedRule, SubjectKind};
+use super::rule::{NewerDelivery, OutdatedRule, SubjectKind};
 use crate::store::postgres::session::Params;
 use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql};
@@ -36,22 +36,8 @@ const LANE_SUBJECT: &str = "
     SELECT outbox_subject_hash(e.ordering_key, outbox_lane_subject(e.payload)), e.created_at, e.position_in_call, NULL
      WHERE NOT outbox_is_repository_event(e.event_type)";
 
-/// Stores the newest event of each subject before `until`, and deletes the rows that no event needs. Idempotent.
-pub(in crate::store) async fn save_subjects(client: &impl Sql, until: Timestamp) -> Result<(), DatabaseError> {
-    let rule = OutdatedRule::read(client).await?;
-    client.run(&save_newest_events(rule), &[&until]).await.map(drop)
-}
-
-statement! {
-    fn save_newest_events(rule: OutdatedRule) = include_str!("sql/expired_save.sql"),
-        SUBJECT = any_subject(rule),
-        COUNTED_DELIVERY,
-        COUNTS_PENDING = Counted::Ended.counts_pending(),
-        NEEDS_NO_BUILD = rule.needs_no_build();
-    shapes = OutdatedRule::SHAPES.map(save_newest_events);
-}
-
-fn any_subject(rule: OutdatedRule) -> String {
+/// The subject query for any kind of event.
+pub(in crate::store) fn any_subject(rule: OutdatedRule) -> String {
     let mut queries = vec![REF_SUBJECT, LANE_SUBJECT];
     if rule.covers(SubjectKind::PullRequest) {
         queries.push(PULL_REQUEST_SUBJECT);
@@ -92,4 +78,19 @@ pub(super) async fn is_presumed_outdated(client: &impl Sql, delivery_id: Uuid) -
            AND (may_be_outdated OR is_outdated AND event_created_at < (SELECT removed_until FROM outbox_retention))"
     );
     Ok(client.fetch_optional(&IS_PRESUMED_OUTDATED, &[&delivery_id]).await?.is_some())
+}
+
+/// Whether an event must count as outdated at an endpoint, because retention has removed later ones without a summary.
+pub(super) async fn lacks_summary(
+    client: &impl Sql,
+    rule: OutdatedRule,
+    (endpoint_id, event_id): (Uuid, Uuid),
+) -> Result<bool, DatabaseError> {
+    Ok(client.fetch_optional(&find_missing_summary(rule), &[&endpoint_id, &event_id]).await?.is_some())
+}
+
+statement! {
+    fn find_missing_summary(rule: OutdatedRule) = include_str!("sql/expired_lacks_summary.sql"),
+        SUBJECT = any_subject(rule);
+    shapes = OutdatedRule::SHAPES.map(find_missing_summary);
 }

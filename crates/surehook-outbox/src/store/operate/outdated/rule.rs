@@ -11,7 +11,7 @@ use strum::VariantArray;
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::expired::{EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
+use super::expired::{self, EXPIRED_OUTDATING, PULL_REQUEST_SUBJECT, REF_SUBJECT};
 use crate::store::postgres::sql::{RunStatement as _, fragment, statement};
 use crate::store::{DatabaseError, Sql, read_row};
 
@@ -96,7 +96,8 @@ pub(in crate::store) struct OutdatedRule {
 }
 
 /// Returns the newest event that outdates this one at the endpoint, and so all of its deliveries. Returns `None` also
-/// for an event that has expired, or is neither a push nor a change of a pull request.
+/// for an event that has expired, or is neither a push nor a change of a pull request. Returns the nil
+/// id if such an event may have been removed without a summary.
 pub async fn outdating_event(
     client: &impl Sql,
     endpoint_id: Uuid,
@@ -163,7 +164,7 @@ impl OutdatedRule {
                 return Ok(Some(newer.event_id));
             }
         }
-        Ok(None)
+        Ok(expired::lacks_summary(client, self, (endpoint_id, event_id)).await?.then_some(Uuid::nil()))
     }
 }
 

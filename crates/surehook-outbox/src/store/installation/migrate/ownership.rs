@@ -1,0 +1,169 @@
+//! Keeps all objects of an installation with one owner, whichever member of that role logs in.
+//!
+//! An object that belongs to a login cannot be read by the next login or by a dump, and `DROP OWNED` removes it. So a
+//! migration acts as the owner. An object that has another owner nevertheless is a *stray*, and is handed over by the
+//! first process whose role can do that. The SQL function `outbox_align_partition` does the same for new partitions.
+
+use std::collections::BTreeSet;
+
+use super::{Component, Migration, OUTBOX, is_built_in, statements};
+use crate::store::postgres::sql::{RunStatement as _, Statement, fragment, statement};
+use crate::store::{Database, DatabaseError, Sql};
+
+const FOREIGN_OBJECTS: &str = fragment!(include_str!("sql/ownership_foreign_objects.sql"));
+
+const CREATE_COMMANDS: [&str; 3] = ["CREATE TABLE ", "CREATE VIEW ", "CREATE FUNCTION "];
+
+/// A subquery with each `holder` of objects in the schema, except the owner of `surehook_migrations`. It is usually empty,
+/// which spares the search for names in all migrations.
+pub(super) const OTHER_OWNERS: &str = "
+    (SELECT o.holder FROM pg_class AS history
+      CROSS JOIN LATERAL (SELECT relowner FROM pg_class WHERE relnamespace = history.relnamespace
+                           UNION SELECT proowner FROM pg_proc WHERE pronamespace = history.relnamespace) AS o (holder)
+      WHERE history.oid = to_regclass('surehook_migrations') AND o.holder <> history.relowner)";
+
+/// The objects that belong to other roles than the installation's owner.
+#[derive(Clone, Debug)]
+pub struct StrayObjects {
+    /// The names of those roles.
+    pub roles: Vec<String>,
+    /// One statement for each object, which gives it to the owner.
+    pub repairs: Vec<String>,
+}
+
+impl StrayObjects {
+    /// What is wrong.
+    pub fn problem(&self) -> String {
+        format!(
+            "some of surehook's tables or functions belong to {} instead of the owner of the others, so backups can \
+             fail, and DROP OWNED would destroy them",
+            self.roles.join(", ")
+        )
+    }
+
+    /// What an operator should do.
+    pub fn remedy(&self) -> String {
+        format!("Run as {}, or as a superuser: {}", self.roles.join(" and "), self.repairs.join(" "))
+    }
+}
+
+/// Finds the strays among the objects of these components, all of whose migrations must have been applied.
+pub async fn find_strays(
+    client: &impl Sql,
+    components: &[Component<'_>],
+) -> Result<Option<StrayObjects>, DatabaseError> {
+    statement!(HAS_OTHER_OWNERS = "SELECT EXISTS (SELECT FROM {OTHER_OWNERS} AS o)", OTHER_OWNERS);
+    if !client.fetch_one(&HAS_OTHER_OWNERS, &[]).await?.try_get::<_, bool>(0)? {
+        return Ok(None);
+    }
+
+    match OwnedObjects::of(components, &[]) {
+        Some(objects) => objects.find_strays(client).await,
+        None => Ok(None),
+    }
+}
+
+/// The role that a restore must act as, or `None` if that is the login itself. Creates the schema if it is missing.
+#[expect(clippy::disallowed_methods, reason = "it runs migration scripts")]
+pub async fn prepare_restore(database: &Database) -> Result<Option<String>, DatabaseError> {
+    statement!(READ_ASSUMED_ROLE = "SELECT nullif(current_user, session_user)::text");
+
+    let mut session = database.session().await?;
+    let transaction = session.transaction().await?;
+    transaction.batch_execute(&statements::enter(database.settings().schema(), &[("outbox", OUTBOX)])).await?;
+    let role = transaction.fetch_one(&READ_ASSUMED_ROLE, &[]).await?.try_get(0)?;
+    transaction.commit().await?;
+    Ok(role)
+}
+
+/// The objects that surehook's own migrations define. The schema may also hold an application's.
+pub(super) struct OwnedObjects {
+    /// The table whose owner is the installation's, as an SQL literal.
+    main_table: &'static str,
+    /// An SQL literal with an array.
+    names: String,
+}
+
+impl OwnedObjects {
+    /// Leaves out the `pending` migrations, whose names an application may still use. `None` if no migration remains.
+    pub(super) fn of(components: &[Component<'_>], pending: &[(&str, Migration)]) -> Option<Self> {
+        let mut names = BTreeSet::new();
+        for &(component, migrations) in components.iter().filter(|(name, _)| is_built_in(name)) {
+            for migration in migrations {
+                if !pending.iter().any(|(of, other)| *of == component && other.name == migration.name) {
+                    names.extend(created_names(migration.sql));
+                }
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
+
+        names.insert("surehook_migrations");
+        let is_receiver = components.iter().all(|(name, _)| *name == "inbox");
+        Some(Self {
+            main_table: if is_receiver { "'inbox_builds'" } else { "'outbox_lanes'" },
+            names: format!("'{{{}}}'::text[]", Vec::from_iter(names).join(",")),
+        })
+    }
+
+    /// The statement that acts as the owner. With `may_be_new`, a new installation gets the owner of its schema.
+    pub(super) fn become_owner(&self, may_be_new: bool) -> Statement {
+        become_owner(self, may_be_new)
+    }
+
+    /// The statement that repairs the strays, as far as the role and the locks allow.
+    pub(super) fn hand_over(&self) -> Statement {
+        hand_over(self)
+    }
+
+    pub(super) async fn find_strays(&self, client: &impl Sql) -> Result<Option<StrayObjects>, DatabaseError> {
+        let row = client.fetch_one(&list_strays(self), &[]).await?;
+        let Some(roles) = row.try_get("roles")? else { return Ok(None) };
+        Ok(Some(StrayObjects { roles, repairs: row.try_get("repairs")? }))
+    }
+
+    fn example() -> Self {
+        Self { main_table: "'outbox_lanes'", names: "'{outbox_events}'::text[]".into() }
+    }
+}
+
+/// The names of the tables, views and functions that a migration creates.
+fn created_names(sql: &str) -> Vec<&str> {
+    let mut names = Vec::new();
+    for command in CREATE_COMMANDS {
+        for definition in sql.split(command).skip(1) {
+            // A partition's name is a placeholder, such as `%I`.
+            let name = definition.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next();
+            names.extend(name.filter(|name| !name.is_empty()));
+        }
+    }
+    names
+}
+
+statement! {
+    fn become_owner(objects: &OwnedObjects, may_be_new: bool) = include_str!("sql/ownership_become_owner.sql"),
+        FOREIGN_OBJECTS,
+        MAIN_TABLE = objects.main_table,
+        NAMES = objects.names,
+        MAY_BE_NEW = may_be_new;
+    shapes = [become_owner(&OwnedObjects::example(), true)];
+}
+
+statement! {
+    fn hand_over(objects: &OwnedObjects) = include_str!("sql/ownership_hand_over.sql"),
+        FOREIGN_OBJECTS,
+        MAIN_TABLE = objects.main_table,
+        NAMES = objects.names;
+    shapes = [hand_over(&OwnedObjects::example())];
+}
+
+statement! {
+    fn list_strays(objects: &OwnedObjects) = "
+        SELECT array_agg(DISTINCT f.holder::regrole::text) AS roles, array_agg(f.repair ORDER BY f.repair) AS repairs
+          FROM ({FOREIGN_OBJECTS}) AS f WHERE f.is_stray",
+        FOREIGN_OBJECTS,
+        MAIN_TABLE = objects.main_table,
+        NAMES = objects.names;
+    shapes = [list_strays(&OwnedObjects::example())];
+}

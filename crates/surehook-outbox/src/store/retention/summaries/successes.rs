@@ -1,0 +1,59 @@
+//! Maintains `outbox_expired_successes`: the last expired success of each source that has old dead letters.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use crate::store::postgres::sql::{RunStatement as _, statement};
+use crate::store::retention::PartitionRange;
+use crate::store::{DatabaseError, Sql};
+
+/// An endpoint and a source of events.
+pub(super) type FailingSource = (Uuid, String);
+
+/// Whether a dead letter causes an alert.
+const IS_FAILING: &str = "state IN ('dead', 'replaying') AND NOT is_outdated";
+
+/// The sources of the dead letters with `after` < id ≤ `until` whose events are older than `before`.
+pub(super) async fn failing_sources(
+    client: &impl Sql,
+    (after, until): (Uuid, Uuid),
+    before: Timestamp,
+) -> Result<Vec<FailingSource>, DatabaseError> {
+    // OFFSET 0 finds the letters by their ids.
+    statement!(
+        LIST_FAILING_SOURCES = "
+        SELECT DISTINCT endpoint_id, outbox_event_source(event_type, aggregate_id)
+          FROM (SELECT endpoint_id, event_type, aggregate_id, event_created_at, state, is_outdated FROM outbox_dlq
+                 WHERE delivery_id > $1 AND delivery_id <= $2 OFFSET 0) AS q
+         WHERE event_created_at < $3 AND {IS_FAILING}",
+        IS_FAILING
+    );
+    let rows = client.fetch_all(&LIST_FAILING_SOURCES, &[&after, &until, &before]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// Stores the last success of each of these sources in a page of attempts. Idempotent.
+pub(super) async fn save(
+    client: &impl Sql,
+    page: PartitionRange,
+    failing: &BTreeSet<FailingSource>,
+) -> Result<(), DatabaseError> {
+    statement!(SAVE_SUCCESSES = include_str!("sql/successes_save.sql"));
+    let (endpoint_ids, sources): (Vec<Uuid>, Vec<String>) = failing.iter().cloned().unzip();
+    client.run(&SAVE_SUCCESSES, &[&page.starts_at, &page.ends_at, &endpoint_ids, &sources]).await.map(drop)
+}
+
+/// Deletes the successes of the sources without dead letters.
+pub(crate) async fn forget_successes(client: &impl Sql) -> Result<(), DatabaseError> {
+    statement!(
+        FORGET_SUCCESSES = "
+        DELETE FROM outbox_expired_successes AS s
+         WHERE NOT EXISTS (SELECT FROM outbox_dlq
+                            WHERE endpoint_id = s.endpoint_id AND {IS_FAILING}
+                              AND outbox_event_source(event_type, aggregate_id) = s.source)",
+        IS_FAILING
+    );
+    client.run(&FORGET_SUCCESSES, &[]).await.map(drop)
+}

@@ -1,0 +1,181 @@
+//! Retention summarizes only what kept rows need, and frees space even if it cannot.
+
+use surehook_outbox::internal::event_webhooks::outdating_event;
+use surehook_outbox::internal::failures::{self, Undelivered};
+use surehook_outbox::store::operate::{ReplaySettings, Replayed, redeliver, replay};
+use uuid::Uuid;
+
+use super::compaction::{deliver, expire};
+use super::fixture::DeliveryState;
+use crate::common::Outbox;
+
+const BY_REF: ReplaySettings = ReplaySettings { subject_of: Some(ref_of), new_id: false };
+
+const FILL_DISK: &str = "
+    CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+    CREATE TRIGGER refuse BEFORE INSERT ON outbox_expired_subjects FOR EACH ROW EXECUTE FUNCTION refuse()";
+
+/// Counts the parsed pushes, and stands for a `statement_timeout` that allows 200 in a transaction.
+const LIMIT_PARSING: &str = "
+    CREATE SEQUENCE parsed;
+    CREATE OR REPLACE FUNCTION outbox_push_ref(payload bytea) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+    DECLARE
+        calls integer := coalesce(nullif(current_setting('test.calls', true), ''), '0')::integer + 1;
+    BEGIN
+        PERFORM nextval('parsed'), set_config('test.calls', calls::text, true);
+        IF calls > 200 THEN RAISE query_canceled; END IF;
+        RETURN convert_from(payload, 'UTF8')::json ->> 'ref';
+    END $$";
+
+fn ref_of(payload: &[u8]) -> Option<String> {
+    Some(serde_json::from_slice::<serde_json::Value>(payload).ok()?["ref"].as_str()?.to_owned())
+}
+
+/// Adds a push to `main` in a repository of its own, a week ago.
+async fn add_push(outbox: &Outbox, endpoint: Uuid, state: DeliveryState) -> Uuid {
+    let delivery = outbox.add_delivery(endpoint, state, 1).await;
+    let sql = format!(
+        r#"UPDATE outbox_events SET event_type = 'RepositoryPushed', payload = '{{"ref":"main"}}'
+            WHERE event_id = (SELECT event_id FROM outbox_deliveries WHERE delivery_id = '{delivery}')"#
+    );
+    outbox.sql.batch_execute(&sql).await.unwrap();
+    delivery
+}
+
+/// Adds pushes to the repository of a delivery. `name` is an expression for the ref of push `n`.
+async fn push_after(outbox: &Outbox, delivery: Uuid, name: &str, pushes: u32) {
+    let sql = format!(
+        "SELECT outbox_enqueue('RepositoryPushed', aggregate_id, json_build_object('ref', {name})::text::bytea)
+           FROM (SELECT aggregate_id FROM outbox_deliveries WHERE delivery_id = '{delivery}') AS d,
+                generate_series(1, {pushes}) AS n"
+    );
+    outbox.sql.batch_execute(&sql).await.unwrap();
+}
+
+/// Moves last week and this one into the weeks 21 and 20 before.
+async fn expire_both_weeks(outbox: &Outbox) {
+    outbox.week(21).await;
+    expire(outbox).await;
+}
+
+/// The newer delivery for which a replay is refused.
+fn outdated_by(outcome: Replayed) -> Uuid {
+    match outcome {
+        Replayed::Outdated { by, .. } => by,
+        other => panic!("not refused as outdated: {other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn space_is_freed_without_a_summary_and_an_old_push_then_needs_force() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let push = add_push(&outbox, ci, DeliveryState::Dead).await;
+    let without_subject = outbox.add_delivery(ci, DeliveryState::Dead, 1).await;
+    push_after(&outbox, push, "'main'", 1).await;
+    deliver(&outbox, "true").await;
+    let blocker = add_push(&outbox, ci, DeliveryState::Blocked).await;
+    expire_both_weeks(&outbox).await;
+    let recent = add_push(&outbox, ci, DeliveryState::Dead).await;
+    outbox.sql.batch_execute(FILL_DISK).await.unwrap();
+
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [21]);
+
+    // The missing history does not come back with the space.
+    outbox.sql.batch_execute("DROP FUNCTION refuse CASCADE").await.unwrap();
+    outbox.turn().await;
+    assert_eq!(outdated_by(replay(&outbox.database, push, &BY_REF).await.unwrap()), Uuid::nil());
+    for (letter, settings) in
+        [(without_subject, BY_REF), (blocker, BY_REF), (recent, BY_REF), (push, ReplaySettings::default())]
+    {
+        assert_eq!(replay(&outbox.database, letter, &settings).await.unwrap().skip_word(), None);
+    }
+}
+
+#[tokio::test]
+async fn without_a_summary_an_old_push_is_not_rescued_and_a_later_failure_is_new() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let old = add_push(&outbox, ci, DeliveryState::Dead).await;
+    push_after(&outbox, old, "'main'", 1).await;
+    deliver(&outbox, "true").await;
+    expire_both_weeks(&outbox).await;
+    outbox.sql.batch_execute(FILL_DISK).await.unwrap();
+    outbox.turn().await;
+
+    let session = outbox.database.session().await.unwrap();
+    let event_id = outbox.sql.query_one("SELECT event_id FROM outbox_dlq", &[]).await.unwrap().get(0);
+    assert_eq!(outdating_event(&session, ci, event_id).await.unwrap(), Some(Uuid::nil()));
+
+    // The letter fails again, after the removed success.
+    let fail_again = "UPDATE outbox_dlq SET failed_at = now(); UPDATE outbox_attempts SET started_at = now()";
+    outbox.sql.batch_execute(fail_again).await.unwrap();
+    let groups = failures::groups(&session, &[ci], Undelivered::DeadLetters).await.unwrap();
+    assert!(groups[0].worked_at.is_some());
+}
+
+#[tokio::test]
+async fn only_the_refs_of_kept_pushes_are_summarized_in_small_steps_and_once() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let outdated = add_push(&outbox, ci, DeliveryState::Dead).await;
+    let current = add_push(&outbox, ci, DeliveryState::Dead).await;
+    let healthy = add_push(&outbox, ci, DeliveryState::Published).await;
+    push_after(&outbox, outdated, "CASE n WHEN 250 THEN 'main' ELSE 'topic-' || n END", 300).await;
+    push_after(&outbox, current, "'topic'", 1).await;
+    push_after(&outbox, healthy, "'main'", 300).await;
+    deliver(&outbox, "true").await;
+    expire_both_weeks(&outbox).await;
+    outbox.sql.batch_execute(LIMIT_PARSING).await.unwrap();
+    let newer = r#"SELECT delivery_id FROM outbox_deliveries JOIN outbox_events USING (event_id)
+                    WHERE seq = 251 AND payload = '{"ref" : "main"}' ORDER BY outbox_events.created_at LIMIT 1"#;
+    let newer: Uuid = outbox.sql.query_one(newer, &[]).await.unwrap().get(0);
+
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [21]);
+    assert_eq!(outbox.count("SELECT count(*) FROM outbox_expired_subjects").await, 1);
+
+    // The first page fails at its 201st payload. The two letters are parsed for the list too.
+    let parsed = "SELECT last_value FROM parsed";
+    assert_eq!(outbox.count(parsed).await, 201 + 2 + 2 + 301);
+    outbox.turn().await;
+    assert_eq!(outbox.count(parsed).await, 201 + 2 + 2 + 301, "the second run parses nothing");
+
+    assert_eq!(outdated_by(replay(&outbox.database, outdated, &BY_REF).await.unwrap()), newer);
+    assert_eq!(replay(&outbox.database, current, &BY_REF).await.unwrap().skip_word(), None);
+}
+
+#[tokio::test]
+async fn a_push_that_is_delivered_after_its_week_has_expired_still_outdates() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let letter = add_push(&outbox, ci, DeliveryState::Dead).await;
+    push_after(&outbox, letter, "'main'", 1).await;
+    expire_both_weeks(&outbox).await;
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [20, 21]);
+
+    deliver(&outbox, "true").await;
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [21]);
+    assert_ne!(outdated_by(replay(&outbox.database, letter, &BY_REF).await.unwrap()), Uuid::nil());
+}
+
+#[tokio::test]
+async fn an_expired_push_that_awaits_compaction_is_not_redelivered() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    outbox.add_delivery(ci, DeliveryState::Dead, 1).await;
+    let delivered = add_push(&outbox, ci, DeliveryState::Published).await;
+    push_after(&outbox, delivered, "'main'", 1).await;
+    deliver(&outbox, "true").await;
+    expire_both_weeks(&outbox).await;
+    let no_space = "CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
+                    CREATE EVENT TRIGGER refuse ON ddl_command_start WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION refuse()";
+    outbox.sql.batch_execute(no_space).await.unwrap();
+
+    assert!(super::fixture::turn(&outbox.database).await.is_err());
+    assert_eq!(outbox.partitions().await, [21]);
+    outdated_by(redeliver(&outbox.database, delivered, &BY_REF).await.unwrap());
+}
