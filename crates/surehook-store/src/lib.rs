@@ -96,6 +96,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0164_build_excuses",
     "m0170_listed_facts",
     "m0173_page_deliveries",
+    "m0180_run_facts",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

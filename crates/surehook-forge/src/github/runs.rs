@@ -137,9 +137,9 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
             run_id: fields["id"].as_i64(),
             // Another app's suite keeps the commit's first branch, also for the builds of later ones.
             branch: line(&fields["check_suite"]["head_branch"]).filter(|_| fields["app"]["slug"] == ACTIONS),
-            trigger: None,
             started_at: time(&fields["started_at"]),
             is_skipped: fields["conclusion"] == "skipped",
+            ..StatusOrigin::default()
         },
     })
 }

@@ -145,8 +145,7 @@ fn origin(fields: &Value) -> StatusOrigin {
         run_id: fields["id"].as_i64(),
         branch: is_branch.then(|| name.to_owned()),
         started_at: time(&fields["created_at"]),
-        trigger: None,
-        is_skipped: false,
+        ..StatusOrigin::default()
     }
 }
 

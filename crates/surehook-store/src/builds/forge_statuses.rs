@@ -1,5 +1,7 @@
 //! Schedules the reads of forges for expected builds, and stores the statuses that they find.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 use surehook_core::model::alerts::problem::Cause;
 use surehook_core::model::builds::BuildTarget;
@@ -159,6 +161,7 @@ pub async fn insert(database: &Database, repository_id: Uuid, new: &[ReadStatus<
     statement!(LOCK_STATUSES = "SELECT pg_advisory_xact_lock(hashtextextended($1, 0))");
     transaction.run(&LOCK_STATUSES, &[&lock_name]).await?;
     transaction.run(&INSERT_NEW_STATUSES, params).await?;
+    clear_start_failures(&transaction, repository_id, new).await?;
     save_origins(&transaction, repository_id, new).await?;
     transaction.commit().await
 }
@@ -178,9 +181,38 @@ async fn save_origins(client: &impl Sql, repository_id: Uuid, read: &[ReadStatus
     let branches = Vec::from_iter(runs.iter().map(|run| run.origin.branch.as_deref()));
     let times = Vec::from_iter(runs.iter().map(|run| run.origin.started_at));
     let triggers = Vec::from_iter(runs.iter().map(|run| run.origin.trigger.map(<&str>::from)));
-    let params: Params<'_> =
-        &[&repository_id, &shas, &contexts, &sources, &suite_ids, &run_ids, &branches, &times, &triggers];
+    let from_base = Vec::from_iter(runs.iter().map(|run| run.origin.is_from_base));
+    let failures = Vec::from_iter(runs.iter().map(|run| run.origin.start_failure.map(<&str>::from)));
+    let params: Params<'_> = &[
+        &repository_id,
+        &shas,
+        &contexts,
+        &sources,
+        &suite_ids,
+        &run_ids,
+        &branches,
+        &times,
+        &triggers,
+        &from_base,
+        &failures,
+    ];
     client.run(&SAVE_ORIGINS, params).await.map(drop)
+}
+
+/// Ends the start failure of the jobs that a rerun has replaced.
+async fn clear_start_failures(
+    client: &impl Sql,
+    repository_id: Uuid,
+    read: &[ReadStatus<'_>],
+) -> Result<(), DatabaseError> {
+    let started = read.iter().filter(|read| read.origin.start_failure.is_none());
+    let suites = BTreeSet::from_iter(started.filter_map(|read| Some((read.status.sha, read.origin.suite_id?))));
+    if suites.is_empty() {
+        return Ok(());
+    }
+    statement!(CLEAR_START_FAILURES = include_str!("sql/forge_statuses_clear_start_failures.sql"));
+    let (shas, suite_ids): (Vec<&str>, Vec<i64>) = suites.into_iter().unzip();
+    client.run(&CLEAR_START_FAILURES, &[&repository_id, &shas, &suite_ids]).await.map(drop)
 }
 
 /// Records a successful read. After an outage of the forge the deadline starts again, because the CI server could not

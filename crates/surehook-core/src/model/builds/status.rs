@@ -98,6 +98,34 @@ pub struct StatusOrigin {
     pub started_at: Option<Timestamp>,
     /// The job did not run. Its state is a success.
     pub is_skipped: bool,
+    /// It is a run of `pull_request_target` or one of its jobs, so its workflow comes from the base branch. Its trigger
+    /// is still [`Trigger::PullRequest`].
+    pub is_from_base: bool,
+    /// Why its whole run executed nothing. `None` if that is unknown.
+    pub start_failure: Option<StartFailure>,
+}
+
+/// Why a failed workflow run or pipeline executed nothing. It is stored, so names must not change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum StartFailure {
+    /// The forge could not use the file that defines it.
+    InvalidFile,
+    /// It failed for another reason before it had a job.
+    Startup,
+    /// Its jobs failed without a runner, as when an account's minutes are used up.
+    NoSteps,
+}
+
+impl StartFailure {
+    /// A clause about the run, such as "its file is invalid".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::InvalidFile => "its file is invalid",
+            Self::Startup => "it failed before it had a job",
+            Self::NoSteps => "its jobs failed without a runner, as when the minutes are used up",
+        }
+    }
 }
 
 /// What started a build. It is stored, so names must not change.

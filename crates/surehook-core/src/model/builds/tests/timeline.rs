@@ -268,10 +268,8 @@ impl Timeline {
             source: source.into(),
             suite_id: Some(suite_id),
             run_id: Some(started_s),
-            branch: None,
-            trigger: None,
             started_at: Some(at(started_s)),
-            is_skipped: false,
+            ..StatusOrigin::default()
         };
         self
     }
