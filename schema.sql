@@ -3401,6 +3401,7 @@ END $function$;
 --  68. crates/surehook-store/migrations/m0164_build_excuses.sql
 --  69. crates/surehook-store/migrations/m0170_listed_facts.sql
 --  70. crates/surehook-store/migrations/m0173_page_deliveries.sql
+--  71. crates/surehook-store/migrations/m0180_run_facts.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -4953,6 +4954,10 @@ CREATE TABLE status_origins (
     -- What started the build: push, pull_request, manual, unrelated (such as a schedule), or skipped for a pipeline
     -- that did not run. NULL: unknown.
     trigger text,
+    -- Whether it is a run of pull_request_target, whose workflow comes from the base branch.
+    is_from_base boolean NOT NULL DEFAULT false,
+    -- Why the run executed nothing: invalid_file, startup or no_steps. NULL: it did, or that is unknown.
+    start_failure text,
     CONSTRAINT status_origins_pkey PRIMARY KEY (status_id),
     CONSTRAINT status_origins_status_id_fkey FOREIGN KEY (status_id)
         REFERENCES commit_statuses(status_id) ON DELETE CASCADE
