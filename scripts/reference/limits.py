@@ -249,6 +249,7 @@ def responses() -> Rows:
         ("Pages of a forge's list", f"{count(f'{api}:PAGES_MAX')}, of {page} items ({gitea_page} on Gitea)", SAME),
         ("Items of a forge's list", size(f"{api}:LIST_BYTES_MAX"), "The listing fails"),
         ("Statuses read from a forge", newest, "Older ones are ignored"),
+        ("Failed runs examined", f"{count('forge/lib.rs:EXAMINED_RUNS_MAX')} per commit", "Others count as builds"),
         ("Cached responses of a forge", cached, "The least recently used are requested again"),
     ]
 

@@ -49,10 +49,14 @@ pub use self::credential::{AppKey, Credential};
 pub use self::dialect::pulls::PullDetails;
 use self::dialect::{Dialect, ForgeCommit};
 pub use self::github::app_setup::{AppNeeds, AppSetup, ReceivedHooks};
+pub use self::github::runs::LatestRuns;
 pub use self::meter::{Meter, MeterFuture};
 pub use self::outline::parse_outline;
 pub use self::profile::{HookProfile, Profile};
 pub use self::pull_requests::{LatestPulls, ListedPull};
+
+/// The most failed runs of one commit for which a read asks whether they executed anything.
+const EXAMINED_RUNS_MAX: usize = 30;
 
 /// The client of each connection that this process has used.
 static SHARED: LazyLock<Mutex<HashMap<Uuid, Client>>> = LazyLock::new(Mutex::default);
@@ -80,6 +84,15 @@ pub struct CommitResults {
     pub unreadable: Option<String>,
     /// It has too many results to read, so the absence of a build proves nothing.
     pub is_partial: bool,
+}
+
+/// The build of a pull request that has run in its fork.
+#[derive(Debug)]
+pub struct ForkBuild {
+    /// The head that was built. The pull request can have a newer one.
+    pub sha: String,
+    /// Its pipeline, and its jobs if the credential can see the fork.
+    pub statuses: Vec<ForgeStatus>,
 }
 
 /// The API of one connection. Clones share their connections, cached responses and rate limit.
@@ -206,15 +219,30 @@ impl Client {
     }
 
     /// Reads everything that CI servers have reported about a commit. `is_private` is false if that is unknown.
+    /// `latest` supplies the runs that the forge does not list for the commit yet, and can be empty.
     pub async fn results(
         &self,
         id: i64,
         full_name: &str,
         sha: &str,
         is_private: bool,
+        latest: &LatestRuns,
     ) -> Result<CommitResults, ForgeError> {
         let statuses = self.statuses(id, full_name, sha).await?;
-        self.dialect().add_runs(self, ForgeCommit { repository_id: id, full_name, sha, is_private }, statuses).await
+        self.dialect()
+            .add_runs(self, ForgeCommit { repository_id: id, full_name, sha, is_private, latest }, statuses)
+            .await
+    }
+
+    /// Costs one request on a forge whose list of a commit's runs can lag, and none on the others.
+    pub async fn latest_runs(&self, full_name: &str) -> Result<LatestRuns, ForgeError> {
+        self.dialect().latest_runs(self, full_name).await
+    }
+
+    /// The build of a pull request from a fork, unless [`Self::results`] has it. It costs no request on a forge that
+    /// reports such builds to the pull request's repository.
+    pub async fn fork_build(&self, id: i64, number: i64) -> Result<Option<ForkBuild>, ForgeError> {
+        self.dialect().fork_build(self, id, number).await
     }
 
     /// The newest plain statuses of a commit, in no particular order.

@@ -17,7 +17,9 @@ use surehook_store::builds::{demands, facts, rescues};
 use surehook_store::{forges, installation};
 use uuid::Uuid;
 
-use super::reader::{DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, read_now};
+use super::reader::{
+    DatabaseClock, ExtraRead, READ_TIME_MAX, ReadError, Reader, client_of, fork_number, read_head_now, read_now,
+};
 use super::rescue::may_be_rescued;
 use super::{evidence, read_reports, survey};
 
@@ -53,6 +55,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
     let Some(update) = facts::updates(database, &[event_id]).await?.pop() else {
         return Ok(ExtraRead::Unneeded);
     };
+    let fork_number = fork_number(&update);
     let push = update.target;
     let Some(source) = status_reads::source(database, push.repository_id).await? else {
         return Ok(ExtraRead::Unneeded);
@@ -66,7 +69,7 @@ pub(crate) async fn refresh(database: &Database, event_id: Uuid, is_pending: boo
         return Ok(ExtraRead::Failed);
     };
     let interval = if is_pending { REPEAT_INTERVAL } else { Duration::ZERO };
-    let read = read_now(database, client.clone(), &source, &push.commit_sha, interval).await?;
+    let read = read_head_now(database, client.clone(), &source, &push.commit_sha, fork_number, interval).await?;
     if read == ExtraRead::Stored {
         for earlier in demands::earlier_commits(database, &push).await? {
             if read_now(database, client.clone(), &source, &earlier, interval).await? == ExtraRead::Failed {
@@ -148,8 +151,8 @@ async fn read_connection(
     Ok(())
 }
 
-/// Reads a build's commit. If the build would become missing, it also reads its pull request, the commits of combined
-/// and later pushes, and those that can speak against its rescue.
+/// Reads a build's commit. If the build would become missing, it also reads the repository's latest runs, its pull
+/// request, the commits of combined and later pushes, and those that can speak against its rescue.
 async fn read_build(
     database: &Database,
     reader: &mut Reader<'_>,
@@ -157,21 +160,18 @@ async fn read_build(
     deadline: &BuildDeadline,
 ) -> Result<(), ReadError> {
     let push = &read.build.push;
-    reader.read_commit(&read.source, &push.commit_sha).await?;
-    let mut reports = read_reports(database, &[push], deadline).await?;
-    if let Some(earlier) = reports.earlier_commit(push) {
-        reader.read_commit(&read.source, earlier).await?;
-        reports = read_reports(database, &[push], deadline).await?;
-    }
-    if let Some(previous) = reports.head_to_compare(push) {
-        reader.read_commit(&read.source, previous).await?;
-        reports = read_reports(database, &[push], deadline).await?;
-    }
-    let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_missing = |reports: &Reports| {
         let limits = (deadline.within_s, deadline.result_within_s);
         read.build.expectation.advance(reports.coverage(push), limits, read.as_of).state == ExpectationState::Missing
     };
+
+    let mut reports = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+    let is_verdict_near = (read.is_deciding || read.is_evidence_requested) && is_missing(&reports);
+    if is_verdict_near && reader.read_latest_runs(&read.source).await? {
+        reports = Box::pin(read_own_commits(database, reader, read, deadline)).await?;
+    }
+
+    let is_running = reports.coverage(push).own.is_some_and(|own| !own.has_result());
     let is_overdue = is_missing(&reports) && !reader.end_pull_request(&read.source, push).await?;
     if read.is_deciding && is_overdue {
         for sha in reports.inner_heads_to_read(push) {
@@ -202,4 +202,27 @@ async fn read_build(
         status_reads::request(&database.session().await?, push.repository_id, &push.commit_sha).await?;
     }
     Ok(forge_statuses::record_read(database, read, is_running, reader.note(push.repository_id)).await?)
+}
+
+/// Reads the results that can be the build's own, and the commit that can show whose they are.
+async fn read_own_commits(
+    database: &Database,
+    reader: &mut Reader<'_>,
+    read: &DueRead,
+    deadline: &BuildDeadline,
+) -> Result<Reports, ReadError> {
+    let push = &read.build.push;
+    let updates = if push.is_pull_request() { facts::updates(database, &[push.event_id]).await? } else { Vec::new() };
+    reader.read_head(&read.source, &push.commit_sha, updates.first().and_then(fork_number)).await?;
+
+    let mut reports = read_reports(database, &[push], deadline).await?;
+    if let Some(earlier) = reports.earlier_commit(push) {
+        reader.read_commit(&read.source, earlier).await?;
+        reports = read_reports(database, &[push], deadline).await?;
+    }
+    if let Some(previous) = reports.head_to_compare(push) {
+        reader.read_commit(&read.source, previous).await?;
+        reports = read_reports(database, &[push], deadline).await?;
+    }
+    Ok(reports)
 }

@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
-use surehook_core::model::builds::BuildTarget;
 use surehook_core::model::builds::pull_request::{PullRequestChange, number_in};
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, Trigger};
+use surehook_core::model::builds::{BuildTarget, Update};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
-use surehook_forge::Client;
+use surehook_forge::{Client, LatestRuns};
 use surehook_outbox::{Database, DatabaseError, error_chain};
 use surehook_store::builds::forge_statuses::{self, ReadStatus};
 use surehook_store::builds::pull_request_changes;
@@ -56,8 +56,10 @@ pub(super) struct Reader<'a> {
     database: &'a Database,
     client: Client,
     clock: DatabaseClock,
-    /// The repositories and commits that it has read.
-    done: HashSet<(Uuid, String)>,
+    /// The repositories and commits that it has read, with the ids of the runs and jobs that it found.
+    done: HashMap<(Uuid, String), HashSet<i64>>,
+    /// By repository, where a verdict has needed them.
+    latest_runs: HashMap<Uuid, LatestRuns>,
     /// Why the check runs of a repository cannot be read.
     notes: HashMap<Uuid, String>,
     /// The commits that have more results than it has stored.
@@ -71,6 +73,11 @@ pub(super) async fn client_of(database: &Database, connection_id: Uuid) -> Resul
     Ok(forge.client(database).await.map_err(|error| ForgeError::Unreachable(error_chain(&error).into()))??)
 }
 
+/// The number of the update's pull request, if that is from a fork.
+pub(super) fn fork_number(update: &Update) -> Option<i64> {
+    number_in(&update.target.ref_name).filter(|_| update.is_from_fork)?.parse().ok()
+}
+
 /// Reads one commit outside the schedule, within the budget for that.
 ///
 /// Only the client's limit for each request applies. One for the whole read would also count its pages, its waits for
@@ -82,6 +89,18 @@ pub(super) async fn read_now(
     sha: &str,
     interval: Duration,
 ) -> Result<ExtraRead, DatabaseError> {
+    read_head_now(database, client, source, sha, None, interval).await
+}
+
+/// Like [`read_now`], with the build in the fork of the pull request that has this number.
+pub(super) async fn read_head_now(
+    database: &Database,
+    client: Client,
+    source: &ForgeSource,
+    sha: &str,
+    fork_number: Option<i64>,
+    interval: Duration,
+) -> Result<ExtraRead, DatabaseError> {
     let started = Instant::now();
     let as_of = match status_reads::start(database, source, sha, interval).await? {
         ReadPermit::Granted(as_of) => as_of,
@@ -89,7 +108,7 @@ pub(super) async fn read_now(
         ReadPermit::BudgetSpent => return Ok(ExtraRead::Failed),
     };
     let mut reader = Reader::new(database, client, DatabaseClock { as_of, started });
-    match Box::pin(reader.read_commit(source, sha)).await {
+    match Box::pin(reader.read_head(source, sha, fork_number)).await {
         Ok(()) => status_reads::finish(database, source.repository_id, sha, as_of).await.map(|()| ExtraRead::Stored),
         Err(ReadError::Database(error)) => Err(error),
         Err(ReadError::Forge(_)) => Ok(ExtraRead::Failed),
@@ -98,7 +117,15 @@ pub(super) async fn read_now(
 
 impl<'a> Reader<'a> {
     pub(super) fn new(database: &'a Database, client: Client, clock: DatabaseClock) -> Self {
-        Self { database, client, clock, done: HashSet::new(), notes: HashMap::new(), partial: HashSet::new() }
+        Self {
+            database,
+            client,
+            clock,
+            done: HashMap::new(),
+            latest_runs: HashMap::new(),
+            notes: HashMap::new(),
+            partial: HashSet::new(),
+        }
     }
 
     /// Why the check runs of a repository could not be read.
@@ -114,7 +141,7 @@ impl<'a> Reader<'a> {
     /// Stores a commit's statuses, unless this run already has.
     pub(super) async fn read_commit(&mut self, source: &ForgeSource, sha: &str) -> Result<(), ReadError> {
         let commit = (source.repository_id, sha.to_owned());
-        if self.done.contains(&commit) {
+        if self.done.contains_key(&commit) {
             return Ok(());
         }
         let identity =
@@ -138,13 +165,53 @@ impl<'a> Reader<'a> {
             }
             found => found,
         };
-        match found {
+        let found = match found {
             // The repository is readable. A forge forgets a commit that no ref leads to.
-            Err(ForgeError::NotFound(_)) => {}
-            found => self.store(source, sha, found?).await?,
-        }
-        self.done.insert(commit);
+            Err(ForgeError::NotFound(_)) => Vec::new(),
+            found => found?,
+        };
+
+        let run_ids = HashSet::from_iter(found.iter().filter_map(|status| status.origin.run_id));
+        self.store(source, sha, found).await?;
+        self.done.insert(commit, run_ids);
         Ok(())
+    }
+
+    /// Like [`Self::read_commit`]. With the number of a pull request from a fork, it also stores a build that ran there.
+    pub(super) async fn read_head(
+        &mut self,
+        source: &ForgeSource,
+        sha: &str,
+        fork_number: Option<i64>,
+    ) -> Result<(), ReadError> {
+        self.read_commit(source, sha).await?;
+        if let Some(number) = fork_number
+            && let Some(build) = self.client.fork_build(source.upstream_id, number).await?
+        {
+            self.store(source, &build.sha, build.statuses).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a repository's newest runs once, because the forge's list for a commit can lag. Later reads include them,
+    /// and a commit whose read has missed one counts as unread again. Returns whether there is such a commit.
+    pub(super) async fn read_latest_runs(&mut self, source: &ForgeSource) -> Result<bool, ReadError> {
+        if self.latest_runs.contains_key(&source.repository_id) {
+            return Ok(false);
+        }
+        let latest = self.client.latest_runs(&source.name).await?;
+
+        let read_commits = self.done.len();
+        self.done.retain(|(repository_id, sha), run_ids| {
+            *repository_id != source.repository_id || latest.ids_of(sha).iter().all(|id| run_ids.contains(id))
+        });
+        self.latest_runs.insert(source.repository_id, latest);
+        Ok(self.done.len() < read_commits)
+    }
+
+    /// Whether [`Self::read_latest_runs`] has found a run of this commit.
+    pub(super) fn has_latest_run(&self, repository_id: Uuid, sha: &str) -> bool {
+        self.latest_runs.get(&repository_id).is_some_and(|latest| !latest.ids_of(sha).is_empty())
     }
 
     /// Ends the expectation of a pull request that is closed or a draft, because the webhook for that may be lost.
@@ -174,7 +241,9 @@ impl<'a> Reader<'a> {
         sha: &str,
         is_private: bool,
     ) -> Result<Vec<ForgeStatus>, ForgeError> {
-        let results = self.client.results(source.upstream_id, name, sha, is_private).await?;
+        let none = LatestRuns::default();
+        let latest = self.latest_runs.get(&source.repository_id).unwrap_or(&none);
+        let results = self.client.results(source.upstream_id, name, sha, is_private, latest).await?;
         if let Some(reason) = results.unreadable {
             self.notes.insert(source.repository_id, reason);
         }

@@ -1,5 +1,6 @@
 //! Tests of builds.
 
 mod checks;
+mod forge_runs;
 mod forge_statuses;
 mod old_organizations;

@@ -24,6 +24,7 @@ use surehook_outbox::internal::ApiClient;
 use self::installation::{Installation, permission_error};
 use self::response::{Content, date_of, reason, request_failed, status_error};
 use self::visibility::CheckRunAccess;
+pub(super) use self::visibility::if_visible;
 use super::cache::{Cache, approximate_bytes};
 use super::meter::Meter;
 use super::rate_limit::{self, Allowance, Limit};
@@ -208,6 +209,17 @@ impl Api {
         let has_ended =
             self.read_pages(route, paging, field, OnExcess::KeepItems, |fields| Some(parse(fields)), collect).await?;
         Ok(Newest { is_partial: !has_ended || items.len() == NEWEST_MAX, items })
+    }
+
+    /// The items of the first page that fit the limits of a response. `parse` returns `None` for an item to skip.
+    pub(super) async fn first_page<T: Clone + Debug + Send + Sync + 'static>(
+        &self,
+        route: &str,
+        field: &str,
+        parse: impl Fn(&Value) -> Option<T>,
+    ) -> Result<Vec<T>, ForgeError> {
+        let parse_page = |body: &Value| Some(Vec::from_iter(body[field].as_array()?.iter().filter_map(&parse)));
+        Ok(self.fetch(route, OnExcess::KeepItems, parse_page).await?.0.body)
     }
 
     /// Passes each page to `collect`. Returns whether the list ended, as opposed to `collect` or [`PAGES_MAX`] stopping it.

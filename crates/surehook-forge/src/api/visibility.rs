@@ -41,6 +41,14 @@ impl CheckRunAccess {
     }
 }
 
+/// `None` if the forge does not have it, or hides it from the credential. Any other error may be transient, and stays one.
+pub(crate) fn if_visible<T>(read: Result<T, ForgeError>) -> Result<Option<T>, ForgeError> {
+    match read {
+        Err(ForgeError::NotFound(_) | ForgeError::Rejected(_)) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
 /// Extends the reason why check runs are invisible, after the workflow runs were refused too.
 pub(crate) fn without_actions(reason: &str) -> String {
     format!("GitHub Actions is invisible without read access to Actions, and {reason}")

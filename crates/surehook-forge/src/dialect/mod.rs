@@ -15,13 +15,14 @@ use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeStatus, For
 use self::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use self::pulls::MissedChange;
 use crate::api::{Paging, VersionHeader};
-use crate::{ChangeSet, Client, CommitResults, Profile};
+use crate::{ChangeSet, Client, CommitResults, ForkBuild, LatestRuns, Profile};
 
 /// The body of a webhook. The inner error says why it cannot be built.
 pub(crate) type EventFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Result<Value, &'static str>, ForgeError>> + Send + 'a>>;
 
-pub(crate) type ResultsFuture<'a> = Pin<Box<dyn Future<Output = Result<CommitResults, ForgeError>> + Send + 'a>>;
+pub(crate) type ReadFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, ForgeError>> + Send + 'a>>;
+pub(crate) type ResultsFuture<'a> = ReadFuture<'a, CommitResults>;
 
 /// A commit, with both of the ways in which forges name its repository.
 #[derive(Clone, Copy)]
@@ -30,6 +31,8 @@ pub(crate) struct ForgeCommit<'a> {
     pub(crate) full_name: &'a str,
     pub(crate) sha: &'a str,
     pub(crate) is_private: bool,
+    /// Of its repository.
+    pub(crate) latest: &'a LatestRuns,
 }
 
 /// One kind of forge. Routes are relative to the base of the API.
@@ -60,6 +63,16 @@ pub(crate) trait Dialect: HookDialect + PullDialect + Sync {
         statuses: CommitResults,
     ) -> ResultsFuture<'a> {
         Box::pin(std::future::ready(Ok(statuses)))
+    }
+
+    /// See [`Client::latest_runs`].
+    fn latest_runs<'a>(&self, _client: &'a Client, _full_name: &'a str) -> ReadFuture<'a, LatestRuns> {
+        Box::pin(std::future::ready(Ok(LatestRuns::default())))
+    }
+
+    /// See [`Client::fork_build`].
+    fn fork_build<'a>(&self, _client: &'a Client, _id: i64, _number: i64) -> ReadFuture<'a, Option<ForkBuild>> {
+        Box::pin(std::future::ready(Ok(None)))
     }
 
     /// `None` if the routes contain the version of the API.

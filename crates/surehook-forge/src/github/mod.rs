@@ -3,7 +3,8 @@
 pub(crate) mod app_setup;
 pub(crate) mod hooks;
 pub(crate) mod pull_requests;
-mod runs;
+pub(crate) mod runs;
+mod start_failures;
 
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -13,8 +14,8 @@ use surehook_core::model::forges::{
 };
 
 use super::api::{Paging, VersionHeader, escaped};
-use super::dialect::{ForgeCommit, ResultsFuture};
-use super::{ChangeSet, Client, CommitResults, Dialect, Profile, line, text, time};
+use super::dialect::{ForgeCommit, ReadFuture, ResultsFuture};
+use super::{ChangeSet, Client, CommitResults, Dialect, LatestRuns, Profile, line, text, time};
 
 const PAGING: Paging = Paging { parameter: "per_page", size: 100 };
 
@@ -104,6 +105,10 @@ impl Dialect for Github {
 
     fn add_runs<'a>(&self, client: &'a Client, commit: ForgeCommit<'a>, statuses: CommitResults) -> ResultsFuture<'a> {
         Box::pin(runs::add(client, commit, statuses))
+    }
+
+    fn latest_runs<'a>(&self, client: &'a Client, full_name: &'a str) -> ReadFuture<'a, LatestRuns> {
+        Box::pin(runs::latest(client, full_name))
     }
 
     fn status(&self, fields: &Value) -> Option<ForgeStatus> {

@@ -4,31 +4,38 @@
 //! jobs, as when its file is broken or it awaits approval.
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
+use surehook_core::model::builds::status::{AWAITS_APPROVAL, StartFailure, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
 use super::PAGING;
-use crate::api::{Newest, visibility};
+use super::start_failures::FailedRun;
+use crate::api::{Newest, if_visible, visibility};
 use crate::dialect::ForgeCommit;
-use crate::{Client, CommitResults, line, text, time};
+use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, text, time};
 
 /// The app whose check suites are workflow runs.
 const ACTIONS: &str = "github-actions";
 
+/// One page of a repository's newest runs. GitHub takes a list with a filter from an index that can lag, and this one not.
+#[derive(Debug, Default)]
+pub struct LatestRuns(Vec<WorkflowRun>);
+
 #[derive(Clone, Debug, PartialEq)]
 struct WorkflowRun {
+    sha: Option<String>,
     suite_id: i64,
     workflow_id: i64,
     event: String,
     branch: Option<String>,
     /// The state of the whole run, with the workflow's name as its context.
     status: Option<ForgeStatus>,
+    failed: Option<FailedRun>,
 }
 
 /// Adds the runs of a commit to its plain statuses.
 pub(super) async fn add(
     client: &Client,
-    ForgeCommit { full_name, sha, is_private, .. }: ForgeCommit<'_>,
+    ForgeCommit { full_name, sha, is_private, latest, .. }: ForgeCommit<'_>,
     CommitResults { mut statuses, mut unreadable, mut is_partial }: CommitResults,
 ) -> Result<CommitResults, ForgeError> {
     // By default, a suite lists only one of its jobs with the same name.
@@ -43,7 +50,7 @@ pub(super) async fn add(
         Err(reason) => unreadable = Some(reason),
     }
 
-    let runs = match Box::pin(workflow_runs(client, full_name, sha)).await {
+    let mut runs = match Box::pin(workflow_runs(client, full_name, sha)).await {
         // The suites and their times then tell the check runs apart.
         Err(ForgeError::NotFound(_)) => Vec::new(),
         Err(ForgeError::Rejected(_)) => {
@@ -57,29 +64,77 @@ pub(super) async fn add(
         }
     };
 
+    for run in latest.of_commit(sha) {
+        if runs.iter().all(|listed| listed.suite_id != run.suite_id) {
+            runs.push(run.clone());
+        }
+    }
+
+    let mut examined = 0;
     for run in runs {
-        let trigger = trigger(&run.event);
+        let mut start_failure = None;
+        if let Some(failed) = run.failed.filter(|_| examined < EXAMINED_RUNS_MAX && run.may_be_unstarted(&statuses)) {
+            examined += 1;
+            start_failure = Box::pin(failed.start_failure(client, full_name)).await?;
+        }
+        run.add_to(&mut statuses, start_failure);
+    }
+    Ok(CommitResults { statuses, unreadable, is_partial })
+}
+
+pub(super) async fn latest(client: &Client, full_name: &str) -> Result<LatestRuns, ForgeError> {
+    // The last parameter only shortens each run.
+    let route = format!("/repos/{full_name}/actions/runs?per_page={}&exclude_pull_requests=true", PAGING.size);
+    let runs = if_visible(client.api.first_page(&route, "workflow_runs", workflow_run).await)?;
+    Ok(LatestRuns(runs.unwrap_or_default()))
+}
+
+impl LatestRuns {
+    /// The ids of a commit's runs, as in [`StatusOrigin::run_id`].
+    pub fn ids_of(&self, sha: &str) -> Vec<i64> {
+        Vec::from_iter(self.of_commit(sha).filter_map(|run| run.status.as_ref()?.origin.run_id))
+    }
+
+    fn of_commit(&self, sha: &str) -> impl Iterator<Item = &WorkflowRun> {
+        self.0.iter().filter(move |run| run.sha.as_deref() == Some(sha))
+    }
+}
+
+impl WorkflowRun {
+    /// Whether it can be the build of an update, and no check run shows that it executed something.
+    fn may_be_unstarted(&self, statuses: &[ForgeStatus]) -> bool {
+        let mut jobs = statuses.iter().filter(|status| status.origin.suite_id == Some(self.suite_id));
+        let has_passed_job = jobs.any(|job| job.state == StatusState::Success && !job.origin.is_skipped);
+        !has_passed_job && trigger(&self.event) != Some(Trigger::Unrelated)
+    }
+
+    /// Completes the origins of its jobs, and adds its own status.
+    fn add_to(self, statuses: &mut Vec<ForgeStatus>, start_failure: Option<StartFailure>) {
+        let trigger = trigger(&self.event);
         let subject = match trigger {
             Some(Trigger::PullRequest) => "pull request",
             Some(Trigger::Unrelated) => "different event",
             _ => "ref",
         };
-        let source = format!("workflow {} for a {subject}", run.workflow_id);
-        for job in statuses.iter_mut().filter(|status| status.origin.suite_id == Some(run.suite_id)) {
-            job.origin.source.clone_from(&source);
-            job.origin.branch.clone_from(&run.branch);
-            job.origin.trigger = trigger;
+        let source = format!("workflow {} for a {subject}", self.workflow_id);
+        let complete = |origin: &mut StatusOrigin, source: String| {
+            origin.source = source;
+            origin.branch.clone_from(&self.branch);
+            origin.trigger = trigger;
+            origin.is_from_base = self.event == "pull_request_target";
+            origin.start_failure = start_failure;
+        };
+
+        for job in statuses.iter_mut().filter(|status| status.origin.suite_id == Some(self.suite_id)) {
+            complete(&mut job.origin, source.clone());
             // Every further suite of one workflow and branch is a rerun.
             job.origin.suite_id = None;
         }
-        if let Some(mut status) = run.status {
-            status.origin.source = format!("run of {source}");
-            status.origin.branch = run.branch;
-            status.origin.trigger = trigger;
+        if let Some(mut status) = self.status {
+            complete(&mut status.origin, format!("run of {source}"));
             statuses.push(status);
         }
     }
-    Ok(CommitResults { statuses, unreadable, is_partial })
 }
 
 /// The newest runs. Scheduled ones can displace those of the push, which are then requested separately.
@@ -146,11 +201,13 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
 
 fn workflow_run(fields: &Value) -> Option<WorkflowRun> {
     Some(WorkflowRun {
+        sha: line(&fields["head_sha"]),
         suite_id: fields["check_suite_id"].as_i64()?,
         workflow_id: fields["workflow_id"].as_i64()?,
         event: text(&fields["event"])?,
         branch: line(&fields["head_branch"]),
         status: workflow_status(fields),
+        failed: FailedRun::parse(fields),
     })
 }
 

@@ -1,16 +1,18 @@
 //! GitLab's REST API.
 
+mod forks;
 mod hooks;
 mod pipelines;
 mod pull_requests;
+mod start_failures;
 
 use serde_json::Value;
-use surehook_core::model::builds::status::{StatusOrigin, StatusState};
+use surehook_core::model::builds::status::{StartFailure, StatusOrigin, StatusState};
 use surehook_core::model::forges::{ForgeRepository, ForgeStatus, ForgeUrl};
 
 use super::api::{Paging, escaped};
-use super::dialect::{ForgeCommit, ResultsFuture};
-use super::{ChangeSet, Client, CommitResults, Dialect, Profile, line, size, text, time};
+use super::dialect::{ForgeCommit, ReadFuture, ResultsFuture};
+use super::{ChangeSet, Client, CommitResults, Dialect, ForkBuild, Profile, line, size, text, time};
 
 const PROFILE: Profile = Profile {
     label: "GitLab",
@@ -109,6 +111,8 @@ impl Dialect for Gitlab {
             "canceled" => text(&fields["description"]).or_else(|| Some(status.to_owned())),
             _ => text(&fields["description"]),
         };
+        // `pipelines::combine` keeps this only if it holds for the whole pipeline.
+        let start_failure = start_failures::has_failed_unstarted(fields).then_some(StartFailure::NoSteps);
         Some(ForgeStatus {
             id: fields["id"].as_i64().unwrap_or_default(),
             state,
@@ -117,12 +121,16 @@ impl Dialect for Gitlab {
             target_url: line(&fields["target_url"]),
             creator: text(&fields["author"]["username"]),
             reported_at: ["finished_at", "started_at", "created_at"].iter().find_map(|name| time(&fields[*name]))?,
-            origin: origin(fields),
+            origin: StatusOrigin { start_failure, ..origin(fields) },
         })
     }
 
     fn add_runs<'a>(&self, client: &'a Client, commit: ForgeCommit<'a>, statuses: CommitResults) -> ResultsFuture<'a> {
         Box::pin(pipelines::add(client, commit.repository_id, commit.sha, statuses))
+    }
+
+    fn fork_build<'a>(&self, client: &'a Client, id: i64, number: i64) -> ReadFuture<'a, Option<ForkBuild>> {
+        Box::pin(forks::read(client, id, number))
     }
 
     /// GitLab renames a deleted project or group. The projects of such a group have no other mark.

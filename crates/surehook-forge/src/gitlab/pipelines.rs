@@ -3,20 +3,25 @@
 //! A job is a status already. Only its pipeline says what triggered it, and a pipeline can have no jobs, as when its
 //! file is broken or the push skips it.
 
+use std::collections::HashSet;
+
 use serde_json::Value;
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
-use crate::api::Newest;
-use crate::{Client, CommitResults, line, time};
+use super::start_failures;
+use crate::api::{Newest, if_visible};
+use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, time};
 
-const CONTEXT: &str = "pipeline";
+pub(super) const CONTEXT: &str = "pipeline";
 
 #[derive(Clone, Debug, PartialEq)]
-struct Pipeline {
-    status: ForgeStatus,
+pub(super) struct Pipeline {
+    pub(super) status: ForgeStatus,
     /// It continues when a person starts a job.
     is_blocked: bool,
+    /// It only collects the statuses of another CI server.
+    is_external: bool,
 }
 
 /// Adds the pipelines of a commit to its jobs and plain statuses.
@@ -24,29 +29,62 @@ pub(super) async fn add(
     client: &Client,
     id: i64,
     sha: &str,
-    CommitResults { mut statuses, unreadable, mut is_partial }: CommitResults,
+    mut results: CommitResults,
 ) -> Result<CommitResults, ForgeError> {
-    let pipelines = match Box::pin(pipelines(client, id, sha)).await {
-        // The project has turned GitLab CI off.
-        Err(ForgeError::Rejected(_) | ForgeError::NotFound(_)) => Vec::new(),
-        Err(error) => return Err(error),
-        Ok(pipelines) => {
-            is_partial |= pipelines.is_partial;
-            pipelines.items
-        }
-    };
+    let mut listed = Vec::new();
+    // They are hidden if the project has turned GitLab CI off.
+    if let Some(found) = if_visible(Box::pin(pipelines(client, id, sha)).await)? {
+        results.is_partial |= found.is_partial;
+        listed = found.items;
+    }
+    Box::pin(combine(client, id, results, listed)).await
+}
 
-    for Pipeline { mut status, is_blocked } in pipelines {
-        for job in statuses.iter_mut().filter(|job| job.origin.suite_id == Some(status.id)) {
-            job.origin.trigger = status.origin.trigger;
-            // The jobs that ran decide, because most manual jobs are never started.
-            if is_blocked {
-                status.state = StatusState::Success;
-            }
+/// Completes the origins of the jobs of a project's pipelines, and adds the pipelines' own statuses.
+pub(super) async fn combine(
+    client: &Client,
+    project_id: i64,
+    CommitResults { mut statuses, unreadable, is_partial }: CommitResults,
+    pipelines: Vec<Pipeline>,
+) -> Result<CommitResults, ForgeError> {
+    let mut unstarted = HashSet::new();
+    for job in &mut statuses {
+        if job.origin.start_failure.take().is_some() {
+            unstarted.insert(job.id);
         }
-        statuses.push(status);
+    }
+
+    let mut examined = 0;
+    for Pipeline { mut status, is_blocked, is_external } in pipelines {
+        let mut jobs = Vec::from_iter(statuses.iter_mut().filter(|job| job.origin.suite_id == Some(status.id)));
+        let job_ids = Vec::from_iter(jobs.iter().map(|job| job.id));
+        let may_be_unstarted = status.state == StatusState::Failure
+            && !is_external
+            && status.origin.trigger != Some(Trigger::Unrelated)
+            && job_ids.iter().all(|id| unstarted.contains(id));
+        if may_be_unstarted && !is_partial && examined < EXAMINED_RUNS_MAX && status.origin.start_failure.is_none() {
+            examined += 1;
+            status.origin.start_failure = start_failures::read(client, project_id, status.id, &job_ids).await?;
+        }
+
+        for job in &mut jobs {
+            job.origin.trigger = status.origin.trigger;
+            job.origin.start_failure = status.origin.start_failure;
+        }
+        // The jobs that ran decide, because most manual jobs are never started.
+        if is_blocked && !jobs.is_empty() {
+            status.state = StatusState::Success;
+        }
+        if !is_external || jobs.is_empty() {
+            statuses.push(status);
+        }
     }
     Ok(CommitResults { statuses, unreadable, is_partial })
+}
+
+/// The source of a pipeline whose jobs have this one.
+pub(super) fn source(of_jobs: &str) -> String {
+    format!("pipeline {of_jobs}")
 }
 
 /// The newest pipelines. Scheduled ones can displace those of the push, which are then requested separately.
@@ -64,11 +102,14 @@ async fn pipelines(client: &Client, id: i64, sha: &str) -> Result<Newest<Pipelin
     Ok(found)
 }
 
-/// `None` for a pipeline that only collects the statuses of another CI server.
+/// `None` for an external pipeline, whose statuses say everything.
 fn pipeline(fields: &Value) -> Option<Pipeline> {
+    parse(fields).filter(|pipeline| !pipeline.is_external)
+}
+
+pub(super) fn parse(fields: &Value) -> Option<Pipeline> {
     let word = fields["status"].as_str()?;
     let trigger = match fields["source"].as_str()? {
-        "external" => return None,
         "push" | "merge_request_event" if word == "skipped" => Some(Trigger::Skipped),
         _ if word == "skipped" => Some(Trigger::Unrelated),
         "push" => Some(Trigger::Push),
@@ -95,7 +136,7 @@ fn pipeline(fields: &Value) -> Option<Pipeline> {
         target_url: line(&fields["web_url"]),
         creator: None,
         reported_at: time(&fields["updated_at"])?,
-        origin: StatusOrigin { source: format!("pipeline {}", origin.source), suite_id: Some(id), trigger, ..origin },
+        origin: StatusOrigin { source: source(&origin.source), suite_id: Some(id), trigger, ..origin },
     };
-    Some(Pipeline { status, is_blocked })
+    Some(Pipeline { status, is_blocked, is_external: fields["source"] == "external" })
 }

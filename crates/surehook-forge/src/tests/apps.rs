@@ -159,7 +159,8 @@ async fn a_missing_permission_is_named_and_hides_no_pull_request() {
     }
     let (forge, client) = installed().await;
     forge.set_app_permissions(&["contents", "statuses"]);
-    let message = client.results(1, "acme/a", SHA, true).await.unwrap().unreadable.unwrap();
+    let message =
+        client.results(1, "acme/a", SHA, true, &crate::LatestRuns::default()).await.unwrap().unreadable.unwrap();
     assert!(message.contains("invisible: the app lacks the permission checks=read"), "{message}");
     assert!(message.starts_with("GitHub Actions is invisible"), "{message}");
 }

@@ -3,6 +3,7 @@
 mod apps;
 mod hooks;
 mod pull_requests;
+mod runs;
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use surehook_testkit::forge::{Dialect, Fault, MockForge, TOKEN};
 use surehook_testkit::receiver::{MockResponse, Receiver};
 use surehook_testkit::{DEADLINE, eventually};
 
-use super::Client;
+use super::{Client, LatestRuns};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const SHA: &str = "0123456789012345678901234567890123456789";
@@ -343,7 +344,12 @@ async fn statuses_and_check_runs_have_the_four_states() {
             forge.set_check_run("acme/app", SHA, state, conclusion);
         }
         let statuses = client.statuses(id, "acme/app", SHA).await.unwrap().statuses;
-        let runs = client.results(id, "acme/app", SHA, true).await.unwrap().statuses.split_off(statuses.len());
+        let runs = client
+            .results(id, "acme/app", SHA, true, &LatestRuns::default())
+            .await
+            .unwrap()
+            .statuses
+            .split_off(statuses.len());
         assert_eq!(runs.is_empty(), dialect != Dialect::Github);
         for found in [statuses].into_iter().chain((!runs.is_empty()).then_some(runs)) {
             assert_eq!(Vec::from_iter(found.iter().map(|status| status.state)), [Error, Failure, Success, Pending]);

@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Dialect::{Gitea, Github, Gitlab};
 use super::limits::HOURLY_ALLOWANCE;
-use super::{Fault, Repository, State, apps, bodies, hooks, pulls, repositories};
+use super::{Fault, Repository, State, apps, bodies, hooks, pulls, repositories, runs};
 use crate::receiver::{MockResponse, Request};
 
 const USERS: [&str; 2] = ["ada", "bob"];
@@ -214,19 +214,10 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
             let (total, reply) = (runs.len(), page(state, call, runs, Value::clone));
             Reply { body: json!({ "total_count": total, "check_runs": reply.body }), ..reply }
         }
-        (Github, "GET", &["repos", owner, name, "actions", "runs"]) => {
-            let mut runs = bodies::workflow_runs(by_name(owner, name)?, call.parameter("head_sha")?);
-            runs.retain(|run| call.parameter("event").is_none_or(|event| run["event"] == event));
-            let reply = page(state, call, runs, Value::clone);
-            Reply { body: json!({ "workflow_runs": reply.body }), ..reply }
+        (Github, "GET", &["repos", owner, name, "actions", "runs", ref rest @ ..]) => {
+            workflow_runs(state, call, by_name(owner, name)?, rest)?
         }
-        (Gitlab, "GET", &["projects", id, "pipelines"]) => {
-            let sha = call.parameter("sha")?;
-            let pipelines = by_id(id)?.runs.iter().filter(|pipeline| pipeline["sha"] == sha);
-            let pipelines =
-                pipelines.filter(|run| call.parameter("source").is_none_or(|source| run["source"] == source));
-            page(state, call, Vec::from_iter(pipelines.cloned()), Value::clone)
-        }
+        (Gitlab, "GET", &["projects", id, "pipelines", ref rest @ ..]) => pipelines(state, call, by_id(id)?, rest)?,
         (Github, "GET", &["orgs", org, "hooks"]) if is_organization(state, org) => {
             page(state, call, Vec::from_iter(&state.hook), |(url, _)| bodies::hook(state, org, url))
         }
@@ -240,6 +231,46 @@ pub(super) fn dispatch(shared: &Arc<Mutex<State>>, state: &State, call: &Call<'_
         (_, "GET", segments) => pull_requests(state, call, segments)?,
         _ => return None,
     })
+}
+
+fn workflow_runs(state: &State, call: &Call<'_>, repository: &Repository, segments: &[&str]) -> Option<Reply> {
+    let (field, items) = match segments {
+        [] => {
+            let mut found = runs::workflow_runs(state, repository, call.parameter("head_sha"));
+            found.retain(|run| call.parameter("event").is_none_or(|event| run["event"] == event));
+            ("workflow_runs", found)
+        }
+        [id, "jobs"] => {
+            let run = runs::find(repository, id)?;
+            let mut jobs = runs::jobs(state, repository, run);
+            jobs.retain(|job| call.parameter("filter") == Some("all") || job["run_attempt"] == run["run_attempt"]);
+            ("jobs", jobs)
+        }
+        [id, "approvals"] => {
+            return Some(Reply::ok(runs::find(repository, id)?.get("approvals").cloned().unwrap_or(json!([]))));
+        }
+        _ => return None,
+    };
+    let (total, reply) = (items.len(), page(state, call, items, Value::clone));
+    Some(Reply { body: json!({ "total_count": total, field: reply.body }), ..reply })
+}
+
+fn pipelines(state: &State, call: &Call<'_>, repository: &Repository, segments: &[&str]) -> Option<Reply> {
+    match segments {
+        [] => {
+            let sha = call.parameter("sha")?;
+            let mut found = Vec::from_iter(repository.runs.iter().filter(|pipeline| pipeline["sha"] == sha));
+            found.retain(|pipeline| call.parameter("source").is_none_or(|source| pipeline["source"] == source));
+            Some(page(state, call, found, |pipeline| runs::listed_pipeline(pipeline)))
+        }
+        [id] => Some(Reply::ok(runs::pipeline_details(runs::find(repository, id)?))),
+        [id, "jobs"] => {
+            let mut jobs = runs::jobs(state, repository, runs::find(repository, id)?);
+            jobs.retain(|job| call.parameter("include_retried") == Some("true") || job["retried"] != true);
+            Some(page(state, call, jobs, Value::clone))
+        }
+        _ => None,
+    }
 }
 
 fn commits(state: &State, call: &Call<'_>, repository: &Repository) -> Option<Reply> {
@@ -297,6 +328,10 @@ fn pull_requests(state: &State, call: &Call<'_>, segments: &[&str]) -> Option<Re
     if let [number, part @ ..] = rest {
         let pull = repository.pulls.iter().find(|pull| pull.number.to_string() == *number)?;
         return match (state.dialect, part) {
+            (Gitlab, []) => {
+                let pipeline = json!({ "head_pipeline": runs::head_pipeline(state, pull) });
+                Some(Reply::ok(bodies::merged(pulls::details(state, repository, pull), pipeline)))
+            }
             (_, []) => Some(Reply::ok(pulls::details(state, repository, pull))),
             (Github | Gitea, ["files"]) | (Gitlab, ["diffs"]) => Some(files(state, call, repository, &pull.head)),
             _ => None,

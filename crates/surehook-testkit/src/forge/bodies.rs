@@ -73,21 +73,15 @@ pub(super) fn repository(state: &State, repository: &Repository) -> Value {
     merged(body, fields)
 }
 
-/// The statuses or check runs of a commit, newest first.
+/// The statuses or check runs of a commit, newest first. GitLab omits a job that was retried.
 pub(super) fn reports(state: &State, repository: &Repository, sha: &str, are_check_runs: bool) -> Vec<Value> {
     let found =
         repository.reports.iter().rev().filter(|report| report.sha == sha && report.is_check_run == are_check_runs);
+    let found = found.filter(|report| report.fields["retried"] != true);
     found.map(|found| merged(report(state, found), found.fields.clone())).collect()
 }
 
-/// The runs of GitHub Actions for a commit.
-pub(super) fn workflow_runs(repository: &Repository, sha: &str) -> Vec<Value> {
-    let found = repository.reports.iter().rev().filter(|report| report.sha == sha);
-    let listed = repository.runs.iter().filter(|run| run["head_sha"] == sha);
-    found.filter_map(|report| report.fields.get("workflow_run")).chain(listed).cloned().collect()
-}
-
-fn report(forge: &State, report: &Report) -> Value {
+pub(super) fn report(forge: &State, report: &Report) -> Value {
     let Report { id, sha, context, state, .. } = report;
     let (time, is_pending) = (report.reported_at.to_string(), state == "pending");
     let (url, finished_at) = (format!("https://ci.example.com/builds/{id}"), (!is_pending).then_some(&time));
@@ -154,7 +148,7 @@ fn add_links(body: &mut Value, url: &str, names: &str) {
     names.split(' ').for_each(|name| body[format!("{name}_url")] = json!(format!("{url}/{name}")));
 }
 
-fn merged(mut body: Value, fields: Value) -> Value {
+pub(super) fn merged(mut body: Value, fields: Value) -> Value {
     if let (Some(body), Value::Object(fields)) = (body.as_object_mut(), fields) {
         body.extend(fields);
     }

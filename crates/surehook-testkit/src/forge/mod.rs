@@ -12,6 +12,7 @@ mod pulls;
 mod pushes;
 mod repositories;
 mod repository_hooks;
+mod runs;
 mod tokens;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ use self::limits::{GIT_OPERATIONS_MAX, HOURLY_ALLOWANCE};
 pub use self::pulls::PullRequest;
 pub use self::pushes::NULL_ID;
 pub use self::repositories::Repository;
+pub use self::runs::{Run, RunOutcome};
 use self::tokens::TokenGrant;
 pub use self::tokens::TokenKind;
 use crate::receiver::{MockResponse, Receiver, Request};
@@ -113,6 +115,8 @@ struct State {
     is_api_version_retired: bool,
     /// The pull requests of each repository when the search stalled.
     stalled_search: Option<BTreeMap<i64, Vec<PullRequest>>>,
+    /// The last id before the index of workflow runs stalled.
+    last_indexed_run: Option<i64>,
     fault: Option<Fault>,
     recovered: CancellationToken,
     /// The requests that remain, and when the allowance is renewed.
@@ -173,6 +177,7 @@ impl MockForge {
             page_size_max: if dialect == Dialect::Gitea { 50 } else { 100 },
             is_api_version_retired: false,
             stalled_search: None,
+            last_indexed_run: None,
             fault: None,
             recovered: CancellationToken::new(),
             allowance: (HOURLY_ALLOWANCE, Instant::now() + Duration::from_secs(3600)),

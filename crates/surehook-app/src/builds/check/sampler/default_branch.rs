@@ -31,6 +31,9 @@ impl Sampler<'_> {
             }
         }
 
+        if self.deadline_of_unbuilt_head().is_some() {
+            Box::pin(self.read_latest_runs()).await?;
+        }
         let Some(due_at) = self.deadline_of_unbuilt_head() else { return Ok(()) };
         if self.run.expects_only_usual {
             Box::pin(self.read_excuses()).await?;

@@ -168,6 +168,11 @@ impl Sampler<'_> {
     /// Reads the statuses of a head once. The connection's request budget applies, but not the budget for extra
     /// reads, which is left to the builds that are expected.
     async fn read_statuses(&mut self, index: usize) -> Result<(), ReadError> {
+        self.read_head(index, None).await
+    }
+
+    /// Like [`Self::read_statuses`], with the build in the fork of the pull request that has this number.
+    async fn read_head(&mut self, index: usize, fork_number: Option<i64>) -> Result<(), ReadError> {
         let head = &mut self.heads[index];
         if !head.is_unread {
             return Ok(());
@@ -176,7 +181,7 @@ impl Sampler<'_> {
         let repository_id = self.repository.repository_id;
         if let Some((client, source)) = &self.forge {
             let mut reader = Reader::new(self.run.database, client.clone(), self.run.clock);
-            Box::pin(reader.read_commit(source, &head.commit)).await?;
+            Box::pin(reader.read_head(source, &head.commit, fork_number)).await?;
             self.unreadable_runs = reader.note(repository_id).map(String::from);
             head.is_partial = reader.is_partial(&head.commit);
         }
@@ -184,6 +189,27 @@ impl Sampler<'_> {
         let mut stored = facts::statuses_of(self.run.database, repository_id, &[&head.commit]).await?;
         head.reports = stored.remove(&head.commit).unwrap_or_default();
         head.is_unread = false;
+        Ok(())
+    }
+
+    /// Reads the unbuilt heads again that have one of the repository's latest runs, because the forge's list for a
+    /// commit can lag.
+    async fn read_latest_runs(&mut self) -> Result<(), ReadError> {
+        let Some((client, source)) = &self.forge else { return Ok(()) };
+        let mut reader = Reader::new(self.run.database, client.clone(), self.run.clock);
+        reader.read_latest_runs(source).await?;
+
+        for head in &mut self.heads {
+            if head.is_unread
+                || head.is_built(&self.run.glob)
+                || !reader.has_latest_run(source.repository_id, &head.commit)
+            {
+                continue;
+            }
+            Box::pin(reader.read_commit(source, &head.commit)).await?;
+            let mut stored = facts::statuses_of(self.run.database, source.repository_id, &[&head.commit]).await?;
+            head.reports = stored.remove(&head.commit).unwrap_or_default();
+        }
         Ok(())
     }
 

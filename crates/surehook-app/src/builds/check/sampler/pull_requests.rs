@@ -47,7 +47,17 @@ impl Sampler<'_> {
             }
         }
 
+        if self.has_unbuilt_pull_request(&open) {
+            Box::pin(self.read_latest_runs()).await?;
+        }
         self.read_unbuilt_pull_requests(&open).await
+    }
+
+    /// Whether one of them lacks a build that is usual.
+    fn has_unbuilt_pull_request(&self, open: &[ListedPull]) -> bool {
+        let usual = self.known.with(&self.heads);
+        let is_open = |head: &&SampledHead| open.iter().any(|pull| head.pull_request == Some(pull.number));
+        self.heads.iter().filter(is_open).any(|head| !head.is_built(&self.run.glob) && usual.expect_more_of(head))
     }
 
     /// The latest change first. It has all that can need a build.
@@ -79,7 +89,7 @@ impl Sampler<'_> {
             ..SampledHead::default()
         };
         self.heads.push(head);
-        self.read_statuses(self.heads.len() - 1).await
+        self.read_head(self.heads.len() - 1, pull.facts.is_from_fork.then_some(pull.number)).await
     }
 
     /// Reads what can excuse those that lack a build. It asks the forge, because the mirror lacks the commits of forks.

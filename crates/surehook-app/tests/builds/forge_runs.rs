@@ -1,0 +1,183 @@
+//! The facts about a forge's own runs are stored, and runs that the list of a commit lacks are found before a verdict.
+
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+use surehook_app::pushes::progress::{self, CommitQuery, ProgressResult};
+use surehook_core::model::builds::status::{StartFailure, StatusOrigin};
+use surehook_store::builds::facts;
+use surehook_test_app::ForgeSite;
+use surehook_testkit::forge::RunOutcome::{NoSteps, Passed, Queued};
+use surehook_testkit::forge::{Dialect, Fault, Run, TokenKind};
+use surehook_testkit::receiver::{MockResponse, Receiver};
+
+use super::checks::{HOUR, check, commit, requested_paths};
+use crate::forges::new_site;
+
+const APP: &str = "acme/app";
+const FORK: &str = "bob/app";
+const PUSH: Run<'_> = Run { workflow: "Test", event: "push", branch: "main" };
+const UNFILTERED: &str = "/actions/runs?per_page";
+
+/// Follows `acme/app`, whose endpoint expects any status within an hour.
+async fn prepare(dialect: Dialect, receiver: &Receiver, mut options: Value) -> ForgeSite {
+    let site = new_site(dialect).await;
+    site.create(APP, &[]);
+    site.connect(json!({})).await;
+    options["repository"] = "*".into();
+    options["expect_status"] = "*".into();
+    options["expect_within_s"] = 3600.into();
+    site.test.add_endpoint("ci", &receiver.url("/"), options).await;
+    site.test.execute("UPDATE endpoints SET updated_at = updated_at - interval '1 hour'").await;
+    site.test.execute("UPDATE forges SET created_at = now() - interval '1 hour'").await;
+    site
+}
+
+async fn push(site: &ForgeSite, branch: &str) -> String {
+    let sha = site.mock.commit(APP, branch);
+    site.fetch(APP).await;
+    site.test.drained().await;
+    sha
+}
+
+/// What `surehook status` says, after it has read the forge.
+async fn result_of(site: &ForgeSite, sha: &str) -> ProgressResult {
+    site.test.execute("DELETE FROM status_reads").await;
+    Box::pin(progress::of_commit(&site.test.app, sha, CommitQuery::default())).await.unwrap().result
+}
+
+/// Reads the forge, and returns the origins of all stored statuses of the commit.
+async fn origins_of(site: &ForgeSite, sha: &str) -> Vec<StatusOrigin> {
+    result_of(site, sha).await;
+    let id = site.test.sql.query_one("SELECT repository_id FROM repositories", &[]).await.unwrap().get(0);
+    let reports = facts::statuses_of(&site.test.database, id, &[sha]).await.unwrap().remove(sha).unwrap();
+    Vec::from_iter(reports.into_iter().map(|report| report.origin))
+}
+
+/// Opens a merge request from the fork's branch with the same name as its head.
+fn open_from_fork(site: &ForgeSite, fork_id: i64, head: &str, age: SignedDuration) -> usize {
+    let number = site.mock.open_pull(APP, head, age);
+    site.mock.update_pull(APP, number, age, |pull| {
+        pull.source_id = fork_id;
+        pull.branch = Some(head.into());
+    });
+    number
+}
+
+fn unfiltered_reads(site: &ForgeSite) -> usize {
+    requested_paths(site).iter().filter(|path| path.contains(UNFILTERED)).count()
+}
+
+fn unbuilt_commits(report: &Value) -> Value {
+    Value::from_iter(report["findings"]["unbuilt"].as_array().unwrap().iter().map(|head| head["commit"].clone()))
+}
+
+#[tokio::test]
+async fn a_start_failure_is_stored_until_a_rerun_works() {
+    for (dialect, event) in [(Dialect::Github, "pull_request_target"), (Dialect::Gitlab, "push")] {
+        let receiver = Receiver::accepting().await;
+        let site = prepare(dialect, &receiver, json!({})).await;
+        let _worker = site.test.start_worker();
+        let sha = push(&site, "main").await;
+        let facts = async || {
+            let origins = origins_of(&site, &sha).await;
+            Vec::from_iter(origins.iter().map(|origin| (origin.start_failure, origin.is_from_base)))
+        };
+        let is_from_base = dialect == Dialect::Github;
+
+        let id = site.mock.add_run(APP, &sha, Run { event, ..PUSH }, NoSteps);
+        assert_eq!(facts().await, [(Some(StartFailure::NoSteps), is_from_base); 2], "{dialect:?}");
+        site.mock.rerun(APP, id, Passed);
+        assert_eq!(facts().await, [(None, is_from_base); 4], "{dialect:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_run_that_the_index_lacks_is_found_before_a_verdict() {
+    let receiver = Receiver::accepting().await;
+    let site = prepare(Dialect::Github, &receiver, json!({})).await;
+    // Check runs would show the jobs.
+    site.mock.set_token_kind(TokenKind::FineGrained);
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    site.mock.add_run(APP, &push(&site, "main").await, PUSH, Passed);
+    assert_eq!(check.states_after(2).await, "finished");
+    assert_eq!(unfiltered_reads(&site), 0);
+
+    site.mock.set_run_index_stalled(true);
+    site.mock.add_run(APP, &push(&site, "main").await, PUSH, Passed);
+    push(&site, "lost").await;
+    assert_eq!(check.states_after(2).await, "finished finished missing");
+    assert_eq!(unfiltered_reads(&site), 1);
+    assert_eq!(check.states_after(2).await, "finished finished missing");
+    assert_eq!(unfiltered_reads(&site), 1);
+
+    push(&site, "unknown").await;
+    site.mock.fail(Fault::Route(UNFILTERED, MockResponse::status(502)));
+    assert_eq!(check.states_after(2).await, "finished finished missing expected");
+    site.mock.fail(Fault::Route(UNFILTERED, MockResponse::status(403)));
+    // The outage restarts the deadline.
+    check.states_after(2).await;
+    assert_eq!(check.states_after(2).await, "finished finished missing missing");
+}
+
+#[tokio::test]
+async fn a_merge_request_is_built_in_its_fork() {
+    for is_fork_hidden in [false, true] {
+        let receiver = Receiver::accepting().await;
+        let options = json!({ "format": "gitlab", "event_types": ["pull_request"] });
+        let site = prepare(Dialect::Gitlab, &receiver, options).await;
+        let ForgeSite { test, mock, .. } = &site;
+        let _worker = test.start_worker();
+        let mut check = test.start_deadline_check().await;
+        let fork_id = mock.create(FORK);
+        let [passed, running, lost, outdated, earlier] = [1, 2, 3, 4, 5].map(|head| format!("{head:040}"));
+        for head in [&passed, &running, &lost, &outdated] {
+            open_from_fork(&site, fork_id, head, SignedDuration::from_mins(10));
+        }
+        test.compare_pull_requests().await;
+        mock.update(FORK, |fork| fork.is_hidden = is_fork_hidden);
+
+        mock.add_run(FORK, &passed, Run { branch: &passed, ..PUSH }, Passed);
+        let run = Run { event: "merge_request_event", branch: "refs/merge-requests/2/head", ..PUSH };
+        let id = mock.add_run(FORK, &running, run, Queued);
+        mock.add_run(FORK, &earlier, Run { branch: &outdated, ..PUSH }, Passed);
+        assert_eq!(check.states_after(2).await, "finished running missing missing");
+
+        assert_eq!(result_of(&site, &running).await, ProgressResult::Pending);
+        mock.rerun(FORK, id, Passed);
+        assert_eq!(result_of(&site, &running).await, ProgressResult::Success);
+    }
+}
+
+#[tokio::test]
+async fn the_check_names_no_head_that_was_built_out_of_sight() {
+    for dialect in [Dialect::Github, Dialect::Gitlab] {
+        let site = new_site(dialect).await;
+        let mock = &site.mock;
+        mock.create(APP);
+        mock.update(APP, |repository| repository.activity_at -= HOUR);
+        let fork_id = mock.create(FORK);
+        mock.add_run(APP, &commit(&site, APP, "main", "Listed", &[]), PUSH, Passed);
+        let open = |branch: &str, contexts: &[&str]| {
+            let head = commit(&site, APP, branch, branch, contexts);
+            open_from_fork(&site, fork_id, &head, HOUR);
+            head
+        };
+        open("listed", &["ci/test"]);
+        let [unlisted, lost] = [open("unlisted", &[]), open("lost", &[])];
+
+        if dialect == Dialect::Github {
+            mock.set_token_kind(TokenKind::FineGrained);
+            mock.set_run_index_stalled(true);
+            mock.add_run(APP, &commit(&site, APP, "main", "Unlisted", &[]), PUSH, Passed);
+            mock.add_run(APP, &unlisted, Run { event: "pull_request", branch: &unlisted, ..PUSH }, Passed);
+        } else {
+            mock.add_run(FORK, &unlisted, Run { branch: &unlisted, ..PUSH }, Passed);
+        }
+        site.connect_without_fetching(json!({})).await;
+
+        let report = check(&site, "ci", json!({ "expect_status": "*" })).await;
+        assert_eq!(unbuilt_commits(&report), json!([lost]), "{report}");
+    }
+}

@@ -1,0 +1,232 @@
+//! What GitHub's workflow runs and GitLab's pipelines say beyond their state, and where else they are found.
+
+use jiff::SignedDuration;
+use serde_json::json;
+use surehook_core::model::builds::status::{StartFailure, StatusState, Trigger};
+use surehook_core::model::forges::ForgeStatus;
+use surehook_testkit::forge::RunOutcome::{
+    ApprovalExpired, AwaitsApproval, Cancelled, DeploymentRejected, Failed, InvalidFile, NoSteps, Passed, Queued,
+    Skipped, StartupFailure,
+};
+use surehook_testkit::forge::{Dialect, Fault, MockForge, Run, TokenKind};
+use surehook_testkit::receiver::MockResponse;
+
+use super::{SHA, response, start};
+use crate::{Client, EXAMINED_RUNS_MAX, LatestRuns};
+
+const APP: &str = "acme/app";
+const FORK: &str = "bob/app";
+const PUSH: Run<'_> = Run { workflow: "Test", event: "push", branch: "main" };
+
+struct Site {
+    forge: MockForge,
+    client: Client,
+    id: i64,
+}
+
+impl Site {
+    async fn start(dialect: Dialect) -> Self {
+        let (forge, client) = start(dialect, &[]).await;
+        Self { id: forge.create(APP), forge, client }
+    }
+
+    /// A GitLab with the merge request 1, from the branch `main` of a fork.
+    async fn with_fork() -> Self {
+        let site = Self::start(Dialect::Gitlab).await;
+        let fork_id = site.forge.create(FORK);
+        site.forge.open_pull(APP, SHA, SignedDuration::ZERO);
+        site.forge.update_pull(APP, 1, SignedDuration::ZERO, |pull| {
+            pull.source_id = fork_id;
+            pull.branch = Some("main".into());
+        });
+        site
+    }
+
+    async fn statuses(&self, sha: &str) -> Vec<ForgeStatus> {
+        self.client.results(self.id, APP, sha, true, &LatestRuns::default()).await.unwrap().statuses
+    }
+
+    /// The start failure on which a commit's run and its jobs agree.
+    async fn start_failure(&self, sha: &str) -> Option<StartFailure> {
+        let statuses = self.statuses(sha).await;
+        let first = statuses[0].origin.start_failure;
+        assert!(statuses.iter().all(|status| status.origin.start_failure == first), "{statuses:?}");
+        first
+    }
+
+    fn requests_about_single_runs(&self) -> usize {
+        let is_about_one = |path: &str| path.contains("/runs/") || path.contains("/pipelines/");
+        self.forge.requests().iter().filter(|request| is_about_one(&request.path)).count()
+    }
+}
+
+#[tokio::test]
+async fn only_a_failed_run_that_executed_nothing_has_a_start_failure() {
+    // The attempts, the cause, and the further requests with check runs, without them, and on GitLab.
+    let cases: [(&[_], _, _); 16] = [
+        (&[InvalidFile], Some(StartFailure::InvalidFile), [Some(1), Some(1), Some(1)]),
+        (&[StartupFailure], Some(StartFailure::Startup), [Some(0), Some(0), Some(1)]),
+        (&[NoSteps], Some(StartFailure::NoSteps), [Some(2), Some(2), Some(1)]),
+        (&[NoSteps, NoSteps], Some(StartFailure::NoSteps), [Some(2), Some(2), Some(1)]),
+        (&[NoSteps, Queued], None, [Some(0), Some(0), Some(0)]),
+        (&[NoSteps, Passed], None, [Some(0), Some(0), Some(0)]),
+        (&[NoSteps, Failed], None, [Some(1), Some(1), Some(0)]),
+        (&[Failed, NoSteps], None, [Some(1), Some(1), Some(1)]),
+        (&[Passed, NoSteps], None, [Some(0), Some(1), Some(1)]),
+        (&[Failed, StartupFailure], None, [Some(1), Some(1), None]),
+        (&[Failed], None, [Some(1), Some(1), Some(0)]),
+        (&[Cancelled], None, [Some(0), Some(0), Some(0)]),
+        (&[Skipped], None, [Some(0), Some(0), Some(0)]),
+        (&[AwaitsApproval], None, [Some(0), Some(0), None]),
+        (&[ApprovalExpired], None, [Some(1), Some(1), None]),
+        (&[DeploymentRejected], None, [Some(2), Some(2), None]),
+    ];
+    let forges = [
+        (Dialect::Github, TokenKind::Owner, "pull_request"),
+        (Dialect::Github, TokenKind::FineGrained, "pull_request"),
+        (Dialect::Gitlab, TokenKind::Owner, "push"),
+    ];
+    for (column, (dialect, token, event)) in forges.into_iter().enumerate() {
+        let site = Site::start(dialect).await;
+        site.forge.set_token_kind(token);
+        for (number, (attempts, cause, requests)) in cases.into_iter().enumerate() {
+            let Some(requests) = requests[column] else { continue };
+            let sha = format!("{number:040}");
+            let id = site.forge.add_run(APP, &sha, Run { event, ..PUSH }, attempts[0]);
+            for outcome in &attempts[1..] {
+                site.forge.rerun(APP, id, *outcome);
+            }
+
+            let before = site.requests_about_single_runs();
+            let found = (site.start_failure(&sha).await, site.requests_about_single_runs() - before);
+            assert_eq!(found, (cause, requests), "{dialect:?} {token:?} {attempts:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_skipped_job_does_not_count_and_one_that_ran_does() {
+    let site = Site::start(Dialect::Github).await;
+    let job = json!({ "check_suite": { "id": site.forge.add_run(APP, SHA, PUSH, NoSteps) } });
+    site.forge.set_check_run_with(APP, SHA, "deploy", Some("skipped"), job.clone());
+    assert_eq!(site.start_failure(SHA).await, Some(StartFailure::NoSteps));
+
+    site.forge.set_check_run_with(APP, SHA, "self-hosted", Some("failure"), job);
+    assert_eq!(site.start_failure(SHA).await, None);
+}
+
+#[tokio::test]
+async fn a_status_of_another_ci_server_is_no_job_without_a_runner() {
+    let site = Site::start(Dialect::Gitlab).await;
+    site.forge.add_status_with(APP, SHA, "alone", "failure", json!({ "started_at": null }));
+    assert_eq!(site.start_failure(SHA).await, None);
+
+    let id = site.forge.add_run(APP, SHA, PUSH, NoSteps);
+    site.forge.add_status_with(APP, SHA, "jenkins", "failure", json!({ "pipeline_id": id, "started_at": null }));
+    assert_eq!(site.start_failure(SHA).await, None);
+}
+
+#[tokio::test]
+async fn hidden_jobs_leave_a_failure_as_it_is_and_an_outage_fails_the_read() {
+    for dialect in [Dialect::Github, Dialect::Gitlab] {
+        let site = Site::start(dialect).await;
+        site.forge.add_run(APP, SHA, PUSH, NoSteps);
+        for code in [403, 404] {
+            site.forge.fail(Fault::Route("/jobs", MockResponse::status(code)));
+            assert_eq!(site.start_failure(SHA).await, None, "{dialect:?} {code}");
+        }
+        site.forge.fail(Fault::Route("/jobs", MockResponse::status(502)));
+        assert!(site.client.results(site.id, APP, SHA, true, &LatestRuns::default()).await.is_err());
+    }
+}
+
+#[tokio::test]
+async fn a_flood_of_failed_runs_costs_a_limited_number_of_requests() {
+    for dialect in [Dialect::Github, Dialect::Gitlab] {
+        let site = Site::start(dialect).await;
+        site.forge.add_run(APP, SHA, Run { event: "schedule", ..PUSH }, InvalidFile);
+        assert_eq!((site.start_failure(SHA).await, site.requests_about_single_runs()), (None, 0));
+
+        for _ in 0..=EXAMINED_RUNS_MAX {
+            site.forge.add_run(APP, SHA, PUSH, InvalidFile);
+        }
+        site.statuses(SHA).await;
+        assert_eq!(site.requests_about_single_runs(), EXAMINED_RUNS_MAX);
+    }
+}
+
+#[tokio::test]
+async fn only_a_run_of_pull_request_target_is_from_the_base() {
+    let site = Site::start(Dialect::Github).await;
+    for event in ["pull_request", "pull_request_target"] {
+        site.forge.add_run(APP, SHA, Run { workflow: event, event, branch: "topic" }, Passed);
+    }
+    let statuses = site.statuses(SHA).await;
+    assert_eq!(statuses.len(), 4);
+    for ForgeStatus { context, origin, .. } in statuses {
+        assert_eq!(origin.is_from_base, context.starts_with("pull_request_target"), "{context}");
+        assert_eq!(origin.trigger, Some(Trigger::PullRequest));
+    }
+}
+
+#[tokio::test]
+async fn the_latest_runs_complete_a_list_that_lags() {
+    let site = Site::start(Dialect::Github).await;
+    for _ in 0..100 {
+        site.forge.add_run(APP, &"a".repeat(40), PUSH, Passed);
+    }
+    site.forge.add_run(APP, SHA, Run { workflow: "Label", ..PUSH }, Passed);
+    site.forge.set_run_index_stalled(true);
+    site.forge.add_run(APP, SHA, PUSH, NoSteps);
+    assert!(site.statuses(SHA).await.iter().all(|status| status.context != "Test"));
+
+    let before = site.forge.counts().api;
+    let latest = site.client.latest_runs(APP).await.unwrap();
+    assert_eq!(site.forge.counts().api - before, 1);
+    let completed = site.client.results(site.id, APP, SHA, true, &latest).await.unwrap().statuses;
+    site.forge.set_run_index_stalled(false);
+    let indexed = site.statuses(SHA).await;
+    assert!(completed.len() == 4 && indexed.iter().all(|status| completed.contains(status)), "{completed:?}");
+}
+
+#[tokio::test]
+async fn a_build_in_a_fork_belongs_to_the_merge_request_and_the_commit_that_it_names() {
+    let site = Site::with_fork().await;
+    let build = async || site.client.fork_build(site.id, 1).await.unwrap();
+    assert!(build().await.is_none());
+
+    site.forge.add_run(FORK, SHA, Run { branch: "other", ..PUSH }, Failed);
+    site.forge.add_run(FORK, SHA, PUSH, Passed);
+    site.forge.push_to_pull(APP, 1, &"b".repeat(40), SignedDuration::ZERO);
+    for (is_hidden, contexts) in [(false, &["Test job", "pipeline"][..]), (true, &["pipeline"])] {
+        site.forge.update(FORK, |fork| fork.is_hidden = is_hidden);
+        let found = build().await.unwrap();
+        assert_eq!(found.sha, SHA);
+        assert_eq!(Vec::from_iter(found.statuses.iter().map(|status| status.context.as_str())), contexts);
+        for ForgeStatus { state, origin, .. } in found.statuses {
+            assert_eq!(
+                (state, origin.trigger, origin.branch),
+                (StatusState::Success, Some(Trigger::PullRequest), None)
+            );
+        }
+    }
+
+    for (outcome, cause) in [(InvalidFile, Some(StartFailure::InvalidFile)), (Failed, None)] {
+        site.forge.add_run(FORK, SHA, PUSH, outcome);
+        assert_eq!(build().await.unwrap().statuses[0].origin.start_failure, cause);
+    }
+}
+
+#[tokio::test]
+async fn the_build_of_a_merge_counts_only_for_the_head_that_it_contains() {
+    let site = Site::with_fork().await;
+    let run = Run { event: "merge_request_event", branch: "refs/merge-requests/1/merge", ..PUSH };
+    site.forge.add_run(FORK, &"c".repeat(40), run, Passed);
+    site.forge.update(FORK, |fork| fork.is_hidden = true);
+    for (parent, expected) in [(SHA, Some(SHA)), (&"b".repeat(40), None)] {
+        let commit = json!({ "parent_ids": ["a".repeat(40), parent] }).to_string();
+        site.forge.fail(Fault::Route("/101/repository/commits/", response(200, &[], &commit)));
+        let found = site.client.fork_build(site.id, 1).await.unwrap();
+        assert_eq!(found.map(|build| build.sha).as_deref(), expected);
+    }
+}
