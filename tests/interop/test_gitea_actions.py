@@ -1,4 +1,4 @@
-"""The builds of pull requests in a real Gitea with Actions, which queues and blocks jobs without any runner."""
+"""Builds in a real Gitea with Actions, which queues and blocks jobs without any runner."""
 
 import base64
 import secrets
@@ -21,8 +21,22 @@ jobs:
 """
 
 
-def commit(forge: gitea.Gitea, route: str, text: str = "text", **options: str) -> None:
-    forge.post(route, {"content": base64.b64encode(text.encode()).decode(), **options})
+def encoded(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def commit(forge: gitea.Gitea, route: str, text: str = "text", **options: str) -> str:
+    return forge.post(route, {"content": encoded(text), **options})["commit"]["sha"]
+
+
+def break_workflow(forge: gitea.Gitea, route: str, **options: str) -> str:
+    blob = forge.request("GET", route)["sha"]
+    return forge.request("PUT", route, {"content": encoded("on: [push\njobs:"), "sha": blob, **options})["commit"]["sha"]
+
+
+def wait_for_statuses(forge: gitea.Gitea, sha: str, count: int) -> None:
+    route = f"{APP}/commits/{sha}/statuses"
+    wait_for(f"{count} statuses of {sha}", lambda: len({one["context"] for one in forge.request("GET", route)}) >= count)
 
 
 def open_as_outsider(forge: gitea.Gitea) -> None:
@@ -33,6 +47,13 @@ def open_as_outsider(forge: gitea.Gitea) -> None:
     forge.post(f"{APP}/pulls?sudo=outsider", {"head": "outsider:idea", "base": "main", "title": "Idea"})
 
 
+def follow(follower: watch.Watcher, forge: gitea.Gitea, tmp_path: Path) -> None:
+    token = tmp_path / "token"
+    token.write_text(forge.token)
+    source = ["--kind=gitea", f"--url=http://127.0.0.1:{forge.port}", "--org=acme", "--allow-private"]
+    follower.surehook("forge", "add", "acme", *source, f"--token-file={token}", "--interval=10s")
+
+
 def test_an_approval_excuses_a_build_and_a_former_target_branch_does_not(tmp_path: Path) -> None:
     with (
         gitea.start(tmp_path / "gitea.log", extra_settings="[actions]\nENABLED = true\n") as forge,
@@ -41,10 +62,7 @@ def test_an_approval_excuses_a_build_and_a_former_target_branch_does_not(tmp_pat
         forge.post("orgs", {"username": "acme"})
         forge.post("orgs/acme/repos", {"name": "app", "auto_init": True, "default_branch": "main"})
         commit(forge, f"{APP}/contents/.gitea/workflows/ci.yml", WORKFLOW)
-        token = tmp_path / "token"
-        token.write_text(forge.token)
-        source = ["--kind=gitea", f"--url=http://127.0.0.1:{forge.port}", "--org=acme", "--allow-private"]
-        follower.surehook("forge", "add", "acme", *source, f"--token-file={token}", "--interval=10s")
+        follow(follower, forge, tmp_path)
         events = ["--repo=acme/*", "--format=gitea", "--event-type=pull_request", "--branch=main", "--send=never"]
         builds = ["--expect-status=*", "--expect-builds=usual", "--expect-within=5s", "--expect-result-within=5s"]
         follower.surehook("endpoint", "add", "ci", *events, *builds)
@@ -69,3 +87,68 @@ def test_an_approval_excuses_a_build_and_a_former_target_branch_does_not(tmp_pat
 
         forge.post(f"{APP}/pulls/1/merge", {"Do": "merge", "delete_branch_after_merge": True})
         wait_for_build(2, "missing")
+
+
+def test_a_broken_workflow_is_reported_beside_a_working_one(tmp_path: Path) -> None:
+    with (
+        gitea.start(tmp_path / "gitea.log", extra_settings="[actions]\nENABLED = true\n") as forge,
+        watch.start(tmp_path / "surehook.log") as follower,
+    ):
+        forge.post("orgs", {"username": "acme"})
+        forge.post("orgs/acme/repos", {"name": "app", "auto_init": True, "default_branch": "main"})
+        for name in ("Lint", "Tests"):
+            workflow = f"name: {name}\non: push\njobs:\n  run: {{runs-on: linux, steps: [{{run: 'true'}}]}}\n"
+            commit(forge, f"{APP}/contents/.gitea/workflows/{name}.yml", workflow)
+        for number in range(20):
+            wait_for_statuses(forge, commit(forge, f"{APP}/contents/src/{number}.c"), 2)
+        follow(follower, forge, tmp_path)
+        builds = ["--expect-status=*", "--expect-builds=usual", "--expect-within=5s"]
+        follower.surehook("endpoint", "add", "ci", "--repo=acme/*", "--send=never", *builds)
+
+        def started_commits() -> list[str]:
+            return [build["commit"] for build in follower.surehook("build", "list") if build["started_at"]]
+
+        def wait_for_start(sha: str) -> None:
+            wait_for_statuses(forge, sha, 1)
+            follower.surehook("repo", "fetch", "acme/app")
+            wait_for(f"the build of {sha}", lambda: sha in started_commits())
+
+        wait_for_start(break_workflow(forge, f"{APP}/contents/.gitea/workflows/Tests.yml"))
+        for name in ("second", "third"):
+            wait_for_start(commit(forge, f"{APP}/contents/src/{name}.c"))
+
+        [alert] = wait_for("the warning", lambda: follower.surehook("alert", "list"))
+        assert alert["kind"] == "workflow_stopped"
+        assert 'acme/app: "Tests"' in alert["details"]
+        follower.surehook("build", "dismiss", "--endpoint=ci", "--stopped", "--repo=acme/app")
+        assert follower.surehook("alert", "list") == []
+
+
+def test_a_lost_pull_request_is_missing_beside_the_status_of_a_bot(tmp_path: Path) -> None:
+    with (
+        gitea.start(tmp_path / "gitea.log", extra_settings="[actions]\nENABLED = true\n") as forge,
+        watch.start(tmp_path / "surehook.log") as follower,
+    ):
+        forge.post("orgs", {"username": "acme"})
+        forge.post("orgs/acme/repos", {"name": "app", "auto_init": True, "default_branch": "main"})
+        commit(forge, f"{APP}/contents/.gitea/workflows/ci.yml", WORKFLOW)
+
+        def open_reviewed(branch: str) -> str:
+            sha = commit(forge, f"{APP}/contents/{branch}.c", new_branch=branch)
+            forge.post(f"{APP}/pulls", {"head": branch, "base": "main", "title": branch})
+            forge.post(f"{APP}/statuses/{sha}", {"context": "Review assistant", "state": "success"})
+            return sha
+
+        for branch in ("first", "second", "third"):
+            wait_for_statuses(forge, open_reviewed(branch), 3)
+        follow(follower, forge, tmp_path)
+        builds = ["--expect-status=*", "--expect-builds=usual", "--expect-within=5s"]
+        events = ["--repo=acme/*", "--format=gitea", "--event-type=pull_request", "--send=never"]
+        follower.surehook("endpoint", "add", "ci", *events, *builds)
+
+        forge.request("PATCH", APP, {"has_actions": False})
+        lost = open_reviewed("fourth")
+        [alert] = wait_for("the alert", lambda: follower.surehook("alert", "list"))
+        assert alert["kind"] == "build_missing"
+        assert lost[:12] in alert["details"]
+        assert 'The commit has only "Review assistant"' in alert["details"]

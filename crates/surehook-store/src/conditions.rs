@@ -43,6 +43,13 @@ statement!(
 );
 
 statement!(
+    /// A workflow has stopped, or is still reported as stopped.
+    pub HAS_STOPPED_WORKFLOWS = "
+    SELECT EXISTS (SELECT FROM build_records WHERE has_stopped_workflow)
+        OR EXISTS (SELECT FROM alerts WHERE kind = 'workflow_stopped' AND resolved_at IS NULL)"
+);
+
+statement!(
     /// A build is missing, or is still reported as missing.
     pub HAS_MISSING_BUILDS = "
     SELECT EXISTS (SELECT FROM expected_builds WHERE state = 'missing')

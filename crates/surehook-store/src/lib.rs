@@ -97,6 +97,7 @@ pub const REPOSITORIES: &[Migration] = migrations![
     "m0170_listed_facts",
     "m0173_page_deliveries",
     "m0180_run_facts",
+    "m0181_build_records",
 ];
 
 /// The migrations that also need the outbox's tables. Programs may apply [`REPOSITORIES`] without those.

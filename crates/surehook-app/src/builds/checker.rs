@@ -13,7 +13,7 @@ use surehook_outbox::store::operate::history::{self, FeedPage, RecordedAttempt};
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::deadline_checks::{self, BuildCheck};
 use surehook_store::builds::expected::{self, Delivered, ExpectedBuild};
-use surehook_store::builds::{excuses, facts, queues, rescues, status_reads};
+use surehook_store::builds::{excuses, facts, queues, records, rescues, status_reads};
 use uuid::Uuid;
 
 use super::declines::is_declined;
@@ -82,6 +82,7 @@ impl Checker {
         if !has_more {
             let deadlines = self.deadlines().await?;
             excuses::forget_others(&self.database, &endpoint_ids(&deadlines)).await?;
+            records::forget_others(&self.database, &endpoint_ids(&deadlines)).await?;
             self.prune_at = Instant::now() + PRUNE_EVERY;
         }
         Ok(())
@@ -256,15 +257,8 @@ impl Checker {
             if build.expectation.becomes_missing(next) && queues.is_none() {
                 overdue.push(build.clone());
             } else if build.expectation.becomes_missing(next) {
-                let overdue = Overdue {
-                    build,
-                    update: reports.update(&build.push),
-                    deadline,
-                    coverage,
-                    has_doubtful_build: reports.has_doubtful_build(&build.push),
-                    built_inner_head: reports.built_inner_head(&build.push),
-                    missing: next,
-                };
+                let update = reports.update(&build.push);
+                let overdue = Overdue { build, update, deadline, reports: &reports, coverage, missing: next };
                 Box::pin(overdue.settle(&self.database, check)).await?;
             } else if next != build.expectation {
                 expected::save(&self.database, build, next, coverage, None).await?;

@@ -1,22 +1,25 @@
-//! Dismisses missing builds, and lets an operator correct what an endpoint has learned about unbuilt updates.
+//! Dismisses missing builds and stopped workflows, and lets an operator correct what an endpoint has learned.
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::builds::ExpectationState;
-use surehook_outbox::internal::endpoints::{BuildDeadline, StoredEndpoint};
+use surehook_core::model::builds::record::BuildRecord;
+use surehook_outbox::internal::endpoints::{BuildDeadline, StoredEndpoint, build_deadlines};
 use surehook_store::alerts;
 use surehook_store::builds::expected::{self, ExpectedBuild};
-use surehook_store::builds::{excuses, keys};
+use surehook_store::builds::{excuses, keys, missing, records};
 use utoipa::ToSchema;
 use uuid::Uuid;
 
+use super::read_reports;
+use super::recording::reconsider;
 use crate::lookup::filters;
 use crate::wording::count;
 use crate::{App, AppError, endpoints, time};
 
 /// Selects the missing builds to dismiss.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DismissBuilds {
     /// An endpoint's name or id.
@@ -26,6 +29,12 @@ pub struct DismissBuilds {
     /// Also expect no builds of the build's `similar_updates`. It needs `event_id`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
+    /// Accept the workflows that have stopped, and dismiss no build. It excludes `event_id` and `remember`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
+    /// With `stopped`, only the workflows of the repository with this name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repository: Option<String>,
 }
 
 /// The result of dismissing missing builds.
@@ -37,6 +46,9 @@ pub struct DismissedBuilds {
     /// With `remember`, the updates that now need no build, for people.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remembered: Option<String>,
+    /// With `stopped`, the number of repositories whose stopped workflows are no longer expected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accepted_repositories: Option<i64>,
 }
 
 /// Selects the `excused_updates` that need builds again.
@@ -59,9 +71,12 @@ pub struct ForgottenExcuses {
 impl DismissedBuilds {
     /// What was done, for people.
     pub fn summary(&self) -> String {
+        if let Some(repositories) = self.accepted_repositories {
+            return format!("Accepted the stopped workflows of {}.", count(repositories, "repository", "repositories"));
+        }
         let dismissed = format!("Dismissed {}.", count(self.dismissed, "missing build", "missing builds"));
         match &self.remembered {
-            Some(updates) => format!("{dismissed} Its repository no longer needs builds of {updates}."),
+            Some(updates) => format!("{dismissed} Its repository no longer alerts about {updates}."),
             None => dismissed,
         }
     }
@@ -79,6 +94,10 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
     let change = async {
         let endpoint = endpoints::find(app, &request.endpoint).await?;
         let endpoint_id = endpoint.endpoint_id;
+        if request.stopped || request.repository.is_some() {
+            return accept_stopped_workflows(app, &endpoint, &request).await;
+        }
+
         let mut remembered = None;
         if request.remember {
             remembered = Some(remember(app, &endpoint, request.event_id).await?);
@@ -88,9 +107,13 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         if remaining == 0 {
             alerts::clear(&app.database.session().await?, Kind::BuildMissing, &endpoint_id.to_string()).await?;
         }
-        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining, remembered })
+        Ok::<_, AppError>(DismissedBuilds { dismissed, remaining, remembered, accepted_repositories: None })
     };
-    let details = json!({ "event_id": request.event_id, "remember": request.remember });
+    let mut details = json!({ "event_id": request.event_id, "remember": request.remember });
+    if request.stopped {
+        details["stopped"] = json!(true);
+        details["repository"] = json!(request.repository);
+    }
     app.audited("build.dismiss", &request.endpoint, details, change).await
 }
 
@@ -98,12 +121,15 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
 pub async fn forget(app: &App, request: ForgetExcuses) -> Result<ForgottenExcuses, AppError> {
     let change = async {
         let endpoint_id = endpoints::find(app, &request.endpoint).await?.endpoint_id;
-        let repository_id = match &request.repository {
-            Some(name) => Some(filters::repository_id(app, name).await?),
-            None => None,
-        };
+        let repository_id = selected_repository(app, request.repository.as_deref()).await?;
 
-        let forgotten = excuses::forget(&app.database, endpoint_id, repository_id).await?;
+        let mut forgotten = excuses::forget(&app.database, endpoint_id, repository_id).await?;
+        let accepted = records::with_accepted_contexts(&app.database.session().await?, endpoint_id).await?;
+        for summary in accepted.iter().filter(|summary| repository_id.is_none_or(|id| id == summary.repository_id)) {
+            let key = (endpoint_id, summary.repository_id);
+            records::change(&app.database, key, summary.record.glob(), BuildRecord::forget_accepted).await?;
+            forgotten += 1;
+        }
         Ok::<_, AppError>(ForgottenExcuses { forgotten })
     };
     app.audited("build.forget", &request.endpoint, json!({ "repository": request.repository }), change).await
@@ -116,7 +142,51 @@ pub(crate) fn offers_remembering(build: &ExpectedBuild, deadline: &BuildDeadline
         && build.expectation.started_at.is_none()
 }
 
-/// Excuses the keys of a missed build, and returns their description.
+async fn selected_repository(app: &App, name: Option<&str>) -> Result<Option<Uuid>, AppError> {
+    match name {
+        Some(name) => Ok(Some(filters::repository_id(app, name).await?)),
+        None => Ok(None),
+    }
+}
+
+/// The deadline of an endpoint, as a list that is empty if it has none.
+async fn deadlines_of(app: &App, endpoint_id: Uuid) -> Result<Vec<BuildDeadline>, AppError> {
+    let mut deadlines = build_deadlines(&app.database).await?;
+    deadlines.retain(|deadline| deadline.endpoint_id == endpoint_id);
+    Ok(deadlines)
+}
+
+async fn accept_stopped_workflows(
+    app: &App,
+    endpoint: &StoredEndpoint,
+    request: &DismissBuilds,
+) -> Result<DismissedBuilds, AppError> {
+    if !request.stopped || request.remember || request.event_id.is_some() {
+        return Err(AppError::invalid("Choose either stopped workflows, optionally of one repository, or builds.")
+            .hint("To dismiss one missing build, give its event without a repository."));
+    }
+    let endpoint_id = endpoint.endpoint_id;
+    let repository_id = selected_repository(app, request.repository.as_deref()).await?;
+
+    let found = records::with_stopped_workflows(&app.database.session().await?, &[endpoint_id]).await?;
+    let mut accepted = 0;
+    for summary in found.iter().filter(|summary| repository_id.is_none_or(|id| id == summary.repository_id)) {
+        let key = (endpoint_id, summary.repository_id);
+        records::change(&app.database, key, summary.record.glob(), BuildRecord::retire).await?;
+        accepted += 1;
+    }
+
+    let deadlines = deadlines_of(app, endpoint_id).await?;
+    let session = app.database.session().await?;
+    if accepted == found.len() {
+        alerts::clear(&session, Kind::WorkflowStopped, &endpoint_id.to_string()).await?;
+    }
+    let remaining = missing::list(&session, &deadlines).await?.iter().map(|misses| misses.builds).sum();
+    Ok(DismissedBuilds { dismissed: 0, remaining, remembered: None, accepted_repositories: Some(accepted as i64) })
+}
+
+/// Excuses the keys of a missed build, or accepts the contexts that have reported in place of the usual CI server.
+/// Returns the description of the updates that then open no alert.
 async fn remember(app: &App, endpoint: &StoredEndpoint, event_id: Option<Uuid>) -> Result<String, AppError> {
     let name = &endpoint.name;
     let list_builds = format!("List them with: surehook build list --state missing --endpoint {name}");
@@ -139,11 +209,32 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, event_id: Option<Uuid>) 
     if build.expectation.started_at.is_some() {
         return Err(refusal("the CI server has started it, or a later one"));
     }
-    let Some(keys) = keys::find_missed(&app.database, &build).await? else {
+    let Some(missed) = keys::find_missed(&app.database, &build).await? else {
         return Err(refusal("its changed files were not recorded, as for a force push, a fork or a very large change"));
     };
 
+    if missed.unrecognized_contexts.is_empty() {
+        let now = time::now(app).await?;
+        excuses::change(&app.database, &build, |excuses| excuses.remember(&missed.keys, now)).await?;
+    } else {
+        Box::pin(accept_contexts(app, &build, &missed.unrecognized_contexts)).await?;
+    }
+    Ok(missed.describe())
+}
+
+/// Accepts contexts as those of a CI server, which also ends the repository's other missing builds that have them.
+async fn accept_contexts(app: &App, build: &ExpectedBuild, contexts: &[String]) -> Result<(), AppError> {
+    let database = &app.database;
+    let Some(deadline) = deadlines_of(app, build.endpoint_id).await?.pop() else { return Ok(()) };
+    let key = (build.endpoint_id, build.push.repository_id);
+    records::change(database, key, &deadline.context, |record, now| record.accept(contexts, now)).await?;
+
     let now = time::now(app).await?;
-    excuses::change(&app.database, &build, |excuses| excuses.remember(&keys, now)).await?;
-    Ok(keys.describe())
+    for other in expected::missing_in(database, build.endpoint_id, build.push.repository_id).await? {
+        if other.push.event_id != build.push.event_id {
+            let reports = read_reports(database, &[&other.push], &deadline).await?;
+            reconsider(database, &other, &deadline, &reports, now).await?;
+        }
+    }
+    Ok(())
 }

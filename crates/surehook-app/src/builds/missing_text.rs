@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use surehook_core::model::builds::ContextGlob;
 use surehook_core::model::builds::pull_request::number_in;
+use surehook_core::model::builds::{ContextGlob, Reports};
 use surehook_core::model::pushes::payload::PushEvent;
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::Database;
@@ -27,6 +27,7 @@ const DETAILS_BYTES_MAX: usize = 1_000;
 /// The names get this much room even if the end of the causes is then cut off.
 const NAMES_BYTES_MIN: usize = 400;
 const TITLE_CHARS_MAX: usize = 72;
+const BYSTANDERS_MAX: usize = 5;
 const AUTHOR_CHARS_MAX: usize = 40;
 const EXCERPT_CHARS_MAX: usize = 120;
 /// A word of this length that contains a digit may be a credential.
@@ -205,11 +206,15 @@ async fn likely_causes(
     deadline: &BuildDeadline,
     build: &ExpectedBuild,
 ) -> Result<String, AppError> {
+    let reports = super::read_reports(database, &[&build.push], deadline).await?;
     if build.expectation.started_at.is_some() {
-        let reports = super::read_reports(database, &[&build.push], deadline).await?;
         let pending = reports.coverage(&build.push).status.map(|status| shortened(&status.context, TITLE_CHARS_MAX));
         let pending = pending.map(|context| format!(" (\"{context}\" is still pending)")).unwrap_or_default();
         return Ok(format!("the build hangs{pending}, or the CI server lost it or has no runner for it"));
+    }
+
+    if let Some(cause) = why_unproven(&reports, build) {
+        return Ok(cause);
     }
 
     let contexts = expected::contexts(database, &build.push).await?;
@@ -219,6 +224,29 @@ async fn likely_causes(
         );
     }
     Ok(why_unstarted(number_in(&build.push.ref_name).is_some(), &deadline.context, contexts))
+}
+
+/// `None` unless the commit has statuses that prove no build.
+fn why_unproven(reports: &Reports, build: &ExpectedBuild) -> Option<String> {
+    let bystanders = reports.bystanders(&build.push);
+    let quoted = |context: &str| format!("\"{}\"", shortened(context, TITLE_CHARS_MAX));
+    for report in bystanders.iter().rev() {
+        if let Some(failure) = report.origin.start_failure {
+            return Some(format!(
+                "the run {} executed nothing: {}",
+                quoted(&report.status.context),
+                failure.describe()
+            ));
+        }
+    }
+
+    let lost = "the usual CI has not reported, so its webhook was lost or its workflow is broken";
+    let unrecognized = reports.unrecognized_contexts(&build.push);
+    if unrecognized.is_empty() {
+        return bystanders.last().map(|report| format!("{lost}; {} is no build", quoted(&report.status.context)));
+    }
+    let contexts = Vec::from_iter(unrecognized.iter().take(BYSTANDERS_MAX).map(|context| quoted(context))).join(", ");
+    Some(format!("{lost}. The commit has only {contexts}; use --remember only if that is your CI, and not a bot"))
 }
 
 /// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.

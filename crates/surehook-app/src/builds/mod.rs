@@ -8,7 +8,8 @@
 //!   `declines`. `overdue` carries out the verdict on a late build.
 //! - `learning` records which updates are not built. `dismissal` dismisses missing builds, and corrects that record.
 //! - `rescue` sends a withheld webhook unless `evidence` speaks against it. `redelivery` prepares it.
-//! - `survey` reads existing heads for precedents, and `check/` compares them with an endpoint's settings.
+//! - `survey` reads existing heads for precedents, and `recording` records what builds each update. `check/` compares
+//!   existing heads with an endpoint's settings.
 //! - `view` has a build's current state. `missing_text`, `built_elsewhere` and `without_ci` explain a missing one.
 //!
 //! [`crate::pushes`] lists builds with their results.
@@ -26,6 +27,7 @@ pub(crate) mod missing_text;
 mod overdue;
 pub(crate) mod queues;
 mod reader;
+mod recording;
 mod redelivery;
 mod relayed;
 mod rescue;
@@ -35,11 +37,13 @@ mod view;
 pub(crate) mod without_ci;
 
 pub use surehook_core::model::builds::ExpectationState;
+use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::pull_request::ExpectedPullRequests;
-use surehook_core::model::builds::{BuildTarget, Reports};
+use surehook_core::model::builds::{ANY_CONTEXT, BuildTarget, Reports, UsualCi};
 use surehook_outbox::internal::endpoints::{BuildDeadline, SendMode};
 use surehook_outbox::{Database, DatabaseError};
-use surehook_store::builds::{facts, precedents};
+use surehook_store::builds::{facts, precedents, records};
+use uuid::Uuid;
 
 pub use self::check::{BuildCheck, CheckExtent, CheckProgress, check, check_to_extent};
 pub use self::checker::Checker;
@@ -69,10 +73,27 @@ async fn seen_by(
     reports.shares_builds = deadline.shares_builds;
     reports.has_own_webhook = deadline.send != SendMode::Always;
     if let Some(update) = reports.own.values().next().filter(|_| deadline.expects_only_usual) {
-        let precedents = precedents::of_repository(database, update.target.repository_id).await?;
-        reports.precedents = Some(precedents.matching(&deadline.context));
+        let (precedents, usual_ci) = usual_builds(database, deadline, update.target.repository_id).await?;
+        reports.precedents = Some(precedents);
+        reports.usual_ci = usual_ci;
     }
     Ok(reports.for_endpoint(deadline.endpoint_id, &deadline.context))
+}
+
+/// The precedents that count for an endpoint that expects only usual builds, and the repository's usual CI server.
+async fn usual_builds(
+    database: &Database,
+    deadline: &BuildDeadline,
+    repository_id: Uuid,
+) -> Result<(Precedents, UsualCi), DatabaseError> {
+    let precedents = precedents::of_repository(database, repository_id).await?.matching(&deadline.context);
+    if deadline.context != ANY_CONTEXT {
+        return Ok((precedents, UsualCi::default()));
+    }
+
+    let record = records::find_summary(&database.session().await?, deadline.endpoint_id, repository_id).await?;
+    let usual_ci = record.for_glob(ANY_CONTEXT).usual_ci().clone();
+    Ok((usual_ci.own_precedents(precedents), usual_ci))
 }
 
 fn expected_pull_requests(deadline: &BuildDeadline) -> ExpectedPullRequests {

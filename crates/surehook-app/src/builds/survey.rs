@@ -1,8 +1,9 @@
-//! Searches for precedents, for the endpoints that expect only usual builds.
+//! Learns what a repository's CI server usually builds, for the endpoints that expect only usual builds.
 //!
-//! A *survey* runs when an update without a precedent arrives, and again when it reports. It reads the statuses of a few
-//! existing heads of the same class, each only once, and stores what they and the update's own statuses prove. It waits
-//! while only a fifth of the forge's rate limit is left.
+//! A *survey* runs when an update arrives, and again when it reports. If the update's class lacks a precedent or a
+//! record, it reads the statuses of a few existing heads of that class, each only once, and stores what they and the
+//! update's own statuses prove. It waits while only a fifth of the forge's rate limit is left. `recording` then adds the
+//! update to the record.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +12,9 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use surehook_capture::repository::heads::{self, RefHeads};
 use surehook_capture::repository::pull_request;
-use surehook_core::model::builds::precedent::{BuildCause, Precedents};
+use surehook_core::model::builds::precedent::BuildCause;
+use surehook_core::model::builds::record::{FormerHead, RecordedUpdate};
+use surehook_core::model::builds::stops::REGULAR_RUNS;
 use surehook_core::model::builds::{Update, UpdateClass, is_only_documentation, short_ref_name};
 use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
@@ -23,6 +26,8 @@ use uuid::Uuid;
 
 use super::heads::read_repository;
 use super::reader::{ExtraRead, READ_TIME_MAX, ReadError, client_of, read_now};
+use super::recording::Recorder;
+use super::usual_builds;
 
 /// The existing heads that are read for one class.
 const SAMPLED_HEADS_MAX: usize = 8;
@@ -53,13 +58,13 @@ pub(super) async fn run_due(
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
             continue;
         };
-        let is_complete = match Box::pin(survey(database, &due, deadline)).await {
-            Ok(is_complete) => is_complete,
+        let postponed = match Box::pin(survey(database, &due, deadline)).await {
+            Ok(postponed) => postponed,
             Err(ReadError::Database(error)) => return Err(error),
             // The reads of the builds themselves report a forge that fails.
-            Err(ReadError::Forge(_)) => false,
+            Err(ReadError::Forge(_)) => due.event_ids.clone(),
         };
-        precedents::finish(database, &due, is_complete).await?;
+        precedents::finish(database, &due, &postponed, deadline.within_s).await?;
         if started.elapsed() >= READ_TIME_MAX {
             break;
         }
@@ -67,50 +72,126 @@ pub(super) async fn run_due(
     Ok(())
 }
 
-/// Returns whether everything could be read.
-async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<bool, ReadError> {
-    let known = precedents::of_repository(database, due.repository_id).await?;
-    let matching = known.clone().matching(&deadline.context);
+/// Returns the events whose survey must be repeated.
+async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<Vec<Uuid>, ReadError> {
     let mut updates = facts::updates(database, &due.event_ids).await?;
-    if !matching.are_provisional(&deadline.context) {
-        updates.retain(|update| matching.are_incomplete_for(update));
+    updates.sort_by_key(|update| update.target.order());
+    let mut recorder = Recorder::open(database, due, deadline).await?;
+
+    let (precedents, _) = usual_builds(database, deadline, due.repository_id).await?;
+    let are_provisional = precedents.are_provisional(&deadline.context);
+    let needs_history = |update: &&Update| {
+        are_provisional || precedents.are_incomplete_for(update) || !recorder.record.is_seeded(&update.class)
+    };
+    let unexplained = Vec::from_iter(updates.iter().filter(needs_history));
+
+    if !unexplained.is_empty() && !Box::pin(read_history(&mut recorder, &unexplained)).await? {
+        return Ok(due.event_ids.clone());
     }
-    if updates.is_empty() {
-        return Ok(true);
-    }
-    let Some(mut refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(false) };
-    for update in &updates {
-        assign_previous_head(&mut refs, update);
-    }
-    let source = status_reads::source(database, due.repository_id).await?;
-    let mut listed = LatestPulls::default();
-    if let Some(source) = &source {
-        let client = client_of(database, source.connection_id).await?.keeping_reserve();
-        listed = client.latest_pull_requests(source.upstream_id, &source.name).await?;
-    }
-    let survey = Survey { database, due, deadline, source, refs, listed };
-    let mut commits = BTreeSet::from_iter(updates.iter().flat_map(|update| survey.sample(update)));
+    recorder.record_all(&updates).await
+}
+
+/// Learns from the existing heads of these updates' classes. Returns whether everything could be read.
+async fn read_history(recorder: &mut Recorder<'_>, updates: &[&Update]) -> Result<bool, ReadError> {
+    let Some(survey) = Survey::start(recorder, updates).await? else { return Ok(false) };
+
+    let sampled = Vec::from_iter(updates.iter().flat_map(|update| survey.sample(update, SAMPLED_HEADS_MAX)));
+    let mut commits = BTreeSet::from_iter(sampled.iter().map(|head| head.commit.as_str()));
     let is_complete = survey.read_statuses(&commits).await?;
-    commits.extend(updates.iter().flat_map(Update::possible_heads));
-    survey.learn(&Vec::from_iter(commits), &known).await?;
+
+    commits.extend(updates.iter().flat_map(|update| update.possible_heads()));
+    survey.learn(&Vec::from_iter(commits)).await?;
+
+    for update in updates {
+        if is_complete && !recorder.record.is_seeded(&update.class) {
+            Box::pin(survey.seed(recorder, update, updates)).await?;
+        }
+    }
     Ok(is_complete)
 }
 
-impl Survey<'_> {
-    /// The existing heads that can show a precedent for an update.
-    fn sample<'s>(&'s self, update: &'s Update) -> Vec<&'s str> {
-        let mut commits = Vec::from_iter(update.previous_head.as_deref());
-        if update.class == UpdateClass::PullRequest {
-            commits.extend(self.listed.pulls.iter().filter_map(head_of));
+impl<'a> Survey<'a> {
+    /// Lists the refs and the latest pull requests. `None` if the repository cannot be read.
+    async fn start(recorder: &Recorder<'a>, updates: &[&Update]) -> Result<Option<Self>, ReadError> {
+        let Recorder { database, due, deadline, .. } = *recorder;
+        let Some(mut refs) = read_repository(database, due.repository_id, heads::list).await? else { return Ok(None) };
+        for update in updates {
+            assign_previous_head(&mut refs, update);
         }
+
+        let source = status_reads::source(database, due.repository_id).await?;
+        let mut listed = LatestPulls::default();
+        if let Some(source) = &source {
+            let client = client_of(database, source.connection_id).await?.keeping_reserve();
+            listed = client.latest_pull_requests(source.upstream_id, &source.name).await?;
+        }
+        Ok(Some(Self { database, due, deadline, source, refs, listed }))
+    }
+
+    /// Up to `count` existing heads of an update's class.
+    fn sample(&self, update: &Update, count: usize) -> Vec<FormerHead> {
+        let head = |commit: &str, ref_name: &str, branch: &str| FormerHead {
+            commit: commit.to_owned(),
+            ref_name: ref_name.to_owned(),
+            branch: branch.to_owned(),
+        };
+        let previous = update.previous_head.iter();
+        let mut heads = Vec::from_iter(previous.map(|commit| head(commit, &update.target.ref_name, &update.branch)));
+
+        for pull in self.listed.pulls.iter().filter(|_| update.class == UpdateClass::PullRequest) {
+            let ref_name = format!("refs/pull/{}/head", pull.number);
+            let branch = pull.branch.as_deref().unwrap_or_default();
+            heads.extend(head_of(pull).map(|commit| head(commit, &ref_name, branch)));
+        }
+
         // The head of each ref comes before the former heads of any.
-        for depth in 0..SAMPLED_HEADS_MAX {
-            let alike = self.refs.iter().filter(|heads| heads.class == update.class);
-            commits.extend(alike.filter_map(|heads| heads.commits.get(depth)).map(String::as_str));
+        for depth in 0..=count {
+            for alike in self.refs.iter().filter(|alike| alike.class == update.class).take(count + 1) {
+                let name = &alike.ref_name;
+                heads.extend(alike.commits.get(depth).map(|commit| head(commit, name, short_ref_name(name))));
+            }
         }
-        commits.retain(|commit| *commit != update.target.commit_sha);
-        commits.truncate(SAMPLED_HEADS_MAX);
-        commits
+
+        let mut seen = BTreeSet::from([update.target.commit_sha.clone()]);
+        heads.retain(|head| seen.insert(head.commit.clone()));
+        heads.truncate(count);
+        heads
+    }
+
+    /// Starts the record of an update's class with the heads that precede the `surveyed` updates.
+    async fn seed(&self, recorder: &mut Recorder<'_>, update: &Update, surveyed: &[&Update]) -> Result<(), ReadError> {
+        let former = |count: usize| {
+            let mut heads = self.sample(update, count + surveyed.len() - 1);
+            heads.retain(|head| surveyed.iter().all(|other| other.target.commit_sha != head.commit));
+            heads.truncate(count);
+            heads
+        };
+        let mut seeds = self.seeds(recorder, &update.class, &former(SAMPLED_HEADS_MAX)).await?;
+
+        // One of several workflows can then be seen to stop at once. That is worth further reads only for one branch.
+        let has_several = !seeds.is_empty() && seeds.iter().all(RecordedUpdate::has_several_workflows);
+        if has_several && matches!(update.class, UpdateClass::DefaultBranch(_)) {
+            let heads = former(REGULAR_RUNS);
+            if self.read_statuses(&heads.iter().map(|head| head.commit.as_str()).collect()).await? {
+                seeds = self.seeds(recorder, &update.class, &heads).await?;
+            }
+        }
+        Ok(recorder.change(|record| record.add(&update.class, seeds)).await?)
+    }
+
+    /// What the stored statuses of these heads show. It also notes their contexts.
+    async fn seeds(
+        &self,
+        recorder: &mut Recorder<'_>,
+        class: &UpdateClass,
+        heads: &[FormerHead],
+    ) -> Result<Vec<RecordedUpdate>, DatabaseError> {
+        let commits = Vec::from_iter(heads.iter().map(|head| head.commit.as_str()));
+        let statuses = facts::statuses_of(self.database, self.due.repository_id, &commits).await?;
+        recorder.change(|record| record.note_contexts(statuses.values().flatten())).await?;
+
+        let seed = |head: &FormerHead| recorder.record.of_former_head(class, head, statuses.get(&head.commit)?);
+        Ok(heads.iter().rev().filter_map(seed).collect())
     }
 
     /// Returns false if the forge fails, or the budget for extra reads is spent.
@@ -127,8 +208,9 @@ impl Survey<'_> {
         Ok(true)
     }
 
-    async fn learn(&self, commits: &[&str], known: &Precedents) -> Result<(), DatabaseError> {
+    async fn learn(&self, commits: &[&str]) -> Result<(), DatabaseError> {
         let repository_id = self.due.repository_id;
+        let known = precedents::of_repository(self.database, repository_id).await?;
         let statuses = facts::statuses_of(self.database, repository_id, commits).await?;
         let reported = Vec::from_iter(statuses.keys().map(String::as_str));
         let updates = precedents::updates_naming(self.database, repository_id, &reported).await?;

@@ -50,6 +50,8 @@ pub(crate) struct BuildView {
     pub(crate) expected_context: Option<String>,
     /// The status that decides the state.
     pub(crate) status: Option<CommitStatus>,
+    /// That status does not prove a build, and the usual CI server has not reported.
+    pub(crate) is_by_bystander: bool,
     /// Whether that status belongs to a later commit of the ref.
     pub(crate) is_later_commit: bool,
     /// If its own commit has no result or was cancelled, the status of a later commit that contains it.
@@ -198,16 +200,13 @@ impl<'a> BuildFacts<'a> {
             let Some((key, mut view)) = self.view(push, recipient, relevant.coverage(push), any.coverage(push)) else {
                 continue;
             };
-            if matches!(view.state, BuildState::Running | BuildState::Passed | BuildState::Failed) {
+            let has_build = matches!(view.state, BuildState::Running | BuildState::Passed | BuildState::Failed);
+            if has_build && (!view.is_by_bystander || view.status.as_ref().is_some_and(CommitStatus::is_cancelled)) {
                 view.covered_by = covering_status(relevant, push);
             }
             // The first later build may have been cancelled for yet another.
             if let Some(later) = view.covered_by.clone().filter(|_| view.is_later_commit) {
-                view.state = match later.state {
-                    StatusState::Pending => BuildState::Running,
-                    StatusState::Success => BuildState::Passed,
-                    StatusState::Failure | StatusState::Error => BuildState::Failed,
-                };
+                view.state = state_of(&later);
                 view.link = later.link_from(self.home_pages.get(&push.repository_id));
                 view.status = Some(later);
             }
@@ -230,6 +229,16 @@ impl<'a> BuildFacts<'a> {
         let place = self.places.get(&key).copied().unwrap_or_default();
         let mut view = describe(push, coverage, any, stored, deadline, place);
         view.is_rescued = view.status.is_some() && self.rescued.contains(&key);
+        if let Some(status) = shown_bystander(coverage, stored) {
+            view = BuildView {
+                state: state_of(status),
+                status: Some(status.clone()),
+                is_by_bystander: true,
+                is_later_commit: false,
+                is_queued: false,
+                ..view
+            };
+        }
         view.was_missed = self.missed.contains(&key);
         view.link = view.status.as_ref().and_then(|status| status.link_from(self.home_pages.get(&push.repository_id)));
         if view.state == BuildState::Dismissed {
@@ -342,6 +351,7 @@ fn describe(
         state,
         expected_context: deadline.map(|deadline| deadline.context.clone()),
         status: status.cloned(),
+        is_by_bystander: false,
         is_later_commit: deciding.is_by_later_commit(push),
         due_at: due_at.map(|due_at| place.due_at.unwrap_or(due_at)),
         is_queued: place.is_queued && state == BuildState::Expected,
@@ -351,6 +361,27 @@ fn describe(
         link: None,
         is_rescued: false,
         was_missed: false,
+    }
+}
+
+/// The status to show although it proves no build. It may be that of the real CI server, so a deployment that waits for
+/// the build follows it until the build is missing, and never ignores its failure.
+fn shown_bystander(coverage: Coverage<'_>, stored: Option<Expectation>) -> Option<&CommitStatus> {
+    let status = coverage.bystander?;
+    let is_shown = match (stored.map(|stored| stored.state), status.state) {
+        (Some(ExpectationState::Missing), _) => false,
+        (_, StatusState::Failure | StatusState::Error) => true,
+        (Some(ExpectationState::Dismissed), StatusState::Success) => coverage.ending.is_some() || coverage.is_optional,
+        (_, StatusState::Success | StatusState::Pending) => !coverage.has_result(),
+    };
+    is_shown.then_some(status)
+}
+
+fn state_of(status: &CommitStatus) -> BuildState {
+    match status.state {
+        StatusState::Pending => BuildState::Running,
+        StatusState::Success => BuildState::Passed,
+        StatusState::Failure | StatusState::Error => BuildState::Failed,
     }
 }
 

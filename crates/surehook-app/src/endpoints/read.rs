@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use surehook_capture::payload::formats::Format;
 use surehook_capture::routing::{Routing, configure, warnings};
 use surehook_core::model::alerts::ALERT_EVENT;
+use surehook_core::model::builds::keys::describe_accepted;
 use surehook_core::model::message::Warning;
 use surehook_outbox::internal::admission;
 use surehook_outbox::internal::endpoints::{
@@ -16,8 +17,8 @@ use surehook_outbox::model::endpoint::EndpointState;
 use surehook_outbox::store::Session;
 use surehook_outbox::store::lanes::concurrency;
 use surehook_outbox::store::monitoring::monitor::{Backlog, backlogs, endpoint_backlog};
-use surehook_store::builds::excuses;
 use surehook_store::builds::rescues::{self, BuildCounts};
+use surehook_store::builds::{excuses, records};
 use surehook_store::endpoints::scopes;
 use utoipa::ToSchema;
 use uuid::Uuid;
@@ -310,10 +311,16 @@ async fn excused_updates(session: &Session, endpoint: &StoredEndpoint) -> Result
         return Ok(Vec::new());
     }
     let excused = excuses::list(session, endpoint.endpoint_id).await?;
-    Ok(excused
-        .into_iter()
-        .map(|(repository, keys)| ExcusedUpdates { repository, description: keys.describe() })
-        .collect())
+    let mut updates = Vec::from_iter(
+        excused.into_iter().map(|(repository, keys)| ExcusedUpdates { repository, description: keys.describe() }),
+    );
+
+    for summary in records::with_accepted_contexts(session, endpoint.endpoint_id).await? {
+        let description = describe_accepted(&summary.record.usual_ci().accepted);
+        updates.push(ExcusedUpdates { repository: summary.repository, description });
+    }
+    updates.sort_by(|one, other| one.repository.cmp(&other.repository));
+    Ok(updates)
 }
 
 /// Builds views from data that is read once for all endpoints.

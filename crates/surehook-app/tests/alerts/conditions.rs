@@ -4,7 +4,7 @@ use serde_json::json;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS, NEEDS_STATISTICS, evaluate};
 use surehook_outbox::internal::sql::Statement;
 use surehook_outbox::store::operate::history::statistics::roll_up;
-use surehook_store::conditions::{HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES};
+use surehook_store::conditions::{HAS_FORGES, HAS_IMPORTS, HAS_MISSING_BUILDS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS};
 use surehook_test_app::{ForgeSite, TestApp};
 use surehook_testkit::forge::Dialect;
 use surehook_testkit::receiver::Receiver;
@@ -24,7 +24,15 @@ async fn each_feature_meets_its_condition() {
     let receiver = Receiver::accepting().await;
     test.create_repository("app").await;
     test.add_endpoint("plain", &receiver.url("/"), json!({ "repository": "app" })).await;
-    let all = [&HAS_BUILD_DEADLINES, &HAS_JOBS, &HAS_FORGES, &HAS_IMPORTS, &HAS_MISSING_BUILDS, &HAS_REMOTES];
+    let all = [
+        &HAS_BUILD_DEADLINES,
+        &HAS_JOBS,
+        &HAS_FORGES,
+        &HAS_IMPORTS,
+        &HAS_MISSING_BUILDS,
+        &HAS_REMOTES,
+        &HAS_STOPPED_WORKFLOWS,
+    ];
     for condition in all {
         assert!(!is_met(test, condition).await, "{condition:?}");
     }
@@ -37,7 +45,7 @@ async fn each_feature_meets_its_condition() {
          SELECT 'backfill', 'failed', endpoint_id, now(), now(), 1, 5, now() FROM endpoints;
          INSERT INTO watches (watch_id, storage_id, path, exclude, all_refs, created_at)
          SELECT gen_random_uuid(), storage_id, '/srv/git', '{}', false, now() FROM storages;
-         INSERT INTO alerts (kind, subject, details) VALUES ('build_missing', 'ci', '')",
+         INSERT INTO alerts (kind, subject, details) VALUES ('build_missing', 'ci', ''), ('workflow_stopped', 'ci', '')",
     )
     .await;
     for condition in all {

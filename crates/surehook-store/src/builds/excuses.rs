@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use surehook_core::model::builds::UpdateClass;
-use surehook_core::model::builds::excuses::{Excuses, MISSES_TO_EXCUSE, MissCount};
+use surehook_core::model::builds::excuses::{BUILDS_TO_PROVE, Excuses, MISSES_TO_EXCUSE, MissCount};
 use surehook_core::model::builds::keys::{ChangeKey, UpdateKeys};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
@@ -24,13 +24,13 @@ pub async fn of_repository(
 ) -> Result<Excuses, DatabaseError> {
     statement!(
         LIST_MISS_COUNTS = "
-        SELECT kind, family, person, area, misses, has_uncounted_miss, pushed_at FROM build_excuses
+        SELECT kind, family, person, area, misses, has_uncounted_miss, lone_builds, pushed_at FROM build_excuses
          WHERE endpoint_id = $1 AND repository_id = $2"
     );
     let mut excuses = Excuses::default();
     for row in client.fetch_all(&LIST_MISS_COUNTS, &[&endpoint_id, &repository_id]).await? {
         if let Some(key) = read_key(&row)? {
-            excuses.0.insert(key, read_row!(row => MissCount { misses, has_uncounted_miss, pushed_at }));
+            excuses.0.insert(key, read_row!(row => MissCount { misses, has_uncounted_miss, lone_builds, pushed_at }));
         }
     }
     Ok(excuses)
@@ -61,12 +61,12 @@ pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<(String, U
         LIST_EXCUSED_KEYS = "
         SELECT r.name AS repository, e.kind, e.family, e.person, e.area
           FROM build_excuses AS e JOIN repositories AS r USING (repository_id)
-         WHERE e.endpoint_id = $1 AND e.misses >= $2 AND r.state NOT IN ('deleted', 'detached')
+         WHERE e.endpoint_id = $1 AND e.misses >= $2 AND e.lone_builds < $3 AND r.state NOT IN ('deleted', 'detached')
          ORDER BY e.pushed_at DESC LIMIT {LISTED_MAX}",
         LISTED_MAX
     );
     let mut groups = BTreeMap::new();
-    for row in client.fetch_all(&LIST_EXCUSED_KEYS, &[&endpoint_id, &MISSES_TO_EXCUSE]).await? {
+    for row in client.fetch_all(&LIST_EXCUSED_KEYS, &[&endpoint_id, &MISSES_TO_EXCUSE, &BUILDS_TO_PROVE]).await? {
         let Some((class, key)) = read_key(&row)? else { continue };
         let repository: String = row.try_get("repository")?;
         let group = groups.entry((repository, class.clone(), key.person.clone()));
@@ -75,12 +75,14 @@ pub async fn list(client: &impl Sql, endpoint_id: Uuid) -> Result<Vec<(String, U
     Ok(groups.into_iter().map(|((repository, ..), keys)| (repository, keys)).collect())
 }
 
-/// Deletes an endpoint's counts, or those of one repository. Returns the number of entries that [`list`] loses.
+/// Deletes an endpoint's counts, or those of one repository, except for proven keys. Returns the number of entries that
+/// [`list`] loses.
 pub async fn forget(database: &Database, endpoint_id: Uuid, repository_id: Option<Uuid>) -> Result<i64, DatabaseError> {
     statement!(
         FORGET_EXCUSES = "
         WITH forgotten AS (
-            DELETE FROM build_excuses WHERE endpoint_id = $1 AND ($2::uuid IS NULL OR repository_id = $2)
+            DELETE FROM build_excuses
+             WHERE endpoint_id = $1 AND ($2::uuid IS NULL OR repository_id = $2) AND lone_builds < $4
             RETURNING repository_id, kind, family, person, misses
         )
         SELECT count(DISTINCT (repository_id, kind, family, person)) FROM forgotten WHERE misses >= $3"
@@ -89,7 +91,8 @@ pub async fn forget(database: &Database, endpoint_id: Uuid, repository_id: Optio
     let transaction = session.transaction().await?;
     lock(&transaction, endpoint_id).await?;
 
-    let row = transaction.fetch_one(&FORGET_EXCUSES, &[&endpoint_id, &repository_id, &MISSES_TO_EXCUSE]).await?;
+    let params: Params<'_> = &[&endpoint_id, &repository_id, &MISSES_TO_EXCUSE, &BUILDS_TO_PROVE];
+    let row = transaction.fetch_one(&FORGET_EXCUSES, params).await?;
     transaction.commit().await?;
     Ok(row.try_get(0)?)
 }
@@ -124,8 +127,8 @@ async fn save_difference(
     statement!(
         INSERT_MISS_COUNT = "
         INSERT INTO build_excuses (endpoint_id, repository_id, kind, family, person, area, misses, has_uncounted_miss,
-                                   pushed_at)
-        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)"
+                                   lone_builds, pushed_at)
+        VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)"
     );
     let endpoint_id = &build.endpoint_id;
     let repository_id = &build.push.repository_id;
@@ -135,7 +138,7 @@ async fn save_difference(
         client.run(&DELETE_MISS_COUNT, &[endpoint_id, repository_id, &kind, &family, &key.person, &key.area]).await?;
     }
 
-    for ((class, key), MissCount { misses, has_uncounted_miss, pushed_at }) in difference(after, before) {
+    for ((class, key), MissCount { misses, has_uncounted_miss, lone_builds, pushed_at }) in difference(after, before) {
         let (kind, family) = class.to_stored();
         let params: Params<'_> = &[
             endpoint_id,
@@ -146,6 +149,7 @@ async fn save_difference(
             &key.area,
             misses,
             has_uncounted_miss,
+            lone_builds,
             pushed_at,
         ];
         client.run(&INSERT_MISS_COUNT, params).await?;

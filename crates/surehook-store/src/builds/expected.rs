@@ -26,6 +26,7 @@ pub(crate) const IS_UNCONFIRMED: &str = "b.state = 'dismissed'
 pub(crate) const IS_CHECKED_HERE: &str = "(r.storage_id = $1
     OR NOT EXISTS (SELECT FROM storage_leases AS l WHERE l.storage_id = r.storage_id AND l.expires_at > now()))";
 const OTHER_CONTEXTS_MAX: i64 = 5;
+const MISSING_LISTED_MAX: u32 = 200;
 
 /// A push or pull request that was delivered to, or withheld from, an endpoint with a deadline.
 #[derive(Clone, Debug)]
@@ -210,6 +211,26 @@ pub async fn of_events(database: &Database, event_ids: &[Uuid]) -> Result<Vec<Ex
         BUILD_COLUMNS
     );
     fetch_planned(Plan::Indexed, database, &LIST_BUILDS_OF_EVENTS, &[&event_ids]).await?.iter().map(from_row).collect()
+}
+
+/// The newest missing builds of one endpoint and repository.
+pub async fn missing_in(
+    database: &Database,
+    endpoint_id: Uuid,
+    repository_id: Uuid,
+) -> Result<Vec<ExpectedBuild>, DatabaseError> {
+    statement!(
+        LIST_MISSING_EVENTS = "
+        SELECT event_id FROM expected_builds WHERE state = 'missing' AND endpoint_id = $1 AND repository_id = $2
+         ORDER BY delivered_at DESC LIMIT {MISSING_LISTED_MAX}",
+        MISSING_LISTED_MAX
+    );
+    let rows = database.session().await?.fetch_all(&LIST_MISSING_EVENTS, &[&endpoint_id, &repository_id]).await?;
+    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+
+    let mut builds = of_events(database, &event_ids).await?;
+    builds.retain(|build| build.endpoint_id == endpoint_id);
+    Ok(builds)
 }
 
 /// The build that one endpoint expects of a push.

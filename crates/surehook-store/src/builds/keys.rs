@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use surehook_core::model::builds::keys::{ChangeKey, EventKeys, UpdateKeys};
+use surehook_core::model::builds::keys::{ChangeKey, EventKeys, MissedUpdate, UpdateKeys};
 use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_forge::hooks::PullRequestHeading;
 use surehook_outbox::internal::bodies::inspect_payloads;
@@ -36,36 +36,43 @@ pub async fn of_update(
     Ok(keys)
 }
 
-/// Keeps the keys for as long as the build, unless they are unknown. Idempotent.
-pub async fn save_missed(database: &Database, build: &ExpectedBuild, keys: &UpdateKeys) -> Result<(), DatabaseError> {
+/// Keeps the facts for as long as the build, unless none is known. Idempotent.
+pub async fn save_missed(
+    database: &Database,
+    build: &ExpectedBuild,
+    missed: &MissedUpdate,
+) -> Result<(), DatabaseError> {
     statement!(
         INSERT_MISSED_KEYS = "
-        INSERT INTO missed_build_keys (event_id, endpoint_id, kind, family, people, areas)
-        SELECT event_id, endpoint_id, $3::text, $4::text, $5::text[], $6::text[] FROM expected_builds
-         WHERE event_id = $1 AND endpoint_id = $2 AND cardinality($6::text[]) > 0
+        INSERT INTO missed_build_keys (event_id, endpoint_id, kind, family, people, areas, unrecognized_contexts)
+        SELECT event_id, endpoint_id, $3::text, $4::text, $5::text[], $6::text[], $7::text[] FROM expected_builds
+         WHERE event_id = $1 AND endpoint_id = $2 AND cardinality($6::text[]) + cardinality($7::text[]) > 0
             ON CONFLICT DO NOTHING"
     );
+    let MissedUpdate { keys, unrecognized_contexts } = missed;
     let (kind, family) = keys.class.to_stored();
     let people = Vec::from_iter(keys.keys.iter().map(|key| key.person.as_str()));
     let areas = Vec::from_iter(keys.keys.iter().map(|key| key.area.as_str()));
 
-    let params: Params<'_> = &[&build.push.event_id, &build.endpoint_id, &kind, &family, &people, &areas];
+    let params: Params<'_> =
+        &[&build.push.event_id, &build.endpoint_id, &kind, &family, &people, &areas, unrecognized_contexts];
     database.session().await?.run(&INSERT_MISSED_KEYS, params).await.map(drop)
 }
 
-/// The keys that [`save_missed`] has stored for a build.
-pub async fn find_missed(database: &Database, build: &ExpectedBuild) -> Result<Option<UpdateKeys>, DatabaseError> {
+/// The facts that [`save_missed`] has stored for a build.
+pub async fn find_missed(database: &Database, build: &ExpectedBuild) -> Result<Option<MissedUpdate>, DatabaseError> {
     Ok(list_missed(database, &[build.push.event_id]).await?.remove(&(build.push.event_id, build.endpoint_id)))
 }
 
-/// The keys that [`save_missed`] has stored for these events, by event and endpoint.
+/// The facts that [`save_missed`] has stored for these events, by event and endpoint.
 pub async fn list_missed(
     database: &Database,
     event_ids: &[Uuid],
-) -> Result<HashMap<(Uuid, Uuid), UpdateKeys>, DatabaseError> {
+) -> Result<HashMap<(Uuid, Uuid), MissedUpdate>, DatabaseError> {
     statement!(
         LIST_MISSED_KEYS = "
-        SELECT event_id, endpoint_id, kind, family, people, areas FROM missed_build_keys WHERE event_id = ANY ($1)"
+        SELECT event_id, endpoint_id, kind, family, people, areas, unrecognized_contexts FROM missed_build_keys
+         WHERE event_id = ANY ($1)"
     );
     let mut found = HashMap::new();
     if event_ids.is_empty() {
@@ -77,7 +84,10 @@ pub async fn list_missed(
         let people: Vec<String> = row.try_get("people")?;
         let areas: Vec<String> = row.try_get("areas")?;
         let keys = people.into_iter().zip(areas).map(|(person, area)| ChangeKey { person, area }).collect();
-        found.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), UpdateKeys { class, keys });
+
+        let unrecognized_contexts = row.try_get("unrecognized_contexts")?;
+        let missed = MissedUpdate { keys: UpdateKeys { class, keys }, unrecognized_contexts };
+        found.insert((row.try_get("event_id")?, row.try_get("endpoint_id")?), missed);
     }
     Ok(found)
 }

@@ -4,8 +4,8 @@
 //!   reads of a forge, and `status_reads` the extra ones.
 //! - `expected` has a row for each delivered or withheld update, and `demands` applies the endpoint's filters to it.
 //!   `pull_request_changes` starts and ends those of pull requests, and `deadline_checks` has each server's progress.
-//! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents`, `keys`, `excuses` and
-//!   `rescues` serve the rules of the same names.
+//! - `facts` gathers what decides a build, with `shared_pushes`. `queues`, `precedents`, `keys`, `excuses`,
+//!   `records` and `rescues` serve the rules of the same names.
 //! - `list` pages through builds for people.
 //! - `missing` is read for alerts, `start_times` for statistics, and `samples` for the check of an endpoint.
 //!   `contexts` is read for an endpoint's health.
@@ -23,6 +23,7 @@ pub mod missing;
 pub mod precedents;
 pub mod pull_request_changes;
 pub mod queues;
+pub mod records;
 pub mod rescues;
 pub mod samples;
 pub(crate) mod shared_pushes;

@@ -81,25 +81,38 @@ pub async fn due(
     rows.iter().map(read).collect()
 }
 
-/// Ends a survey, or repeats it after a minute. A build that has reported meanwhile stays due.
-pub async fn finish(database: &Database, survey: &DueSurvey, is_complete: bool) -> Result<(), DatabaseError> {
+/// Ends a survey, and repeats it for the `postponed` events after a minute, or after the endpoint's deadline of
+/// `within_s` if that is shorter. A build that has reported meanwhile stays due.
+pub async fn finish(
+    database: &Database,
+    survey: &DueSurvey,
+    postponed: &[Uuid],
+    within_s: i32,
+) -> Result<(), DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         FINISH_SURVEY = "
-        UPDATE expected_builds SET survey_due_at = CASE WHEN NOT $4::boolean THEN now() + interval '1 minute' END
+        UPDATE expected_builds
+           SET survey_due_at = CASE WHEN event_id = ANY ($4) THEN now() + least($5::integer, 60) * interval '1 second' END
          WHERE event_id = ANY ($1) AND endpoint_id = $2 AND (survey_due_at <= $3) IS TRUE"
     );
     let DueSurvey { event_ids, endpoint_id, as_of, .. } = survey;
-    database.session().await?.run(&FINISH_SURVEY, &[event_ids, endpoint_id, as_of, &is_complete]).await.map(drop)
+    database
+        .session()
+        .await?
+        .run(&FINISH_SURVEY, &[event_ids, endpoint_id, as_of, &postponed, &within_s])
+        .await
+        .map(drop)
 }
 
-/// Whether a survey of the build's repository may still find its precedent.
+/// Whether a survey of the build's repository may still find its precedent. The postponed survey of a build that has
+/// started only waits to record it.
 pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
     statement!(
         CHECK_PENDING_SURVEY = "
         SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
                         WHERE repository_id = $1 AND b.endpoint_id = $2 AND b.survey_due_at IS NOT NULL
-                          AND {IS_POLLED_SINCE})",
+                          AND (b.started_at IS NULL OR b.survey_due_at <= now()) AND {IS_POLLED_SINCE})",
         IS_POLLED_SINCE
     );
     let session = database.session().await?;

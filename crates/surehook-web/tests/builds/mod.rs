@@ -1,5 +1,6 @@
 //! Tests of builds.
 
+mod bystanders;
 pub(crate) mod deadlines;
 mod excuses;
 mod filters;

@@ -51,7 +51,8 @@ pub enum BuildCommand {
     #[command(after_help = "Examples:\n  \
         surehook build dismiss --endpoint ci\n  \
         surehook build dismiss 5b3a1f6e\n  \
-        surehook build dismiss 5b3a1f6e --remember")]
+        surehook build dismiss 5b3a1f6e --remember\n  \
+        surehook build dismiss --endpoint ci --stopped --repo acme/app")]
     Dismiss {
         /// One missing build, by its delivery, event or commit as `build list` shows them
         #[arg(value_name = "ID", conflicts_with = "event")]
@@ -62,9 +63,15 @@ pub enum BuildCommand {
         /// Only the build of this push
         #[arg(long, value_name = "ID", value_parser = parse_id)]
         event: Option<Uuid>,
-        /// Also expect no builds of updates with the same kind of ref, committer and files. Needs one build, and an endpoint with --expect-builds usual
+        /// Also expect no builds of updates with the same kind of ref, committer and files. If the alert names a context that may be your CI, accept that instead. Needs one build, and an endpoint with --expect-builds usual
         #[arg(long)]
         remember: bool,
+        /// Accept the workflows that have stopped, instead of dismissing builds
+        #[arg(long, conflicts_with_all = ["build", "event", "remember"])]
+        stopped: bool,
+        /// Only the stopped workflows of this repository
+        #[arg(long, value_name = "REPO", requires = "stopped", conflicts_with_all = ["build", "event", "remember"])]
+        repo: Option<String>,
     },
     /// Expect builds again of the updates that `endpoint show` lists as not built
     #[command(after_help = "Example:\n  surehook build forget --endpoint ci --repo acme/app")]
@@ -99,14 +106,15 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
             let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
-        BuildCommand::Dismiss { build, endpoint, event, remember } => {
-            let request = match build {
+        BuildCommand::Dismiss { build, endpoint, event, remember, stopped, repo } => {
+            let (endpoint, event_id) = match build {
                 Some(id) => {
                     let build = only_missing_build(client, &id, endpoint).await?;
-                    DismissBuilds { endpoint: build.endpoint_name, event_id: Some(build.event_id), remember }
+                    (build.endpoint_name, Some(build.event_id))
                 }
-                None => DismissBuilds { endpoint: endpoint.unwrap_or_default(), event_id: event, remember },
+                None => (endpoint.unwrap_or_default(), event),
             };
+            let request = DismissBuilds { endpoint, event_id, remember, stopped, repository: repo };
             let result = client.dismiss_builds(request).await?;
             out.one(&result, || match result.remaining {
                 0 => result.summary(),

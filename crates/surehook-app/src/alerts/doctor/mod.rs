@@ -30,6 +30,7 @@ mod repositories;
 mod retention;
 mod secrets;
 mod self_check;
+mod stopped_workflows;
 mod storage;
 mod tokens;
 mod watch_tests;
@@ -48,7 +49,8 @@ use surehook_outbox::error_chain;
 use surehook_outbox::internal::conditions::{HAS_BUILD_DEADLINES, HAS_JOBS};
 use surehook_outbox::internal::sql::Statement;
 use surehook_store::conditions::{
-    HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_WATCHES,
+    HAS_EXPIRING_TOKENS, HAS_FORGES, HAS_MISSING_BUILDS, HAS_PUBLIC_URLS, HAS_REMOTES, HAS_STOPPED_WORKFLOWS,
+    HAS_WATCHES,
 };
 use surehook_store::repositories::lookup::{self, Health};
 use tokio::sync::Semaphore;
@@ -85,6 +87,7 @@ enum Check {
     // It takes over the alerts that release 0.3.0 opened under the name of the next check.
     MissingBuilds,
     Builds,
+    StoppedWorkflows,
     Jobs,
     Retention,
     Repositories,
@@ -114,6 +117,9 @@ impl Check {
             }
             Self::Builds => builds::check(&app.database).await,
             Self::MissingBuilds => owners::demote(&app.database, missing_builds::check(&app.database).await?).await,
+            Self::StoppedWorkflows => {
+                owners::demote(&app.database, stopped_workflows::check(&app.database).await?).await
+            }
             Self::Jobs => jobs::check(&app.database).await,
             Self::Retention => retention::check(&app.database, purpose).await,
             Self::Repositories => repositories::check(&app.database, purpose).await,
@@ -132,6 +138,7 @@ impl Check {
             Self::Tokens => Some(&HAS_EXPIRING_TOKENS),
             Self::Builds => Some(&HAS_BUILD_DEADLINES),
             Self::MissingBuilds => Some(&HAS_MISSING_BUILDS),
+            Self::StoppedWorkflows => Some(&HAS_STOPPED_WORKFLOWS),
             Self::Jobs => Some(&HAS_JOBS),
             Self::Forges | Self::Relay => Some(&HAS_FORGES),
             Self::Remotes => Some(&HAS_REMOTES),

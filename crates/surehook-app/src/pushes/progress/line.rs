@@ -301,6 +301,9 @@ fn build_reason(build: &BuildView, is_withheld: bool) -> String {
         if let Some(description) = status.description.as_deref().filter(|text| !text.is_empty()) {
             text += &format!(": {description}");
         }
+        if build.is_by_bystander && build.expected_context.is_some() {
+            text += "; the usual CI has not reported a build";
+        }
         text
     };
     match (build.state, &build.status) {

@@ -24,6 +24,8 @@ pub enum UpdateClass {
     /// A family of tags.
     Tag(String),
     PullRequest,
+    /// A pull request and its ordinary branch, which share one build. Only precedents have this class.
+    BranchWithPullRequest,
     /// The updates of another class that change only documentation. Only precedents have this class.
     Documentation(Box<UpdateClass>),
 }
@@ -60,11 +62,15 @@ impl UpdateClass {
             Self::SpecialBranch(family) => ("special_branch", family.clone()),
             Self::Tag(family) => ("tag", family.clone()),
             Self::PullRequest => ("pull_request", String::new()),
-            Self::Documentation(class) => {
-                let (kind, family) = class.to_stored();
-                ("documentation", format!("{kind} {family}"))
-            }
+            Self::BranchWithPullRequest => ("branch_with_pull_request", String::new()),
+            Self::Documentation(class) => ("documentation", class.to_key()),
         }
+    }
+
+    /// [`Self::to_stored`] as one text.
+    pub(super) fn to_key(&self) -> String {
+        let (kind, family) = self.to_stored();
+        format!("{kind} {family}")
     }
 
     /// `None` for a kind of a later release.
@@ -79,12 +85,17 @@ impl UpdateClass {
             Self::SpecialBranch(family.clone()),
             Self::Tag(family),
             Self::PullRequest,
+            Self::BranchWithPullRequest,
         ];
         all.into_iter().find(|class| class.to_stored().0 == kind)
     }
 
     pub(super) fn documentation(&self) -> Self {
         Self::Documentation(Box::new(self.clone()))
+    }
+
+    pub(super) fn without_documentation(&self) -> &Self {
+        if let Self::Documentation(class) = self { class } else { self }
     }
 
     pub fn is_tag(&self) -> bool {
@@ -117,7 +128,7 @@ impl UpdateClass {
             Self::SpecialBranch(family) => format!("pushes to {family}*"),
             Self::Tag(family) if family.is_empty() => "numbered tags".into(),
             Self::Tag(family) => format!("tags {family}*"),
-            Self::PullRequest => "pull requests".into(),
+            Self::PullRequest | Self::BranchWithPullRequest => "pull requests".into(),
             Self::Documentation(class) => class.describe(),
         }
     }

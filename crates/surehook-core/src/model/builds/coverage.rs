@@ -12,7 +12,8 @@ use uuid::Uuid;
 
 use super::attribution::{Attribution, Dated, Report, Sighting, dated};
 use super::precedent::Precedents;
-use super::reporter::{ANY_CONTEXT, Reporter};
+use super::proof::UsualCi;
+use super::reporter::ANY_CONTEXT;
 use super::rivals::SharedPush;
 use super::status::{CommitStatus, StatusState, Trigger, decisive};
 use super::{BuildTarget, ContextGlob, Ending, PushOrder, Update, UpdateKind, blocked_runs, checks};
@@ -43,9 +44,13 @@ pub struct Reports {
     pub shares_builds: bool,
     /// The CI server's precedents, if the endpoint expects only usual builds.
     pub precedents: Option<Precedents>,
+    /// It applies only to the glob `*` of such an endpoint.
+    pub usual_ci: UsualCi,
+    /// The glob is not `*`, so the statuses that remain are those of a CI server.
+    pub(super) is_glob_chosen: bool,
+    /// The statuses of known previews and bots. Only those of failed checks remain in `statuses`.
+    pub(super) auxiliary_ids: HashSet<i64>,
     skipped_pipelines: Vec<Report>,
-    /// Statuses of previews or bots have been removed.
-    has_auxiliary_statuses: bool,
     endpoint_id: Uuid,
 }
 
@@ -78,8 +83,10 @@ pub struct Coverage<'a> {
     /// The update has no status, because the commit's build is assumed to be that of this other branch or tag.
     pub assumed_for: Option<&'a str>,
     /// The update has no status, and another ref has got the build of its commit or of a later update's, or only
-    /// previews and bots have reported.
+    /// bystanders have reported.
     pub has_only_foreign_builds: bool,
+    /// The status that would decide the update's own build if it were [proof](super::proof) of one.
+    pub bystander: Option<&'a CommitStatus>,
     /// The forge has skipped the update's pipeline.
     pub is_skipped: bool,
     /// The build, or a later one that can have canceled it, waits for a person.
@@ -95,6 +102,7 @@ struct Builds<'a> {
     accepted: Option<Progress<'a>>,
     /// Another ref that is assumed to have got a build.
     taken_by: Option<&'a Update>,
+    bystander: Option<&'a CommitStatus>,
 }
 
 /// The builds of the updates that follow one update, until its ref or pull request ends.
@@ -110,7 +118,7 @@ impl Reports {
     /// The facts as one endpoint sees them: only the statuses whose context matches, of builds that an update can have
     /// started. An invalid glob matches nothing.
     pub fn for_endpoint(mut self, endpoint_id: Uuid, glob: &str) -> Self {
-        let is_any_context = glob == ANY_CONTEXT;
+        self.is_glob_chosen = glob != ANY_CONTEXT;
         let glob = ContextGlob::parse(glob).ok();
         self.statuses.retain(|_, reports| {
             blocked_runs::mark_approvals(reports);
@@ -120,7 +128,9 @@ impl Reports {
             reports.retain(|report| report.origin.trigger != Some(Trigger::Unrelated));
             !reports.is_empty()
         });
-        if is_any_context {
+        if self.is_glob_chosen {
+            self.usual_ci = UsualCi::default();
+        } else {
             self.remove_auxiliary_statuses();
         }
 
@@ -132,18 +142,6 @@ impl Reports {
 
         self.later.retain(|_, update| update.commits().any(|sha| self.statuses.contains_key(sha)));
         Self { endpoint_id, ..self }
-    }
-
-    /// Does nothing for an endpoint that expects all builds.
-    fn remove_auxiliary_statuses(&mut self) {
-        let Some(usual_builder) = self.precedents.as_ref().map(Precedents::builder) else { return };
-        self.statuses.retain(|_, reports| {
-            let builder = Reporter::builder_among(reports.iter().map(Reporter::of)).max(usual_builder);
-            let reported = reports.len();
-            reports.retain(|report| Reporter::of(report) == builder);
-            self.has_auxiliary_statuses |= reports.len() < reported;
-            !reports.is_empty()
-        });
     }
 
     /// Why the scopes or filters of an endpoint demand no build for an event.
@@ -229,7 +227,8 @@ impl Reports {
             ending: exemption.or(ref_ending),
             is_optional: own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
-            has_only_foreign_builds: deciding.is_none() && self.has_foreign_builds(push.order(), &builds),
+            has_only_foreign_builds: deciding.is_none() && self.has_foreign_builds(update, &builds),
+            bystander: builds.bystander.filter(|_| own.is_none()),
             is_skipped: self.skipped_pipelines.iter().any(is_of_update),
             awaits_approval: of_commit.iter().chain(&later.newest).any(|progress| progress.awaits_approval),
             approved_at: of_commit.iter().chain(&later.newest).filter_map(|progress| progress.approved_at).max(),
@@ -261,27 +260,56 @@ impl Reports {
         LaterBuilds { result, covering, newest }
     }
 
-    /// Whether a preview or bot has reported, or another ref has got the build of this push or of a later one.
-    fn has_foreign_builds(&self, order: PushOrder, builds: &Builds<'_>) -> bool {
-        self.has_auxiliary_statuses
+    /// Whether a bystander has reported, or another ref has got the build of this update or of a later one.
+    fn has_foreign_builds(&self, update: &Update, builds: &Builds<'_>) -> bool {
+        !self.auxiliary_ids.is_empty()
+            || self.statuses.values().flatten().any(|report| !self.proves(&update.class, report))
             || builds.taken_by.is_some()
-            || self.later_updates(order).any(|update| self.builds(update).taken_by.is_some())
+            || self.later_updates(update.target.order()).any(|later| self.builds(later).taken_by.is_some())
     }
 
+    /// The proofs decide whether there is a build, and all statuses decide its result.
     fn builds(&self, update: &Update) -> Builds<'_> {
-        let BuildTarget { commit_sha, after_sha, pushed_at, .. } = &update.target;
-        let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
-        let all = dated(self.reports_of([commit_sha].into_iter().chain(tag_object)));
+        let all = self.statuses_of_head(update);
+        let proofs = Vec::from_iter(all.iter().filter(|dated| self.proves(&update.class, dated.report)).copied());
+        let proven = self.builds_among(update, &proofs);
+        if proofs.len() == all.len() {
+            return proven;
+        }
 
+        let reported = self.builds_among(update, &all);
+        let unproven = reported.own.or(reported.accepted.filter(|_| proven.accepted.is_none()));
+        Builds {
+            own: proven.own.map(|own| reported.own.unwrap_or(own)),
+            accepted: proven.accepted.and(reported.accepted),
+            taken_by: proven.taken_by,
+            bystander: unproven.map(|progress| progress.status),
+        }
+    }
+
+    fn builds_among<'a>(&'a self, update: &Update, statuses: &[Dated<'a>]) -> Builds<'a> {
         let attribution = self.attribution(update);
-        let (own, taken_by) = attribution.own(&all);
-        let accepted = if attribution.accepts_any_build(&all) { Progress::of(&all) } else { None };
+        let (own, taken_by) = attribution.own(statuses);
+        let accepted = if attribution.accepts_any_build(statuses) { Progress::of(statuses) } else { None };
 
+        let pushed_at = update.target.pushed_at;
         Builds {
             own: Progress::of(&own),
+            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(pushed_at), ..build }),
             taken_by,
-            accepted: accepted.map(|build| Progress { reported_at: build.reported_at.max(*pushed_at), ..build }),
+            bystander: None,
         }
+    }
+
+    /// The statuses that belong to an update, whether or not they prove a build.
+    pub(super) fn own_statuses(&self, update: &Update) -> Vec<Dated<'_>> {
+        self.attribution(update).own(&self.statuses_of_head(update)).0
+    }
+
+    fn statuses_of_head(&self, update: &Update) -> Vec<Dated<'_>> {
+        let BuildTarget { commit_sha, after_sha, .. } = &update.target;
+        let tag_object = Some(after_sha).filter(|sha| *sha != commit_sha);
+        dated(self.reports_of([commit_sha].into_iter().chain(tag_object)))
     }
 
     fn attribution<'u>(&self, update: &'u Update) -> Attribution<'u, '_> {
@@ -310,7 +338,7 @@ impl Reports {
 
         let mut statuses = dated(self.statuses.get(commit)?);
         statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
-        Progress::of(&statuses)
+        self.proven_progress(update, &statuses)
     }
 
     /// A build of any commit that the update brought shows that the CI server has moved on.
@@ -319,8 +347,13 @@ impl Reports {
         builds.own.or(builds.accepted).or_else(|| {
             let mut inner = dated(self.reports_of(&update.inner_commits));
             inner.retain(|dated| dated.started_at >= self.notified_at(update) && !dated.report.excludes(update));
-            Progress::of(&inner)
+            self.proven_progress(update, &inner)
         })
+    }
+
+    fn proven_progress<'a>(&self, update: &Update, statuses: &[Dated<'a>]) -> Option<Progress<'a>> {
+        let has_proof = statuses.iter().any(|dated| self.proves(&update.class, dated.report));
+        if has_proof { Progress::of(statuses) } else { None }
     }
 
     /// The earliest time at which the CI server can have got the update's webhook.

@@ -11,6 +11,9 @@
 //! | A person's commit | Starts | 2 |
 //! | A release commit | Excused | 2 |
 //! | A release commit | Starts | 0 |
+//!
+//! A key that alone has started three builds is *proven*: its misses show a broken workflow rather than a path filter, so
+//! only an operator can excuse it.
 
 use std::collections::BTreeMap;
 
@@ -22,12 +25,15 @@ use super::{BuildTarget, Reports, UpdateClass};
 
 /// A key with this count needs no build.
 pub const MISSES_TO_EXCUSE: i16 = 2;
+/// A key that alone has started this many builds is proven.
+pub const BUILDS_TO_PROVE: i16 = 3;
 /// The most keys of one repository and endpoint.
 const KEYS_MAX: usize = 500;
 /// The most commits beneath an unbuilt head whose statuses are read.
 const INNER_HEADS_MAX: usize = 3;
 
-/// The keys of one repository whose builds have been missing at one endpoint. Every change is idempotent.
+/// The keys of one repository whose builds have been missing at one endpoint, or that alone have started builds.
+/// Every change is idempotent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Excuses(pub BTreeMap<(UpdateClass, ChangeKey), MissCount>);
 
@@ -37,6 +43,8 @@ pub struct MissCount {
     pub misses: i16,
     /// A further miss waits for the next build of the class.
     pub has_uncounted_miss: bool,
+    /// The builds of updates that had no other key, up to [`BUILDS_TO_PROVE`].
+    pub lone_builds: i16,
     /// The time of the update that last changed it. Misses are noticed later than builds, so this restores their order.
     pub pushed_at: Timestamp,
 }
@@ -44,15 +52,19 @@ pub struct MissCount {
 impl Excuses {
     /// Whether the update needs no build.
     pub fn cover(&self, update: &UpdateKeys) -> bool {
-        let is_excused = |key| self.0.get(&key).is_some_and(|count| count.is_excused());
-        !update.keys.is_empty() && keys_with_class(update).all(is_excused)
+        self.are_all(update, MissCount::is_excused)
+    }
+
+    /// Whether the update would need no build if none of its keys were proven.
+    pub(super) fn are_all_missed_twice(&self, update: &UpdateKeys) -> bool {
+        self.are_all(update, MissCount::is_missed_twice)
     }
 
     /// Records that the update's build has never started.
     pub fn record_miss(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
         for key in keys_with_class(update) {
-            let count = self.0.entry(key).or_insert(MissCount { misses: 0, has_uncounted_miss: true, pushed_at });
-            if !count.has_uncounted_miss && !count.is_excused() && count.pushed_at <= pushed_at {
+            let count = self.0.entry(key).or_insert(MissCount::new(pushed_at));
+            if !count.has_uncounted_miss && !count.is_missed_twice() && count.pushed_at <= pushed_at {
                 count.has_uncounted_miss = true;
                 count.pushed_at = pushed_at;
             }
@@ -63,20 +75,24 @@ impl Excuses {
     /// Records that the update's build has started in time and without help.
     pub fn record_build(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
         self.clear(update);
+        self.count_lone_build(update, pushed_at);
 
         for ((class, _), count) in &mut self.0 {
             if *class == update.class && count.has_uncounted_miss && count.pushed_at < pushed_at {
-                *count = MissCount { misses: count.misses + 1, has_uncounted_miss: false, pushed_at };
+                *count = MissCount { misses: count.misses + 1, has_uncounted_miss: false, pushed_at, ..*count };
             }
         }
     }
 
-    /// Forgets the keys of an update that was built, however late. If one of them has never been missed, that one can
-    /// have started the build, so the others stay.
+    /// Forgets the misses of an update that was built, however late. If one of its keys has never been missed, that one
+    /// can have started the build, so the others stay.
     pub fn clear(&mut self, update: &UpdateKeys) {
-        if keys_with_class(update).all(|key| self.0.contains_key(&key)) {
-            for key in keys_with_class(update) {
-                self.0.remove(&key);
+        if !self.are_all(update, MissCount::is_missed) {
+            return;
+        }
+        for key in keys_with_class(update) {
+            if let Some(count) = self.0.remove(&key).filter(|count| count.lone_builds > 0) {
+                self.0.insert(key, MissCount { misses: 0, has_uncounted_miss: false, ..count });
             }
         }
     }
@@ -84,15 +100,30 @@ impl Excuses {
     /// Excuses the update's keys at once, because an operator says so.
     pub fn remember(&mut self, update: &UpdateKeys, now: Timestamp) {
         for key in keys_with_class(update) {
-            self.0.insert(key, MissCount { misses: MISSES_TO_EXCUSE, has_uncounted_miss: false, pushed_at: now });
+            self.0.insert(key, MissCount { misses: MISSES_TO_EXCUSE, ..MissCount::new(now) });
         }
         self.enforce_limit();
     }
 
-    /// Forgets the oldest keys, and the excused ones last.
+    fn are_all(&self, update: &UpdateKeys, condition: fn(MissCount) -> bool) -> bool {
+        !update.keys.is_empty() && keys_with_class(update).all(|key| self.0.get(&key).copied().is_some_and(condition))
+    }
+
+    fn count_lone_build(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
+        let Some(key) = keys_with_class(update).next().filter(|_| update.keys.len() == 1) else { return };
+        let count = self.0.entry(key).or_insert(MissCount::new(Timestamp::MIN));
+        if count.lone_builds < BUILDS_TO_PROVE && count.pushed_at < pushed_at {
+            count.lone_builds += 1;
+            count.pushed_at = pushed_at;
+        }
+        self.enforce_limit();
+    }
+
+    /// Forgets the oldest keys, and the excused and proven ones last.
     fn enforce_limit(&mut self) {
+        let worth = |count: &MissCount| (count.is_excused(), count.is_proven(), count.pushed_at);
         while self.0.len() > KEYS_MAX
-            && let Some((key, _)) = self.0.iter().min_by_key(|(_, count)| (count.is_excused(), count.pushed_at))
+            && let Some((key, _)) = self.0.iter().min_by_key(|(_, count)| worth(count))
         {
             let key = key.clone();
             self.0.remove(&key);
@@ -101,8 +132,24 @@ impl Excuses {
 }
 
 impl MissCount {
-    fn is_excused(self) -> bool {
+    fn new(pushed_at: Timestamp) -> Self {
+        Self { misses: 0, has_uncounted_miss: false, lone_builds: 0, pushed_at }
+    }
+
+    fn is_missed(self) -> bool {
+        self.misses > 0 || self.has_uncounted_miss
+    }
+
+    fn is_missed_twice(self) -> bool {
         self.misses >= MISSES_TO_EXCUSE
+    }
+
+    fn is_proven(self) -> bool {
+        self.lone_builds >= BUILDS_TO_PROVE
+    }
+
+    fn is_excused(self) -> bool {
+        self.is_missed_twice() && !self.is_proven()
     }
 }
 
@@ -121,7 +168,11 @@ impl Reports {
     pub fn built_inner_head(&self, push: &BuildTarget) -> Option<&str> {
         let update = self.own.get(&push.event_id)?;
         let is_for_update = |dated: &Dated<'_>| {
-            dated.started_at >= update.earliest_at && dated.report.fits(&update.class) && !dated.report.excludes(update)
+            let report = dated.report;
+            dated.started_at >= update.earliest_at
+                && report.fits(&update.class)
+                && !report.excludes(update)
+                && self.proves(&update.class, report)
         };
         let is_built =
             |commit: &&str| dated(self.statuses.get(*commit).into_iter().flatten()).iter().any(is_for_update);

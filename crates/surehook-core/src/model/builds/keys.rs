@@ -42,6 +42,30 @@ pub struct EventKeys {
     pub built_earlier: Option<UpdateKeys>,
 }
 
+/// What `--remember` needs to know about an update whose build has never started.
+#[derive(Clone, Debug)]
+pub struct MissedUpdate {
+    pub keys: UpdateKeys,
+    /// See [`super::Reports::unrecognized_contexts`]. If there are any, they are accepted instead of the keys.
+    pub unrecognized_contexts: Vec<String>,
+}
+
+impl MissedUpdate {
+    /// The updates that open no alert once it is remembered.
+    pub fn describe(&self) -> String {
+        match self.unrecognized_contexts.as_slice() {
+            [] => self.keys.describe(),
+            contexts => describe_accepted(contexts),
+        }
+    }
+}
+
+/// The updates that open no alert because these contexts count as those of a CI server.
+pub fn describe_accepted<'c>(contexts: impl IntoIterator<Item = &'c String>) -> String {
+    let contexts = Vec::from_iter(contexts.into_iter().map(String::as_str));
+    format!("updates with a status of {}, which counts as a CI", contexts.join(" or "))
+}
+
 impl EventKeys {
     /// `built_head` is the result of [`super::Reports::built_inner_head`].
     pub fn of_push(push: &PushEvent, built_head: Option<&str>) -> Self {
@@ -98,6 +122,12 @@ impl UpdateKeys {
             by_person.entry(&key.person).or_default().push(&key.area);
         }
         Vec::from_iter(by_person.iter().map(|(person, areas)| self.describe_person(person, areas))).join("; ")
+    }
+
+    /// The top-level directories of its areas. `None` if its paths are unknown.
+    pub(super) fn directories(&self) -> Option<BTreeSet<String>> {
+        let directories = self.keys.iter().filter_map(|key| key.area.split_once('/'));
+        (!self.keys.is_empty()).then(|| directories.map(|(directory, _)| directory.to_owned()).collect())
     }
 
     fn describe_person(&self, person: &str, areas: &[&str]) -> String {

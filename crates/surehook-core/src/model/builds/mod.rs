@@ -4,11 +4,12 @@
 //! 2. The store gathers each `update` and `status` as [`Reports`]. `attribution` and `rivals` decide which statuses
 //!    belong to an update, and `checks` which of those are current. `coverage` adds later updates and the ref's end.
 //!    `foreign_build` recognizes another branch's build, and `blocked_runs` an approval in Gitea Actions.
-//!    `reporter` recognizes previews and bots.
+//!    `reporter` classifies the services that report, and `proof` decides whose statuses prove a build.
 //! 3. [`Expectation::advance`] applies the deadlines, and `queue` postpones them behind earlier builds.
 //! 4. `verdict` decides what becomes of an overdue build. With `usual`, it needs a `precedent` for the update's
 //!    `class`, and no entry in `excuses` for its `keys`. `rescue` searches for a reason not to send a withheld webhook.
 //!
+//! `record` keeps what has built the latest updates, for `proof` and for `stops`, which finds a workflow that has stopped.
 //! `sample` compares an endpoint's settings with existing heads, and `unmatched` with its latest builds.
 
 mod attribution;
@@ -20,13 +21,16 @@ pub mod excuses;
 mod foreign_build;
 pub mod keys;
 pub mod precedent;
+mod proof;
 pub mod pull_request;
 mod queue;
+pub mod record;
 mod reporter;
 pub mod rescue;
 mod rivals;
 pub mod sample;
 pub mod status;
+pub mod stops;
 #[cfg(test)]
 mod tests;
 pub mod unmatched;
@@ -45,7 +49,9 @@ use uuid::Uuid;
 pub use self::attribution::{Report, Sighting, SightingKind};
 pub use self::class::{UpdateClass, is_only_documentation};
 pub use self::coverage::{Coverage, Progress, Reports};
+pub use self::proof::UsualCi;
 pub use self::queue::{AwaitedBuild, QUEUE_WAIT_MAX, Queue, QueueDecision, QueueEntry, QueuePlace};
+pub use self::reporter::ANY_CONTEXT;
 pub use self::rivals::{PUSHED_TOGETHER_WITHIN, SharedPush};
 pub use self::update::{SkipRequest, Update, UpdateKind, short_ref_name};
 use super::pushes::payload::PushEvent;
@@ -194,18 +200,21 @@ impl History {
     }
 }
 
-/// A glob for contexts. Like contexts, it ignores case.
-pub struct ContextGlob(GlobMatcher);
+/// A glob for contexts. Like contexts, it ignores case. The usual one, `*`, needs no matcher.
+pub struct ContextGlob(Option<GlobMatcher>);
 
 impl ContextGlob {
     pub fn parse(text: &str) -> Result<Self, String> {
+        if text == ANY_CONTEXT {
+            return Ok(Self(None));
+        }
         let glob = GlobBuilder::new(text).case_insensitive(true).build().map_err(|error| error.kind().to_string())?;
-        Ok(Self(glob.compile_matcher()))
+        Ok(Self(Some(glob.compile_matcher())))
     }
 
     /// A context such as `test [linux]` also matches itself.
     pub fn matches(&self, context: &str) -> bool {
-        self.0.is_match(context) || self.0.glob().glob() == context
+        self.0.as_ref().is_none_or(|matcher| matcher.is_match(context) || matcher.glob().glob() == context)
     }
 }
 
@@ -241,7 +250,7 @@ impl Expectation {
 
     /// Applies the deadlines. A dismissed build changes only when it reports.
     pub fn advance(self, coverage: Coverage<'_>, limits: Limits, now: Timestamp) -> Self {
-        // A later poll or result has shown that its statuses belong to another ref.
+        // A later poll or result has shown that its statuses belong to another ref, or prove no build.
         if coverage.has_only_foreign_builds && self.started_at.is_some() && !self.is_past_deadline() {
             return Self {
                 state: ExpectationState::Expected,

@@ -5,6 +5,8 @@
 //! For example, a commit is pushed only to `main`, and `test` starts at once. That is a *precedent* for the default
 //! branch. If it is pushed together with the tag `v1.0` and `test` runs once, either ref can have started the build, so
 //! nothing is learned. Two successful builds that start within the deadline are precedents for both.
+//!
+//! One build that a branch shares with its pull request is a precedent for that pair, and for neither alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +75,18 @@ impl Precedents {
             || (class.is_tag() && tag_families >= TAG_FAMILIES_FOR_ALL)
     }
 
+    /// Whether the update is a pull request whose commit needs a build, although it is unknown which ref starts that.
+    /// Where branches are known to be built, the branch's own build is the one that is missing.
+    pub(super) fn has_pair_for(&self, update: &Update) -> bool {
+        let branch = UpdateClass::of(&format!("refs/heads/{}", update.branch), None);
+        let is_pair =
+            update.class == UpdateClass::PullRequest && !update.is_from_fork && branch == UpdateClass::OrdinaryBranch;
+
+        let pair = UpdateClass::BranchWithPullRequest;
+        let needed = if update.is_documentation { pair.documentation() } else { pair };
+        is_pair && self.has(&needed) && !self.has(&branch)
+    }
+
     /// Whether the builds of such an update have something left to teach. Releases before 0.9.0 stored only the name of
     /// the default branch, so its role may be unknown although it has a precedent.
     pub fn are_incomplete_for(&self, update: &Update) -> bool {
@@ -95,7 +109,8 @@ impl Precedents {
         let mut checks: BTreeMap<(Check<'_>, Option<&str>), Vec<Dated<'_>>> = BTreeMap::new();
         for dated in dated(reports) {
             let report = dated.report;
-            if !report.origin.is_skipped && report.trigger() != Some(Trigger::Manual) {
+            let has_run = !report.origin.is_skipped && report.origin.start_failure.is_none();
+            if has_run && report.trigger() != Some(Trigger::Manual) {
                 checks.entry((report.check(), report.origin.branch.as_deref())).or_default().push(dated);
             }
         }
@@ -195,6 +210,11 @@ fn class_of_shared_build(context: &str, mut causes: Vec<&BuildCause>) -> Option<
     // A CI server that builds ordinary branches also builds the branch that they are merged into.
     if causes.iter().any(|cause| cause.class.is_special_branch()) {
         causes.retain(|cause| cause.class != UpdateClass::OrdinaryBranch);
+    }
+
+    let classes = BTreeSet::from_iter(causes.iter().map(|cause| &cause.class));
+    if classes == BTreeSet::from([&UpdateClass::OrdinaryBranch, &UpdateClass::PullRequest]) {
+        return Some(UpdateClass::BranchWithPullRequest);
     }
     only_class(&causes)
 }

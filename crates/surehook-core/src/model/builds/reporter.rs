@@ -1,29 +1,46 @@
-//! Tells the statuses of CI servers from those of previews and bots, which say nothing about the tests.
+//! Classifies the service behind a status: a recognized CI server, a preview, a bot, or an unknown one.
 //!
-//! Suppose that a commit has `ci/test`, `Vercel` and `renovate/stability-days`. With `--expect-builds usual`, the glob
-//! `*` accepts only `ci/test`: Vercel's success would hide a lost build, and Renovate's status stays pending for days.
-//! In a repository without a CI server, the preview is the build. A bot's status never is.
+//! Suppose that a commit has `ci/test`, `Vercel` and `renovate/stability-days`. Only `ci/test` says anything about the
+//! tests: Vercel's success would hide a lost build, and Renovate's status stays pending for days. In a repository
+//! without a CI server, the preview is the build. A bot's status never is. `proof` applies this.
 
 use super::Report;
 use super::status::Trigger;
 
 /// The glob that leaves the choice of contexts to surehook.
-pub(super) const ANY_CONTEXT: &str = "*";
+pub const ANY_CONTEXT: &str = "*";
 
-/// Only its name gives a service away: it reports on at least as many heads as the CI server does.
 const BOT_WORDS: &str = "codecov coveralls sonarcloud snyk gitguardian coderabbit mergify renovate cla dco wip";
 const PREVIEW_WORDS: &str = "preview previews vercel netlify cloudflare amplify readthedocs chromatic atlantis";
-/// Unlike `atlantis/plan`, it stays pending until a person acts.
-const ATLANTIS_APPLY: &str = "atlantis/apply";
-/// The rest of such a context is the name of a job, which can have any word.
-const CI_PREFIXES: [&str; 5] = ["ci/", "continuous-integration/", "buildbot/", "buildkite/", "jenkins/"];
+/// Unlike `atlantis/plan`, the first stays pending until a person acts.
+const BOT_PREFIXES: [&str; 4] = ["atlantis/apply", "verification/cla-", "cla-assistant", "cla-bot"];
+/// The rest of such a context is the name of a job or project, which can have any word.
+const CI_PREFIXES: [&str; 7] =
+    ["ci/", "continuous-integration/", "buildbot/", "buildkite/", "jenkins/", "teamcity/", "aws codebuild "];
+/// The slugs of the apps through which CI servers report check runs begin with these.
+const CI_APPS: &str = "github-actions appveyor azure-pipelines bitrise buildkite circleci cirrus-ci codemagic \
+    google-cloud-build jenkins semaphore teamcity travis-ci xcode-cloud";
+/// The event in the context of a workflow that comes from the base branch, such as a labeler.
+const BASE_EVENT: &str = "(pull_request_target)";
 
 /// The kind of service behind a status, ordered by how much it says about the build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reporter {
     Bot,
+    /// It is the build only if nothing better reports. That also suits a context which merely contains a bot's name.
     Preview,
+    /// A recognized CI server, or a service of which nothing is known.
     CiServer,
+}
+
+/// One workflow, pipeline or CI server, whichever event has started it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Workflow {
+    pub(super) id: String,
+    /// For people.
+    pub(super) name: String,
+    /// The name is that of one of its jobs.
+    pub(super) is_named_by_job: bool,
 }
 
 /// Whether a context is that of a preview or a bot.
@@ -32,18 +49,17 @@ pub(crate) fn is_auxiliary(context: &str) -> bool {
 }
 
 impl Reporter {
-    /// A forge names the trigger only for the jobs of its own CI.
     pub(super) fn of(report: &Report) -> Self {
-        if report.origin.trigger.is_some() { Self::CiServer } else { Self::named_in(&report.status.context) }
+        if report.has_ci_origin() { Self::CiServer } else { Self::named_in(&report.status.context) }
     }
 
     pub(super) fn named_in(context: &str) -> Self {
         let context = context.to_lowercase();
-        if Trigger::named_in(&context).is_some() || CI_PREFIXES.iter().any(|prefix| context.starts_with(prefix)) {
+        if is_ci_context(&context) {
             Self::CiServer
-        } else if has_word(&context, BOT_WORDS) || context.starts_with(ATLANTIS_APPLY) {
+        } else if is_bot_context(&context) {
             Self::Bot
-        } else if has_word(&context, PREVIEW_WORDS) {
+        } else if has_word(&context, PREVIEW_WORDS) || has_word(&context, BOT_WORDS) {
             Self::Preview
         } else {
             Self::CiServer
@@ -52,11 +68,75 @@ impl Reporter {
 
     /// The kind whose statuses are the builds, where all of these report.
     pub(super) fn builder_among(reporters: impl IntoIterator<Item = Self>) -> Self {
-        reporters.into_iter().fold(Self::Preview, Ord::max)
+        if reporters.into_iter().any(|reporter| reporter == Self::CiServer) { Self::CiServer } else { Self::Preview }
     }
+}
+
+impl Report {
+    /// Whether it is known to be a CI server's work on the commit's own code.
+    pub(super) fn is_recognized(&self) -> bool {
+        !self.is_from_base() && (self.has_ci_origin() || is_ci_context(&self.status.context.to_lowercase()))
+    }
+
+    pub(super) fn is_from_base(&self) -> bool {
+        self.origin.is_from_base || self.status.context.ends_with(BASE_EVENT)
+    }
+
+    /// The forge's id separates workflows where it has one, because the name of each run can differ.
+    pub(super) fn workflow(&self) -> Workflow {
+        let context = &self.status.context;
+        if let Some((id, is_run)) = self.origin.workflow_id() {
+            return Workflow { id: format!("workflow {id}"), name: context.clone(), is_named_by_job: !is_run };
+        }
+
+        let name = match self.origin.app() {
+            Some(app) => app.to_owned(),
+            None if self.has_ci_origin() => "pipeline".to_owned(),
+            None => workflow_named_in(context),
+        };
+        Workflow { id: name.to_lowercase(), name, is_named_by_job: false }
+    }
+
+    /// A forge names the trigger only for the jobs of its own CI.
+    fn has_ci_origin(&self) -> bool {
+        let origin = &self.origin;
+        let is_ci_app = |app: &str| CI_APPS.split_whitespace().any(|known| app.starts_with(known));
+        origin.trigger.is_some()
+            || origin.workflow_id().is_some()
+            || origin.is_pipeline()
+            || origin.app().is_some_and(is_ci_app)
+    }
+}
+
+/// `context` is in lowercase.
+fn is_ci_context(context: &str) -> bool {
+    Trigger::named_in(context).is_some() || CI_PREFIXES.iter().any(|prefix| context.starts_with(prefix))
+}
+
+/// A bot's name begins its context or a part of it, as in `security/snyk (acme)`. `cla-service/test` is no bot's.
+fn is_bot_context(context: &str) -> bool {
+    let mut first_words = context.split('/').filter_map(|part| part.split([' ', ':']).next());
+    first_words.any(|word| BOT_WORDS.split(' ').any(|known| known == word))
+        || BOT_PREFIXES.iter().any(|prefix| context.starts_with(prefix))
 }
 
 fn has_word(context: &str, known_words: &str) -> bool {
     let mut words = context.split(|character: char| !character.is_alphanumeric());
     words.any(|word| known_words.split(' ').any(|known| known == word))
+}
+
+/// Removes the job and the event from `CI / test (push)`, `ci/circleci: test` or `ci/woodpecker/push/test`.
+fn workflow_named_in(context: &str) -> String {
+    let without_job = context.split_once(" / ").or(context.split_once(": ")).map_or(context, |(start, _)| start);
+    if Trigger::named_in(context).is_none() {
+        return without_job.to_owned();
+    }
+
+    let without_event = match without_job.rsplit_once(" (") {
+        Some((start, _)) if without_job == context => start,
+        _ => without_job,
+    };
+    let parts = without_event.split('/').enumerate();
+    let kept = parts.filter(|(index, part)| !(1..=2).contains(index) || Trigger::of_word(part).is_none());
+    Vec::from_iter(kept.map(|(_, part)| part)).join("/")
 }

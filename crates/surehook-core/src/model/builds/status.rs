@@ -105,6 +105,25 @@ pub struct StatusOrigin {
     pub start_failure: Option<StartFailure>,
 }
 
+impl StatusOrigin {
+    /// The id of its workflow, and whether it is the whole run instead of a job. The forms of `source` are stored.
+    pub(super) fn workflow_id(&self) -> Option<(&str, bool)> {
+        let of_run = self.source.strip_prefix("run of ");
+        let id = of_run.unwrap_or(&self.source).strip_prefix("workflow ")?.split(' ').next()?;
+        Some((id, of_run.is_some()))
+    }
+
+    /// Whether it is a whole pipeline of the forge's own CI.
+    pub(super) fn is_pipeline(&self) -> bool {
+        self.source.starts_with("pipeline ")
+    }
+
+    /// The slug of the app that has reported a check run.
+    pub(super) fn app(&self) -> Option<&str> {
+        self.source.strip_prefix("app ")
+    }
+}
+
 /// Why a failed workflow run or pipeline executed nothing. It is stored, so names must not change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "snake_case")]
@@ -156,7 +175,7 @@ impl Trigger {
         Self::of_word(second).or(Self::of_word(third))
     }
 
-    fn of_word(word: &str) -> Option<Self> {
+    pub(super) fn of_word(word: &str) -> Option<Self> {
         match word {
             "push" | "branch" => Some(Self::Branch),
             "tag" => Some(Self::Tag),

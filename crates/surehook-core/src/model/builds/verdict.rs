@@ -13,7 +13,7 @@ use super::excuses::Excuses;
 use super::keys::UpdateKeys;
 use super::precedent::Precedents;
 use super::rescue::RescueObstacle;
-use super::{Coverage, Ending, Expectation, QUEUE_WAIT_MAX, SkipRequest, UpdateClass};
+use super::{Coverage, Ending, Expectation, QUEUE_WAIT_MAX, SkipRequest, Update, UpdateClass};
 
 /// A newer push can come one deadline later, and then has two of its own.
 const WAITED_DEADLINES_MAX: i64 = 3;
@@ -52,6 +52,8 @@ pub enum Precedent {
     /// The endpoint expects a build of every update.
     Unneeded,
     Found,
+    /// It is enough for a page, but not for a rescue.
+    Probable,
     /// The CI server builds the class, but not the updates with the same keys.
     Excused,
     Absent,
@@ -118,8 +120,26 @@ impl Precedent {
             Self::Absent
         } else if excuses.cover(keys) {
             Self::Excused
+        } else if excuses.are_all_missed_twice(keys) {
+            Self::Probable
         } else {
             Self::Found
+        }
+    }
+
+    /// Like [`Self::of`], for an update that can be a pull request. Any build of its commit satisfies such a pair.
+    pub fn of_update(
+        precedents: &Precedents,
+        update: &Update,
+        is_commit_built: bool,
+        excuses: &Excuses,
+        keys: &UpdateKeys,
+    ) -> Self {
+        match Self::of(precedents, &update.precedent_class(), excuses, keys) {
+            Self::Absent if is_commit_built || !precedents.has_pair_for(update) => Self::Absent,
+            Self::Absent if excuses.cover(keys) => Self::Excused,
+            Self::Absent => Self::Probable,
+            known => known,
         }
     }
 }
@@ -161,7 +181,7 @@ impl OverdueBuild {
             Precedent::Excused => return Verdict::Dismiss(Ending::UsuallyUnbuilt),
             Precedent::Unknown if self.can_wait() => return Verdict::Wait,
             Precedent::Unknown | Precedent::Unreadable => return Verdict::Dismiss(Ending::UnknownPrecedent),
-            Precedent::Unneeded | Precedent::Found => {}
+            Precedent::Unneeded | Precedent::Found | Precedent::Probable => {}
         }
 
         match self.rescue {
@@ -179,6 +199,9 @@ impl OverdueBuild {
             (WebhookState::Withheld, Proof::Pending(obstacle) | Proof::Refuted(obstacle)) => {
                 Verdict::Miss(Some(obstacle))
             }
+            (WebhookState::Withheld, Proof::Complete) if self.precedent == Precedent::Probable => {
+                Verdict::Miss(Some(RescueObstacle::MayBeSkipped))
+            }
             // The files of the skipped push could pass a path filter that the last push did not.
             (WebhookState::Withheld, Proof::Complete) if self.skip == SkipRequest::EarlierPush => {
                 Verdict::Miss(Some(RescueObstacle::MayOverrideSkip))
@@ -195,7 +218,7 @@ impl OverdueBuild {
 
 #[cfg(test)]
 mod tests {
-    use super::RescueObstacle::{MayBeBuilt, MayOverrideSkip, Outdated};
+    use super::RescueObstacle::{MayBeBuilt, MayBeSkipped, MayOverrideSkip, Outdated};
     use super::Verdict::{Dismiss, Miss, Rescue, Wait};
     use super::WebhookState::{Other, Unsettled, Withheld};
     use super::*;
@@ -240,6 +263,7 @@ mod tests {
             (old(usual(Precedent::Unknown)), Dismiss(Ending::UnknownPrecedent)),
             (lost, Rescue),
             (old(lost), Rescue),
+            (OverdueBuild { precedent: Precedent::Probable, ..lost }, Miss(Some(MayBeSkipped))),
             (marked(lost), Dismiss(Ending::SkipRequested)),
             (OverdueBuild { skip: SkipRequest::LastPush, ..lost }, Dismiss(Ending::MayHidePush)),
             (OverdueBuild { precedent: Precedent::Absent, ..lost }, Dismiss(Ending::NoPrecedent)),

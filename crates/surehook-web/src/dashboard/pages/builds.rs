@@ -75,6 +75,7 @@ async fn dismiss(visit: Visit) -> PageResult {
         endpoint: form.text("endpoint").to_owned(),
         event_id: form.typed("event")?,
         remember: form.text("remember") == "true",
+        ..DismissBuilds::default()
     };
     let dismissed = builds::dismiss(visit.admin()?, request).await?;
     Ok(visit.done(dismissed.summary()))

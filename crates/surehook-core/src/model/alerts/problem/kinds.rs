@@ -81,6 +81,7 @@ impl Kind {
             | Self::EndpointPaused
             | Self::RescuesRepeated
             | Self::StatusesUnmatched
+            | Self::WorkflowStopped
             | Self::EndpointUnused => Some(format!("endpoints/{name}")),
             Self::RepositoryUnavailable
             | Self::RepositoryHeld
@@ -158,6 +159,11 @@ kinds! {
         "List the builds: surehook build list --state missing --endpoint {name}",
         "Correct the CI server, then see how to start the build: surehook delivery explain DELIVERY",
         "If the build is not needed (with usual builds, --remember also silences similar ones): surehook build dismiss DELIVERY",
+    ];
+    /// A workflow or CI server ran for 20 updates in a row, and has missed three while another still runs.
+    WorkflowStopped = "workflow_stopped", Some(Warning), explained_by: [], remedy: [
+        "Check that its file is valid, that it is enabled, and that its triggers still match. Its next run resolves the alert.",
+        "If it was stopped on purpose (--repo selects one repository): surehook build dismiss --endpoint {name} --stopped",
     ];
     /// An alert endpoint is paused, or does not accept alerts.
     AlertEndpointFailing = "alert_endpoint_failing", Some(Error), explained_by: [], remedy: [

@@ -36,7 +36,8 @@ impl Scopes {
             | Kind::OldestPending
             | Kind::RemoteRefsMissing
             | Kind::RemoteRejected
-            | Kind::RemoteUnreachable => found.host.clone(),
+            | Kind::RemoteUnreachable
+            | Kind::WorkflowStopped => found.host.clone(),
             Kind::StorageUnavailable => found.storage_id.map(String::from),
             _ => found.watch_id.or(found.storage_id).map(String::from),
         });

@@ -27,6 +27,9 @@ fn play(story: &str) -> Excuses {
             "own" => excuses.clear(&release()),
             "remember" => excuses.remember(&release(), now),
             "build" => excuses.record_build(&code, now),
+            "alone" => excuses.record_build(&change("bot", &["VERSION"]), now),
+            "older-alone" => excuses.record_build(&change("bot", &["VERSION"]), at(0)),
+            "together" => excuses.record_build(&release(), now),
             "older-build" => excuses.record_build(&code, at(0)),
             "late-build" => excuses.clear(&code),
             "wider-build" => excuses.record_build(&change("bot", &["VERSION", "Makefile"]), now),
@@ -53,6 +56,12 @@ fn two_misses_excuse_an_update_if_a_build_of_its_class_has_followed_each() {
         ("miss build miss build wider-build", true),
         ("remember", true),
         ("remember own", false),
+        ("alone alone miss build miss build", true),
+        ("alone alone alone miss build miss build", false),
+        ("alone miss build alone own alone miss build miss build", false),
+        ("alone older-alone older-alone miss build miss build", true),
+        ("together together together miss build miss build", true),
+        ("alone alone alone remember", true),
     ] {
         assert_eq!(play(story).cover(&release()), is_excused, "{story}");
     }

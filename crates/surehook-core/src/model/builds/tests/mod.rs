@@ -7,6 +7,7 @@ mod excuses;
 mod own_builds;
 mod precedents;
 mod queues;
+mod records;
 mod reporters;
 mod rescues;
 mod timeline;

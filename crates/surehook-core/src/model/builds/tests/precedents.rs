@@ -6,8 +6,12 @@ use uuid::Uuid;
 use super::timeline::{at, check, commit, row};
 use crate::model::builds::ExpectationState::{Finished, Missing};
 use crate::model::builds::UpdateKind::Reset;
+use crate::model::builds::excuses::Excuses;
+use crate::model::builds::keys::UpdateKeys;
 use crate::model::builds::precedent::{BuildCause, Precedents};
+use crate::model::builds::status::StartFailure;
 use crate::model::builds::status::StatusState::{Failure, Success};
+use crate::model::builds::verdict::Precedent;
 use crate::model::builds::{Update, UpdateClass};
 use crate::model::pushes::payload::{Commit, PushEvent};
 
@@ -15,8 +19,12 @@ const MAIN: &str = "heads/main";
 const TOPIC: &str = "heads/topic";
 const TAG: &str = "tags/v1";
 const PULL: &str = "pull/1/head";
+const PAIR: &str = "pair";
 
 fn class(name: &str) -> UpdateClass {
+    if name == PAIR {
+        return UpdateClass::BranchWithPullRequest;
+    }
     UpdateClass::of(&format!("refs/{name}"), Some("edge"))
 }
 
@@ -68,13 +76,14 @@ fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
     let pushed = |seconds, name| BuildCause { from: Some(at(seconds)), until: at(seconds + 300), ..existing(name) };
     let built = |context| row("").status(10, "a", context, Success);
     let twice = |first| row("").status(10, "a", "ci", first).status(60, "a", "ci", Success);
+    let unexecuted = built("ci").origin(|origin| origin.start_failure = Some(StartFailure::InvalidFile));
     for (name, statuses, causes, expected) in [
         ("one ref", built("ci"), vec![existing(TOPIC)], &[TOPIC][..]),
         ("a merged branch", built("ci"), vec![pushed(0, TOPIC), pushed(5, MAIN)], &[MAIN]),
         ("a branch that is merged later", built("ci"), vec![pushed(0, TOPIC), pushed(20, MAIN)], &[TOPIC]),
-        ("a branch with a pull request", built("ci"), vec![pushed(0, TOPIC), pushed(0, PULL)], &[]),
+        ("a branch with a pull request", built("ci"), vec![pushed(0, TOPIC), pushed(0, PULL)], &[PAIR]),
         ("a build for each", twice(Success), vec![pushed(0, TOPIC), pushed(0, PULL)], &[TOPIC, PULL]),
-        ("a rerun", twice(Failure), vec![pushed(0, TOPIC), pushed(0, PULL)], &[]),
+        ("a rerun", twice(Failure), vec![pushed(0, TOPIC), pushed(0, PULL)], &[PAIR]),
         ("a context for pull requests", built("buildbot/pull_request/test"), vec![existing(TOPIC)], &[PULL]),
         ("an existing tag on main", twice(Success), vec![existing(MAIN), existing(TAG)], &[]),
         ("a context for branches", built("ci/woodpecker/push/x"), vec![existing(MAIN), existing(TAG)], &[MAIN]),
@@ -84,12 +93,33 @@ fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
         ("a manual run", built("ci/woodpecker/manual/x"), vec![pushed(0, TOPIC)], &[]),
         ("a build long after the push", built("ci"), vec![pushed(-900, TOPIC)], &[]),
         ("a scheduled run", built("Nightly / test (schedule)"), vec![existing(MAIN)], &[]),
+        ("a run that executed nothing", unexecuted, vec![existing(MAIN)], &[]),
         ("a skipped job", built("ci").skipped(), vec![existing(MAIN)], &[]),
     ] {
         let mut precedents = Precedents::default();
         precedents.learn(&statuses.reports().statuses["a"], &causes);
         let learned = Vec::from_iter(precedents.0.into_iter().map(|(class, _)| class));
         assert_eq!(learned, Vec::from_iter(expected.iter().copied().map(class)), "{name}");
+    }
+}
+
+#[test]
+fn the_precedent_of_a_pair_pages_only_for_a_pull_request_without_any_build() {
+    let pull = |branch: &str, is_fork| Update { branch: branch.into(), ..row("").pull_request(is_fork).update };
+    let branch = Update { class: class(TOPIC), ..row("").update };
+    for (name, built, update, is_commit_built, expected) in [
+        ("no build", &[PAIR][..], pull("topic", false), false, Precedent::Probable),
+        ("an earlier build of the branch", &[PAIR], pull("topic", false), true, Precedent::Absent),
+        ("the branch alone", &[PAIR], branch, false, Precedent::Absent),
+        ("a fork", &[PAIR], pull("topic", true), false, Precedent::Absent),
+        ("a special branch", &[PAIR], pull("develop", false), false, Precedent::Absent),
+        ("the branch's build is missing", &[PAIR, TOPIC], pull("topic", false), false, Precedent::Absent),
+        ("pull requests are built", &[PAIR, PULL], pull("topic", false), false, Precedent::Found),
+    ] {
+        let precedents = Precedents(built.iter().map(|name| (class(name), "ci".into())).collect());
+        let keys = UpdateKeys::unknown(update.class.clone());
+        let found = Precedent::of_update(&precedents, &update, is_commit_built, &Excuses::default(), &keys);
+        assert_eq!(found, expected, "{name}");
     }
 }
 

@@ -1,11 +1,12 @@
-//! The statuses of previews and bots, beside those of a CI server or without one.
+//! The statuses of previews, bots and other bystanders, beside those of a CI server or without one.
 
 use super::timeline::{Timeline, check, row};
 use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Running};
-use crate::model::builds::UpdateClass::{OrdinaryBranch, PullRequest};
+use crate::model::builds::UpdateClass::{BranchWithPullRequest, OrdinaryBranch, PullRequest};
+use crate::model::builds::UsualCi;
 use crate::model::builds::precedent::Precedents;
-use crate::model::builds::status::StatusState::{Pending, Success};
-use crate::model::builds::status::Trigger;
+use crate::model::builds::status::StatusState::{Failure, Pending, Success};
+use crate::model::builds::status::{StartFailure, Trigger};
 
 fn with_ci(name: &'static str) -> Timeline {
     row(name).with_precedents(&[PullRequest]).result_within(3600)
@@ -56,8 +57,79 @@ fn a_status_that_is_ignored_is_no_precedent() {
         ("vercel", "license/cla", "*", true),
         ("renovate/stability-days", "license/cla", "*", false),
         ("ci/preview", "test", "*", true),
+        ("aws codebuild eu-west-1 (cla-service)", "test", "*", true),
+        ("cla-service/test", "license/cla", "*", true),
+        ("build (renovate-runner)", "wip", "*", true),
+        ("security/snyk (acme)", "dco", "*", false),
     ] {
         let all = Precedents([(OrdinaryBranch, of_branch.into()), (PullRequest, of_pull_request.into())].into());
         assert_eq!(all.matching(glob).has(&OrdinaryBranch), expects_branches, "{of_branch}, {of_pull_request}, {glob}");
     }
+}
+
+#[test]
+fn an_auxiliary_status_fails_a_build_but_does_not_prove_it() {
+    let tested = |context| with_ci(context).status(10, "a", "test", Success).status(20, "a", context, Failure);
+    check([
+        tested("security/snyk").expect_status("a", Failure),
+        tested("e2e-preview").expect_status("a", Failure),
+        tested("Vercel").status(30, "a", "Vercel", Success).expect_status("a", Success),
+        with_ci("it fails alone").status(10, "a", "security/snyk", Failure).expect(300, Missing),
+        without_ci("a CI server has a bot's word").status(10, "a", "cla-service/test", Success).expect(300, Finished),
+    ]);
+}
+
+#[test]
+fn beside_a_usual_ci_server_nothing_else_proves_a_build() {
+    let passed = |context| with_ci(context).with_usual_ci().status(10, "a", context, Success);
+    let labeled = with_ci("a labeler").pull_request(false).with_usual_ci().status(10, "a", "label", Success);
+    check([
+        passed("Review").expect(300, Missing),
+        passed("CodeQL").run("app github-advanced-security", 1, 5).expect(300, Missing),
+        passed("Label / label (pull_request_target)").expect(300, Missing),
+        labeled.started_by(Trigger::PullRequest).origin(|origin| origin.is_from_base = true).expect(300, Missing),
+        passed("Review").push(20, "b").status(30, "b", "Review", Success).expect(300, Missing),
+        passed("Review").status(10, "a", "test", Success).started_by(Trigger::Push).of("other").expect(300, Missing),
+        passed("test").started_by(Trigger::Push).expect(300, Finished),
+        passed("test").run("app circleci-checks", 1, 5).expect(300, Finished),
+        passed("buildkite/app").expect(300, Finished),
+        passed("Review").glob("rev*").expect(300, Finished),
+        with_ci("no CI server is usual").status(10, "a", "Review", Success).expect(300, Finished),
+        // An unknown context may be the real CI server.
+        passed("ci/lint").status(10, "a", "test", Pending).expect(300, Running),
+        passed("ci/lint").status(10, "a", "test", Failure).expect_status("a", Failure),
+        with_ci("the CI server becomes usual")
+            .status(10, "a", "Review", Success)
+            .expect(10, Finished)
+            .with_usual_ci()
+            .expect(20, Expected),
+    ]);
+}
+
+#[test]
+fn a_run_that_executed_nothing_has_not_started() {
+    let broken = |timeline: Timeline| {
+        timeline.status(10, "a", "ci", Failure).origin(|origin| origin.start_failure = Some(StartFailure::Startup))
+    };
+    check([
+        broken(row("all builds are expected")).expect(300, Missing),
+        broken(with_ci("usual builds are expected")).expect(300, Missing),
+        broken(row("another workflow has run")).status(20, "a", "lint", Success).expect_status("a", Failure),
+    ]);
+}
+
+#[test]
+fn a_bystander_is_no_precedent_where_a_ci_server_is_usual() {
+    let documentation = PullRequest.documentation();
+    let classes = [documentation.clone(), BranchWithPullRequest, OrdinaryBranch];
+    let all = Precedents(classes.iter().map(|class| (class.clone(), "review".into())).collect());
+    let mut usual_ci = UsualCi {
+        classes: [PullRequest.to_key()].into(),
+        unrecognized: ["review".into()].into(),
+        ..UsualCi::default()
+    };
+    assert_eq!(usual_ci.own_precedents(all.clone()).0, [(OrdinaryBranch, "review".into())].into());
+
+    usual_ci.accepted.insert("review".into());
+    assert!(usual_ci.own_precedents(all).has(&documentation));
 }

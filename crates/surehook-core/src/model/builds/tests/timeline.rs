@@ -168,6 +168,12 @@ impl Timeline {
         self
     }
 
+    /// A recognized CI server usually builds the update's class.
+    pub(super) fn with_usual_ci(mut self) -> Self {
+        self.facts.usual_ci.classes.insert(self.update.class.to_key());
+        self
+    }
+
     /// `--send never` or `if-missing`
     pub(super) fn with_own_webhook(mut self) -> Self {
         self.facts.has_own_webhook = true;
@@ -275,8 +281,13 @@ impl Timeline {
     }
 
     /// The job of the last status did not run.
-    pub(super) fn skipped(mut self) -> Self {
-        self.statuses.last_mut().unwrap().origin.is_skipped = true;
+    pub(super) fn skipped(self) -> Self {
+        self.origin(|origin| origin.is_skipped = true)
+    }
+
+    /// Changes what the forge says about the last status.
+    pub(super) fn origin(mut self, change: impl FnOnce(&mut StatusOrigin)) -> Self {
+        change(&mut self.statuses.last_mut().unwrap().origin);
         self
     }
 

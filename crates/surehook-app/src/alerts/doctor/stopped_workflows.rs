@@ -1,0 +1,69 @@
+//! Checks that no workflow has stopped. An endpoint has one problem, whose members are the repositories.
+
+use std::collections::BTreeSet;
+
+use surehook_core::model::alerts::problem::{Kind, Member, Problem};
+use surehook_core::model::builds::stops::StoppedWorkflow;
+use surehook_outbox::Database;
+use surehook_outbox::internal::endpoints::{self, BuildDeadline};
+use surehook_store::builds::records::{self, RecordSummary};
+
+use super::Finding;
+use crate::AppError;
+use crate::wording::count;
+
+/// The most workflows, and the most repositories, in one text.
+const NAMED_MAX: usize = 5;
+
+pub(super) async fn check(database: &Database) -> Result<Vec<Finding>, AppError> {
+    let mut deadlines = endpoints::build_deadlines(database).await?;
+    deadlines.retain(|deadline| deadline.expects_only_usual);
+    if deadlines.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let endpoint_ids = Vec::from_iter(deadlines.iter().map(|deadline| deadline.endpoint_id));
+    let found = records::with_stopped_workflows(&database.session().await?, &endpoint_ids).await?;
+    Ok(deadlines.iter().filter_map(|deadline| problem(deadline, &found)).map(Finding::problem).collect())
+}
+
+fn problem(deadline: &BuildDeadline, found: &[RecordSummary]) -> Option<Problem> {
+    let mut members = Vec::new();
+    for summary in found.iter().filter(|summary| summary.endpoint_id == deadline.endpoint_id) {
+        let record = summary.record.clone().for_glob(&deadline.context);
+        if let Some(details) = describe(&summary.repository, record.stopped()) {
+            members.push(Member { details: Some(details), ..Member::new(summary.repository_id, &summary.repository) });
+        }
+    }
+
+    let details = match &mut members[..] {
+        [] => return None,
+        [only] => only.details.take()?,
+        [first, ..] => {
+            let example = first.details.clone()?;
+            let repositories = named(members.iter().map(|member| member.name.as_str()));
+            format!("workflows have stopped in {repositories}. For example, {example}")
+        }
+    };
+    Some(Problem::new(Kind::WorkflowStopped, deadline.endpoint_id, &deadline.name, details).with_members(members))
+}
+
+fn describe(repository: &str, stopped: &[StoppedWorkflow]) -> Option<String> {
+    let first = stopped.first()?;
+    let names = BTreeSet::from_iter(stopped.iter().map(|workflow| format!("\"{}\"", workflow.name)));
+    let subject = if names.len() == 1 { "a workflow has" } else { "workflows have" };
+    Some(format!(
+        "{subject} stopped in {repository}: {}. Other workflows still run, but \"{}\" has missed the {} since commit \
+         {:.12}",
+        named(names.iter().map(String::as_str)),
+        first.name,
+        first.updates,
+        first.first_missed,
+    ))
+}
+
+fn named<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    let others = names.len().saturating_sub(NAMED_MAX);
+    let listed = Vec::from_iter(names.take(NAMED_MAX)).join(", ");
+    if others == 0 { listed } else { format!("{listed} and {}", count(others, "other", "others")) }
+}

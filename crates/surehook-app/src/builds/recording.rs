@@ -1,0 +1,126 @@
+//! Adds the builds of a survey to their repository's record, which shows its usual CI server and its workflows.
+
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use surehook_core::model::builds::record::{BuildRecord, RecordedUpdate};
+use surehook_core::model::builds::{ExpectationState, Reports, Update};
+use surehook_outbox::internal::endpoints::BuildDeadline;
+use surehook_outbox::{Database, DatabaseError};
+use surehook_store::builds::expected::{self, ExpectedBuild};
+use surehook_store::builds::precedents::DueSurvey;
+use surehook_store::builds::{keys, records, status_reads};
+use uuid::Uuid;
+
+use super::read_reports;
+use super::reader::{ExtraRead, ReadError, client_of, read_now};
+
+/// The record of one survey's repository and endpoint.
+pub(super) struct Recorder<'a> {
+    pub(super) database: &'a Database,
+    pub(super) due: &'a DueSurvey,
+    pub(super) deadline: &'a BuildDeadline,
+    pub(super) record: BuildRecord,
+}
+
+impl<'a> Recorder<'a> {
+    pub(super) async fn open(
+        database: &'a Database,
+        due: &'a DueSurvey,
+        deadline: &'a BuildDeadline,
+    ) -> Result<Self, DatabaseError> {
+        let record = records::find(&database.session().await?, due.endpoint_id, due.repository_id).await?;
+        Ok(Self { database, due, deadline, record: record.for_glob(&deadline.context) })
+    }
+
+    pub(super) async fn change(&mut self, rule: impl FnOnce(&mut BuildRecord)) -> Result<(), DatabaseError> {
+        let key = (self.due.endpoint_id, self.due.repository_id);
+        self.record = records::change(self.database, key, &self.deadline.context, |record, _| rule(record)).await?;
+        Ok(())
+    }
+
+    /// Records the survey's updates, which are oldest first. Returns the events of those that must be recorded later.
+    pub(super) async fn record_all(&mut self, updates: &[Update]) -> Result<Vec<Uuid>, ReadError> {
+        let mut builds = expected::of_events(self.database, &self.due.event_ids).await?;
+        builds.retain(|build| build.endpoint_id == self.due.endpoint_id && build.expectation.started_at.is_some());
+
+        let mut postponed = Vec::new();
+        for update in updates {
+            let event_id = update.target.event_id;
+            if update.retires_workflow() {
+                self.change(|record| record.retire(update.target.pushed_at)).await?;
+            }
+            if let Some(build) = builds.iter().find(|build| build.push.event_id == event_id)
+                && !Box::pin(self.record_build(build, update)).await?
+            {
+                postponed.push(event_id);
+            }
+        }
+        Ok(postponed)
+    }
+
+    /// Returns false if a workflow that the build lacks may still report.
+    async fn record_build(&mut self, build: &ExpectedBuild, update: &Update) -> Result<bool, ReadError> {
+        let keys = keys::of_update(self.database, update, None).await?.head;
+        let mut reports = read_reports(self.database, &[&build.push], self.deadline).await?;
+        // The record may have been seeded since a bystander finished the build.
+        if reports.coverage(&build.push).bystander.is_some() {
+            reconsider(self.database, build, self.deadline, &reports, self.due.as_of).await?;
+        }
+
+        let mut recorded = reports.recorded_update(&build.push, &keys);
+        if recorded.as_ref().is_some_and(|recorded| self.record.is_unusual(&update.class, recorded)) {
+            if !self.read_after_deadline(build).await? {
+                return Ok(false);
+            }
+            reports = read_reports(self.database, &[&build.push], self.deadline).await?;
+            recorded = reports.recorded_update(&build.push, &keys);
+        }
+
+        self.add(update, &reports, recorded).await?;
+        Ok(true)
+    }
+
+    /// A finished build is not read again otherwise. Returns false before its deadline, or if the read fails.
+    async fn read_after_deadline(&self, build: &ExpectedBuild) -> Result<bool, ReadError> {
+        let waited = self.due.as_of.duration_since(build.expectation.counted_from);
+        if waited < SignedDuration::from_secs(self.deadline.within_s.into()) {
+            return Ok(false);
+        }
+
+        let Some(source) = status_reads::source(self.database, self.due.repository_id).await? else { return Ok(true) };
+        let client = client_of(self.database, source.connection_id).await?.keeping_reserve();
+        let read = read_now(self.database, client, &source, &build.push.commit_sha, Duration::ZERO).await?;
+        Ok(read != ExtraRead::Failed)
+    }
+
+    async fn add(
+        &mut self,
+        update: &Update,
+        reports: &Reports,
+        recorded: Option<RecordedUpdate>,
+    ) -> Result<(), DatabaseError> {
+        self.change(|record| {
+            record.note_contexts(reports.statuses.values().flatten());
+            record.add(&update.class, recorded);
+        })
+        .await
+    }
+}
+
+/// Stores the state that a build has after a change of the record. The deadline check notices only new statuses, and
+/// alone decides that a build is missing.
+pub(super) async fn reconsider(
+    database: &Database,
+    build: &ExpectedBuild,
+    deadline: &BuildDeadline,
+    reports: &Reports,
+    now: Timestamp,
+) -> Result<(), DatabaseError> {
+    let coverage = reports.coverage(&build.push);
+    let next = build.expectation.advance(coverage, (deadline.within_s, deadline.result_within_s), now);
+    if next == build.expectation || next.state == ExpectationState::Missing {
+        return Ok(());
+    }
+    expected::save(database, build, next, coverage, None).await
+}

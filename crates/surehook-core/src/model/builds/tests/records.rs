@@ -1,0 +1,164 @@
+//! What the record of recent builds concludes: the usual CI server, and the workflows that have stopped.
+
+use std::collections::BTreeSet;
+
+use super::timeline::{Timeline, at, row};
+use crate::model::builds::UpdateClass;
+use crate::model::builds::keys::UpdateKeys;
+use crate::model::builds::record::{BuildRecord, RecordedUpdate};
+use crate::model::builds::status::StatusState::{Failure, Success};
+use crate::model::builds::status::{StartFailure, Trigger};
+
+fn main() -> UpdateClass {
+    UpdateClass::DefaultBranch("main".into())
+}
+
+/// Plays steps such as `20*lint,test`, one update a second. `-` is an update that only a bystander has built, and
+/// `retire` deletes a file. `@NAME` is a changed directory, and `+NAME` a property. Each update has its own ref.
+fn play(class: &UpdateClass, story: &str) -> BuildRecord {
+    let mut record = BuildRecord::default();
+    let mut second = 0;
+    for step in story.split(' ') {
+        let (times, step) = step.split_once('*').map_or((1, step), |(times, step)| (times.parse().unwrap(), step));
+        for _ in 0..times {
+            second += 1;
+            if step == "retire" {
+                record.retire(at(second));
+            } else {
+                record.add(class, [update(step, second)]);
+            }
+        }
+    }
+    record
+}
+
+fn update(step: &str, second: i64) -> RecordedUpdate {
+    let (step, property) = step.split_once('+').unwrap_or((step, ""));
+    let (workflows, directory) = step.split_once('@').map_or((step, None), |(start, name)| (start, Some(name)));
+    let workflows = workflows.split(',').filter(|name| *name != "-");
+    RecordedUpdate {
+        commit: second.to_string(),
+        ref_name: if property == "same-ref" { "same".into() } else { second.to_string() },
+        pushed_at: at(second),
+        workflows: workflows.map(|name| (name.into(), name.into())).collect(),
+        is_conclusive: step != "-" && property != "failed",
+        is_documentation: property == "docs",
+        is_from_fork: property == "fork",
+        directories: directory.map(|name| BTreeSet::from([name.to_owned()])),
+    }
+}
+
+fn stopped(class: &UpdateClass, story: &str) -> String {
+    Vec::from_iter(play(class, story).stopped().iter().map(|workflow| workflow.name.as_str())).join(",")
+}
+
+#[test]
+fn a_ci_server_is_usual_with_three_quarters_of_the_last_twenty_builds() {
+    for (story, is_usual) in [
+        ("2*test", false),
+        ("3*test", true),
+        ("- 3*test", true),
+        ("2*- 5*test", false),
+        ("30*- 14*test", false),
+        ("30*- 15*test", true),
+        ("20*test 6*-", false),
+    ] {
+        assert_eq!(play(&main(), story).usual_ci().builds(&main()), is_usual, "{story}");
+    }
+    assert!(!play(&main(), "20*test").usual_ci().builds(&UpdateClass::PullRequest));
+    assert!(!play(&main(), "20*test").for_glob("other").usual_ci().builds(&main()));
+}
+
+#[test]
+fn a_workflow_stops_with_three_misses_after_twenty_runs() {
+    for (story, expected) in [
+        ("20*lint,test 3*lint", "test"),
+        ("20*lint,test 2*lint", ""),
+        ("19*lint,test 30*lint", ""),
+        ("20*lint,test lint lint,test 2*lint", ""),
+        ("20*lint,test 200*lint", "test"),
+        ("20*lint,test 3*lint lint,test", ""),
+        // A rename, and a filtered workflow that happens to run.
+        ("20*lint,test 3*lint,tests", ""),
+        ("20*lint,test lint,docs 2*lint", "test"),
+        ("20*lint,test retire 3*lint", ""),
+        ("20*lint,test 3*lint retire 30*lint", ""),
+        ("20*lint,test retire lint,test 3*lint", "test"),
+        ("20*lint,deploy 3*lint+failed", ""),
+        ("20*lint,test 3*lint+docs", ""),
+        ("20*lint,test+docs 3*lint+docs", "test"),
+        ("10*lint,test lint+docs 10*lint,test 3*lint", "test"),
+        ("20*lint,test@api 3*lint@web", ""),
+        ("20*lint,test@api lint@.github 2*lint@api", "test"),
+        ("10*lint,test@api 10*lint,test@web 3*lint@other", "test"),
+    ] {
+        assert_eq!(stopped(&main(), story), expected, "{story}");
+    }
+}
+
+#[test]
+fn pull_requests_can_lack_a_workflow_for_their_own_reasons() {
+    for (story, expected) in [
+        ("20*lint,test 3*lint", "test"),
+        ("20*lint,test 5*lint+same-ref", ""),
+        ("20*lint,test 3*lint+fork", ""),
+        ("20*lint,test+fork 3*lint+fork", "test"),
+        ("20*lint,test retire 2*lint,test 3*lint", ""),
+    ] {
+        assert_eq!(stopped(&UpdateClass::PullRequest, story), expected, "{story}");
+    }
+}
+
+#[test]
+fn only_an_update_that_lacks_something_regular_waits_for_its_deadline() {
+    for (story, next, is_unusual) in [
+        ("20*lint,test", "lint", true),
+        ("20*lint,test", "lint,test", false),
+        ("19*lint,test", "lint", false),
+        ("test", "-", true),
+        ("20*-", "-", false),
+    ] {
+        assert_eq!(play(&main(), story).is_unusual(&main(), &update(next, 100)), is_unusual, "{story}, then {next}");
+    }
+}
+
+#[test]
+fn times_in_the_future_do_not_stay_the_newest() {
+    let mut record = play(&main(), "20*lint,test");
+    record.limit_times(at(-10));
+    record.add(&main(), [-9, -8, -7].map(|second| update("lint", second)));
+    assert_eq!(record.stopped().len(), 1);
+}
+
+#[test]
+fn a_workflow_is_recorded_without_its_jobs_and_events() {
+    let usual = || row("").with_precedents(&[main()]);
+    let with = |context| usual().status(10, "a", context, Success);
+    let job = |context, source| with(context).run(source, 1, 5).started_by(Trigger::Push);
+    let recorded =
+        |timeline: &Timeline| timeline.reports().recorded_update(&timeline.update.target, &UpdateKeys::unknown(main()));
+
+    for (timeline, id, name) in [
+        (with("CI / test (push)"), "ci", "CI"),
+        (with("ci/woodpecker/push/test"), "ci/woodpecker/test", "ci/woodpecker/test"),
+        (with("ci/circleci: test"), "ci/circleci", "ci/circleci"),
+        (with("test").run("app circleci-checks", 1, 5), "circleci-checks", "circleci-checks"),
+        (job("test", ""), "pipeline", "pipeline"),
+        (job("Tests", "run of workflow 7 for a ref"), "workflow 7", "Tests"),
+        (with("test").glob("te*"), "test", "test"),
+    ] {
+        assert_eq!(recorded(&timeline).unwrap().workflows, [(id.into(), name.into())].into());
+    }
+
+    assert!(recorded(&with("review")).unwrap().workflows.is_empty());
+    assert_eq!(recorded(&with("review").with_usual_ci()), None);
+    for (context, is_conclusive) in [("buildbot/test", false), ("CI / test (push)", true)] {
+        assert_eq!(recorded(&usual().status(10, "a", context, Failure)).unwrap().is_conclusive, is_conclusive);
+    }
+
+    let broken = with("ci/lint").status(10, "a", "ci/test", Failure).origin(|origin| {
+        origin.start_failure = Some(StartFailure::InvalidFile);
+    });
+    let broken = recorded(&broken).unwrap();
+    assert!(broken.is_conclusive && broken.workflows.len() == 1, "{broken:?}");
+}

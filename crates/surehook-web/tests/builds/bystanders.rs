@@ -1,0 +1,192 @@
+//! Only the CI server's own work proves a build. Core's `reporters` and `records` tests have the cases.
+
+use serde_json::{Value, json};
+use surehook_app::pushes::progress::ProgressResult::{Failure, Success};
+use surehook_app::{builds, endpoints};
+use surehook_test_app::{DeadlineCheck, ForgeSite, request};
+use surehook_testkit::forge::{Dialect, Run, RunOutcome};
+use surehook_testkit::receiver::Receiver;
+
+use super::deadlines::assert_status;
+use super::forge_results::{APP, deliver, prepare, push};
+use crate::problems::{assert_cleared, assert_reported};
+
+const TESTS: Run<'_> = Run { workflow: "Tests", event: "push", branch: "main" };
+const LINT: Run<'_> = Run { workflow: "Lint", ..TESTS };
+
+/// Watches a repository whose default branch has this many earlier commits, on each of which `report` has reported.
+async fn watch(
+    dialect: Dialect,
+    receiver: &Receiver,
+    send: &str,
+    commits: usize,
+    report: impl Fn(&ForgeSite, &str),
+) -> ForgeSite {
+    let (site, _) = prepare(dialect, receiver, json!({ "send": send, "expect_builds": "usual" })).await;
+    for _ in 0..commits {
+        report(&site, &site.mock.commit(APP, "main"));
+    }
+    // They arrive while the endpoint has no deadline.
+    let worker = site.test.start_worker();
+    deliver(&site).await;
+    worker.stop().await;
+    site.test.execute("UPDATE endpoints SET updated_at = clock_timestamp()").await;
+    site
+}
+
+/// Lets the surveys of finished builds run, which wait for a poll. Returns the state of the newest build.
+async fn settle(site: &ForgeSite, check: &mut DeadlineCheck<'_>) -> String {
+    check.states_after(2).await;
+    deliver(site).await;
+    site.test.execute("UPDATE expected_builds SET survey_due_at = now() WHERE survey_due_at IS NOT NULL").await;
+    check.states_after(2).await.rsplit(' ').next().unwrap().to_owned()
+}
+
+async fn dismiss(site: &ForgeSite, mut options: Value) -> String {
+    options["endpoint"] = "ci".into();
+    builds::dismiss(&site.test.app, request(options)).await.unwrap().summary()
+}
+
+#[tokio::test]
+async fn a_bystander_passes_the_gate_until_the_deadline_and_then_hides_no_loss() {
+    let receiver = Receiver::accepting().await;
+    let review =
+        |site: &ForgeSite, sha: &str| site.mock.set_app_check_run(APP, sha, "reviewer", "Review", Some("success"));
+    let site = watch(Dialect::Github, &receiver, "if-missing", 3, |site, sha| {
+        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+        review(site, sha);
+    })
+    .await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    let lost = push(&site, "main").await;
+    review(&site, &lost);
+    assert_eq!(check.states_after(0).await, "expected");
+    assert_status(test, &lost, Success, "; the usual CI has not reported a build").await;
+
+    assert_eq!(settle(&site, &mut check).await, "missing");
+    assert_status(test, &lost, Failure, "reported no build in time").await;
+    let alert = assert_reported(test, "build_missing").await.to_string();
+    assert!(alert.contains(r#"The commit has only \"Review\""#), "{alert}");
+    assert!(receiver.requests().is_empty(), "the bystander may be a CI server");
+}
+
+#[tokio::test]
+async fn an_operator_accepts_an_unrecognized_ci_server_with_one_action() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Gitea, &receiver, "never", 3, |site, sha| {
+        site.mock.add_status(APP, sha, "Lint / lint (push)", "success");
+    })
+    .await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+
+    for _ in 0..2 {
+        site.mock.add_status(APP, &push(&site, "main").await, "tests", "success");
+        assert_eq!(settle(&site, &mut check).await, "missing");
+    }
+    let event_id = test.builds(json!({})).await[0]["event_id"].clone();
+    let summary = dismiss(&site, json!({ "event_id": event_id, "remember": true })).await;
+    assert!(summary.contains("a status of tests, which counts as a CI"), "{summary}");
+    assert_cleared(test, "build_missing").await;
+    assert_eq!(endpoints::show(&test.app, "ci").await.unwrap().excused_updates.len(), 1);
+
+    site.mock.add_status(APP, &push(&site, "main").await, "tests", "success");
+    assert_eq!(settle(&site, &mut check).await, "finished");
+    push(&site, "main").await;
+    assert_eq!(settle(&site, &mut check).await, "missing", "a build without any status is still lost");
+
+    assert_eq!(builds::forget(&test.app, request(json!({ "endpoint": "ci" }))).await.unwrap().forgotten, 1);
+    site.mock.add_status(APP, &push(&site, "main").await, "tests", "success");
+    assert_eq!(settle(&site, &mut check).await, "missing");
+}
+
+#[tokio::test]
+async fn a_known_bot_that_fails_fails_the_gate() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Gitea, &receiver, "never", 1, |site, sha| {
+        site.mock.add_status(APP, sha, "test", "success");
+    })
+    .await;
+    let _worker = site.test.start_worker();
+    let mut check = site.test.start_deadline_check().await;
+
+    let sha = push(&site, "main").await;
+    site.mock.add_status(APP, &sha, "security/snyk", "failure");
+    assert_eq!(check.states_after(0).await, "expected");
+    assert_status(&site.test, &sha, Failure, "ci failed security/snyk").await;
+    site.mock.add_status(APP, &sha, "test", "success");
+    assert_status(&site.test, &sha, Failure, "ci failed security/snyk").await;
+}
+
+#[tokio::test]
+async fn a_run_that_executed_nothing_is_missing_with_its_cause_and_is_not_rescued() {
+    for (dialect, outcome, cause) in [
+        (Dialect::Github, RunOutcome::NoSteps, "its jobs failed without a runner"),
+        (Dialect::Gitlab, RunOutcome::InvalidFile, "its file is invalid"),
+    ] {
+        let receiver = Receiver::accepting().await;
+        let site = watch(dialect, &receiver, "if-missing", 1, |site, sha| {
+            site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+        })
+        .await;
+        let test = &site.test;
+        let _worker = test.start_worker();
+        let mut check = test.start_deadline_check().await;
+
+        let sha = push(&site, "main").await;
+        let run = site.mock.add_run(APP, &sha, TESTS, outcome);
+        assert_eq!(check.states_after(0).await, "expected");
+        assert_status(test, &sha, Failure, "ci failed").await;
+
+        assert_eq!(settle(&site, &mut check).await, "missing");
+        let alert = assert_reported(test, "build_missing").await.to_string();
+        assert!(alert.contains(&format!("executed nothing: {cause}")), "{alert}");
+        assert!(receiver.requests().is_empty());
+
+        site.mock.rerun(APP, run, RunOutcome::Passed);
+        assert_eq!(settle(&site, &mut check).await, "finished", "{dialect:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_of_two_workflows_stops_until_an_operator_accepts_that() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Github, &receiver, "never", 20, |site, sha| {
+        site.mock.add_run(APP, sha, TESTS, RunOutcome::Passed);
+        site.mock.add_run(APP, sha, LINT, RunOutcome::Passed);
+    })
+    .await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    let push_with_lint = async || {
+        let sha = push(&site, "main").await;
+        site.mock.add_run(APP, &sha, LINT, RunOutcome::Passed);
+        sha
+    };
+
+    // A workflow that reports after the build seemed complete is no miss.
+    let late = push_with_lint().await;
+    assert_eq!(check.states_after(2).await, "finished");
+    site.mock.add_run(APP, &late, TESTS, RunOutcome::Passed);
+
+    for _ in 0..3 {
+        assert_cleared(test, "workflow_stopped").await;
+        push_with_lint().await;
+        assert_eq!(settle(&site, &mut check).await, "finished");
+    }
+    let alert = assert_reported(test, "workflow_stopped").await.to_string();
+    assert!(alert.contains(r#"stopped in acme/app: \"Tests\""#) && alert.contains("--stopped"), "{alert}");
+
+    dismiss(&site, json!({})).await;
+    assert_reported(test, "workflow_stopped").await;
+    let summary = dismiss(&site, json!({ "stopped": true, "repository": APP })).await;
+    assert_eq!(summary, "Accepted the stopped workflows of 1 repository.");
+    push_with_lint().await;
+    settle(&site, &mut check).await;
+    assert_cleared(test, "workflow_stopped").await;
+}
