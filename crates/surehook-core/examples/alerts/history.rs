@@ -1,6 +1,6 @@
 //! Reads a file of histories, and turns its lines into the events and statuses that surehook would have stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io::BufRead;
 
 use jiff::{SignedDuration, Timestamp};
@@ -18,6 +18,9 @@ use uuid::Uuid;
 const POLL_EVERY_S: i64 = 60;
 /// The first pushes of a repository only teach, as its existing heads would.
 const TEACHING_PUSHES: u32 = 8;
+const WORKFLOWS_DIRECTORY: &str = ".github/workflows/";
+/// Leaves room for the ids of a line's statuses.
+const STATUSES_PER_LINE_MAX: i64 = 10_000;
 
 /// One update. `benches/histories/README.md` describes the fields.
 #[derive(Deserialize)]
@@ -33,10 +36,13 @@ pub(crate) struct Line {
     author: Option<String>,
     committer: Option<String>,
     skip_marker: bool,
-    pub(crate) starts_build: bool,
-    pub(crate) why_not: Option<String>,
-    contexts: Vec<String>,
+    starts_build: bool,
+    why_not: Option<String>,
+    pub(crate) contexts: Vec<String>,
     fork: Option<bool>,
+    /// Those of `paths` that it is assumed to delete.
+    #[serde(skip)]
+    removed: Vec<String>,
 }
 
 /// The updates of one ref that one poll has found.
@@ -53,16 +59,57 @@ pub(crate) fn read(input: impl BufRead) -> Result<Vec<Vec<Event>>, String> {
     let mut repositories: BTreeMap<String, Vec<Line>> = BTreeMap::new();
     for (number, text) in (1..).zip(input.lines()) {
         let text = text.map_err(|error| format!("cannot read line {number}: {error}"))?;
-        let line: Line = serde_json::from_str(&text).map_err(|error| format!("line {number} is invalid: {error}"))?;
+        let mut line: Line =
+            serde_json::from_str(&text).map_err(|error| format!("line {number} is invalid: {error}"))?;
         if line.starts_build && line.contexts.is_empty() {
             return Err(format!("line {number} starts a build, but has no contexts"));
+        }
+        if !line.starts_build {
+            line.contexts.clear();
         }
         repositories.entry(line.repo.clone()).or_default().push(Line { number, ..line });
     }
     Ok(repositories.into_values().map(poll).collect())
 }
 
+/// The time that the measured updates of one repository span.
+pub(crate) fn measured_seconds(events: &[Event]) -> f64 {
+    let mut times = events.iter().map(Event::head).filter(|line| line.is_measured()).map(|line| f64::from(line.t));
+    let first = times.next().unwrap_or(0.0);
+    times.next_back().map_or(0.0, |last| last - first)
+}
+
+/// The workflow of a context such as `test (push)`.
+pub(crate) fn workflow_of(context: &str) -> &str {
+    context.rsplit_once(" (").map_or(context, |(workflow, _)| workflow)
+}
+
+pub(crate) fn is_from_base(context: &str) -> bool {
+    context.ends_with("(pull_request_target)")
+}
+
 impl Line {
+    /// The contexts of the runs that test its own code.
+    pub(crate) fn own_contexts(&self) -> impl Iterator<Item = &String> {
+        self.contexts.iter().filter(|context| !is_from_base(context))
+    }
+
+    pub(crate) fn needs_build(&self) -> bool {
+        self.own_contexts().next().is_some()
+    }
+
+    pub(crate) fn why_unbuilt(&self) -> &str {
+        self.why_not.as_deref().unwrap_or(if self.needs_build() { "other" } else { "pull_request_target" })
+    }
+
+    /// The top-level directory that contains all of its changes, unless that configures the forge.
+    pub(crate) fn only_directory(&self) -> Option<&str> {
+        let paths = self.paths.as_ref()?;
+        let (directory, _) = paths.first()?.split_once('/')?;
+        let is_inside = |path: &String| path.split_once('/').is_some_and(|(other, _)| other == directory);
+        (paths.iter().all(is_inside) && !directory.starts_with('.')).then_some(directory)
+    }
+
     pub(crate) fn is_measured(&self) -> bool {
         self.push >= TEACHING_PUSHES
     }
@@ -76,14 +123,14 @@ impl Line {
         self.number.to_string()
     }
 
-    /// The statuses of its build, which passes at once.
-    pub(crate) fn reports(&self) -> Vec<Report> {
-        let report = |(status_id, context): (i64, &String)| Report {
+    /// The statuses of these contexts, which pass at once.
+    pub(crate) fn reports<'c>(&self, contexts: impl Iterator<Item = &'c str>) -> Vec<Report> {
+        let report = |(status_id, context): (i64, &str)| Report {
             status: CommitStatus {
                 status_id,
                 sha: self.sha(),
                 state: StatusState::Success,
-                context: context.clone(),
+                context: context.to_owned(),
                 description: None,
                 target_url: None,
                 creator: String::new(),
@@ -91,7 +138,7 @@ impl Line {
             },
             origin: StatusOrigin { branch: Some(short_ref_name(&self.ref_name).into()), ..StatusOrigin::default() },
         };
-        (0..).zip(&self.contexts).map(report).collect()
+        (i64::from(self.number) * STATUSES_PER_LINE_MAX..).zip(contexts).map(report).collect()
     }
 
     /// A push, as a check would read its head.
@@ -104,7 +151,7 @@ impl Line {
             changed_at: time(self.t.into()),
             has_skip_marker: self.skip_marker,
             paths: self.paths.clone(),
-            reports: if self.starts_build { self.reports() } else { Vec::new() },
+            reports: self.reports(self.contexts.iter().map(String::as_str)),
             ..SampledHead::default()
         }
     }
@@ -147,7 +194,8 @@ impl Event {
 }
 
 /// Combines the lines of one repository into events. Its first branch is the default one.
-fn poll(lines: Vec<Line>) -> Vec<Event> {
+fn poll(mut lines: Vec<Line>) -> Vec<Event> {
+    mark_deletions(&mut lines);
     let default_branch = lines.iter().find_map(|line| line.ref_name.strip_prefix("refs/heads/")).map(str::to_owned);
 
     let mut polled: BTreeMap<(Timestamp, String), Vec<Line>> = BTreeMap::new();
@@ -155,6 +203,29 @@ fn poll(lines: Vec<Line>) -> Vec<Event> {
         polled.entry((line.polled_at(), line.ref_name.clone())).or_default().push(line);
     }
     polled.into_values().map(|lines| Event::new(lines, default_branch.as_deref())).collect()
+}
+
+/// The histories do not mark deletions. A push deletes a workflow's file if the workflow then leaves no trace: it neither
+/// runs for a later push, nor is edited again.
+fn mark_deletions(lines: &mut [Line]) {
+    let mut later: HashSet<String> = HashSet::new();
+    for push in lines.chunk_by_mut(|one, other| one.push == other.push).rev() {
+        let mut traces = Vec::new();
+        for line in push {
+            for path in line.paths.iter().flatten() {
+                let Some((workflow, _)) = path.strip_prefix(WORKFLOWS_DIRECTORY).and_then(|name| name.rsplit_once('.'))
+                else {
+                    continue;
+                };
+                if !later.contains(workflow) && line.contexts.iter().all(|context| workflow_of(context) != workflow) {
+                    line.removed.push(path.clone());
+                }
+                traces.push(workflow.to_owned());
+            }
+            traces.extend(line.contexts.iter().map(|context| workflow_of(context).to_owned()));
+        }
+        later.extend(traces);
+    }
 }
 
 fn push_payload(lines: &[Line], head: &Line, default_branch: Option<&str>) -> PushEvent {
@@ -168,6 +239,7 @@ fn push_payload(lines: &[Line], head: &Line, default_branch: Option<&str>) -> Pu
             author: person(&line.author),
             committer: person(&line.committer),
             modified: line.paths.clone().unwrap_or_default(),
+            removed: line.removed.clone(),
             files_truncated: line.paths.is_none(),
             ..Commit::default()
         });

@@ -1,16 +1,16 @@
 //! `benches/run alerts`: replays the histories on standard input through the rules about builds, and counts false alerts
 //! and silent losses. `benches/histories/README.md` describes the data and the method.
 
+mod faults;
 mod first_check;
 mod history;
 mod replay;
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use uuid::Uuid;
-
-use self::history::{Event, Line};
+use self::faults::{Fault, lines_of};
+use self::history::Event;
 use self::replay::{Learning, Mistakes};
 
 const ROWS: [(&str, Learning); 3] = [
@@ -18,9 +18,9 @@ const ROWS: [(&str, Learning); 3] = [
     ("`usual`, and nobody acts", Learning::Unattended),
     ("`--remember` for each false alert", Learning::Remembering),
 ];
-const SINGLE_LOSSES_PERCENT: u128 = 2;
-/// An outage lasts for this many pushes in every 100.
-const OUTAGE_PUSHES: u128 = 15;
+const YEAR_S: f64 = 365.0 * 86_400.0;
+/// A shorter history counts as this long, so that one page is no high rate.
+const YEARS_MIN: f64 = 0.25;
 
 fn main() -> ExitCode {
     match history::read(std::io::stdin().lock()).and_then(|repositories| measure(&repositories)) {
@@ -33,65 +33,107 @@ fn main() -> ExitCode {
 }
 
 fn measure(repositories: &[Vec<Event>]) -> Result<(), String> {
-    let lines = repositories.iter().flatten().flat_map(|event| &event.lines);
-    let measured = Vec::from_iter(lines.filter(|line| line.is_measured()));
-    if measured.is_empty() {
+    let updates = repositories.iter().flat_map(|events| lines_of(events)).filter(|line| line.is_measured()).count();
+    if updates == 0 {
         return Err("no repository has enough pushes".into());
     }
+    println!("{updates} updates of {} repositories.\n", repositories.len());
 
-    let faults = [
-        withhold(&measured, |line| draw(&line.sha()) < SINGLE_LOSSES_PERCENT),
-        withhold(&measured, is_in_outage),
-        withhold(&measured, |line| line.is_pull_request() && is_in_outage(line)),
-    ];
-    let lost = faults.each_ref().map(|lost| lost.len().to_string()).join(", ");
-    println!("{} updates of {} repositories. Lost builds, by column: {lost}.\n", measured.len(), repositories.len());
-
-    let healthy = ROWS.map(|(_, learning)| replay::run(repositories, learning, &HashSet::new()));
-    println!("| | False alerts per 1,000 updates | Silent: single losses | outages | outages of pull requests |");
-    println!("|---|---|---|---|---|");
-    for ((name, learning), mistakes) in ROWS.iter().zip(&healthy) {
-        let false_alerts: usize = mistakes.false_alerts.values().sum();
-        let rate = 1000.0 * false_alerts as f64 / measured.len() as f64;
-        let silent = faults.each_ref().map(|lost| silent_share(repositories, *learning, lost));
-        println!("| {name} | {rate:.1} | {} |", silent.join(" | "));
-    }
-
-    print_causes(&healthy);
+    print_false_alerts(repositories, updates);
+    print_silent_losses(repositories);
+    print_stopped_workflows(repositories);
 
     let named = first_check::false_findings(repositories);
     println!("\nA first check falsely names {} of {} default branches: {named:?}", named.len(), repositories.len());
     Ok(())
 }
 
-/// The numbers of the lines that start a build and lose it.
-fn withhold(lines: &[&Line], is_lost: impl Fn(&Line) -> bool) -> HashSet<u32> {
-    lines.iter().filter(|line| line.starts_build && is_lost(line)).map(|line| line.number).collect()
-}
+fn print_false_alerts(repositories: &[Vec<Event>], updates: usize) {
+    let healthy = Fault::default();
+    let beside_bystander = Fault { has_bystander: true, ..Fault::default() };
+    let rows = ROWS.map(|(name, learning)| (name, learning, &healthy));
+    let rows = rows.into_iter().chain([("Nobody acts, beside a bystander", Learning::Unattended, &beside_bystander)]);
 
-/// Each repository has its outages at other times.
-fn is_in_outage(line: &Line) -> bool {
-    (u128::from(line.push) + draw(&line.repo)) % 100 < OUTAGE_PUSHES
-}
-
-/// A pseudorandom number below 100, which is the same in every run.
-fn draw(seed: &str) -> u128 {
-    Uuid::new_v5(&Uuid::nil(), seed.as_bytes()).as_u128() % 100
-}
-
-fn silent_share(repositories: &[Vec<Event>], learning: Learning, lost: &HashSet<u32>) -> String {
-    if lost.is_empty() {
-        return "-".into();
+    println!(
+        "| | False alerts per 1,000 updates | False pages per repository and year: median | mean | highest | Causes |"
+    );
+    println!("|---|---|---|---|---|---|");
+    for (name, learning, fault) in rows {
+        let each = Vec::from_iter(repositories.iter().map(|events| replay::run(events, learning, fault)));
+        let false_alerts: usize = each.iter().flat_map(|mistakes| mistakes.false_alerts.values()).sum();
+        let rate = 1000.0 * false_alerts as f64 / updates as f64;
+        println!("| {name} | {rate:.1} | {} | {} |", yearly_pages(repositories, &each), causes(&each));
     }
-    let silent = replay::run(repositories, learning, lost).silent_losses;
-    format!("{:.1}%", 100.0 * silent as f64 / lost.len() as f64)
 }
 
-fn print_causes(rows: &[Mistakes]) {
-    println!("\n| False alerts by cause | {} |", ROWS.map(|(name, _)| name).join(" | "));
+/// The median, mean and highest number over the repositories, as cells.
+fn yearly_pages(repositories: &[Vec<Event>], each: &[Mistakes]) -> String {
+    let mut rates = Vec::new();
+    for (events, mistakes) in repositories.iter().zip(each) {
+        let years = (history::measured_seconds(events) / YEAR_S).max(YEARS_MIN);
+        rates.push(mistakes.false_pages as f64 / years);
+    }
+    rates.sort_by(f64::total_cmp);
+
+    let mean = rates.iter().sum::<f64>() / rates.len() as f64;
+    format!("{:.1} | {mean:.1} | {:.1}", rates[rates.len() / 2], rates[rates.len() - 1])
+}
+
+fn causes(each: &[Mistakes]) -> String {
+    let causes = BTreeSet::from_iter(each.iter().flat_map(|mistakes| mistakes.false_alerts.keys()));
+    let total = |cause: &String| each.iter().filter_map(|mistakes| mistakes.false_alerts.get(cause)).sum::<usize>();
+    Vec::from_iter(causes.into_iter().map(|cause| format!("`{cause}` {}", total(cause)))).join(", ")
+}
+
+fn print_silent_losses(repositories: &[Vec<Event>]) {
+    println!("\n| Kind of loss | Lost builds | Silent: nobody acts | with `--remember` for each false alert |");
     println!("|---|---|---|---|");
-    for cause in BTreeSet::from_iter(rows.iter().flat_map(|row| row.false_alerts.keys())) {
-        let counts = Vec::from_iter(rows.iter().map(|row| row.false_alerts.get(cause).unwrap_or(&0).to_string()));
-        println!("| `{cause}` | {} |", counts.join(" | "));
+
+    let single = Fault::single_losses(repositories);
+    for (name, fault) in [
+        ("Single losses", single.clone()),
+        ("Outages", Fault::outages(repositories)),
+        ("Outages of pull requests", Fault::outages_of_pull_requests(repositories)),
+        ("Single losses beside a bystander", Fault { has_bystander: true, ..single.clone() }),
+        ("Single losses beside `pull_request_target`", Fault { keeps_base_runs: true, ..single }),
+    ] {
+        let cases = Vec::from_iter(repositories.iter().map(|events| (events, &fault)));
+        print_silent_row(name, fault.lost.len(), &cases);
     }
+
+    let faults = Vec::from_iter(repositories.iter().map(|events| Fault::stopped_directories(events)));
+    let mut cases = Vec::new();
+    for (events, faults) in repositories.iter().zip(&faults) {
+        cases.extend(faults.iter().map(|fault| (events, fault)));
+    }
+    let lost = cases.iter().map(|(_, fault)| fault.lost.len()).sum();
+    print_silent_row(&format!("One of {} directories stops", cases.len()), lost, &cases);
+}
+
+fn print_silent_row(name: &str, lost: usize, cases: &[(&Vec<Event>, &Fault)]) {
+    let shares = [Learning::Unattended, Learning::Remembering].map(|learning| {
+        share(cases.iter().map(|(events, fault)| replay::run(events, learning, fault).silent_losses).sum(), lost)
+    });
+    println!("| {name} | {lost} | {} |", shares.join(" | "));
+}
+
+fn print_stopped_workflows(repositories: &[Vec<Event>]) {
+    let mut each = Vec::new();
+    for events in repositories {
+        let faults = Fault::stopped_workflows(events);
+        each.extend(faults.iter().map(|fault| replay::run(events, Learning::Unattended, fault)));
+    }
+
+    let warned = each.iter().filter(|mistakes| mistakes.is_stop_reported).count();
+    let noticed = each.iter().filter(|mistakes| mistakes.is_stop_reported || mistakes.reported_losses > 0).count();
+    println!(
+        "\nOf {} stopped workflows, {} get a warning, and {} a warning or a missing build.",
+        each.len(),
+        share(warned, each.len()),
+        share(noticed, each.len())
+    );
+}
+
+fn share(part: usize, whole: usize) -> String {
+    if whole == 0 { "-".into() } else { format!("{:.1}%", 100.0 * part as f64 / whole as f64) }
 }

@@ -1,15 +1,19 @@
-//! Takes the place of the deadline check and its database, for an endpoint that expects usual builds and only alerts.
-//! Core's model makes every decision.
+//! Takes the place of the deadline check, the survey and their database, for an endpoint that expects usual builds of
+//! any context and only alerts. Core's model makes every decision.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::{SignedDuration, Timestamp};
 use surehook_core::model::builds::excuses::Excuses;
+use surehook_core::model::builds::keys::UpdateKeys;
 use surehook_core::model::builds::precedent::{BuildCause, Precedents};
+use surehook_core::model::builds::record::BuildRecord;
 use surehook_core::model::builds::verdict::{BuildStart, OverdueBuild, Precedent, Verdict};
-use surehook_core::model::builds::{Expectation, ExpectationState, Reports};
+use surehook_core::model::builds::{ANY_CONTEXT, Expectation, ExpectationState, Reports};
+use uuid::Uuid;
 
-use crate::history::{Event, Line};
+use crate::faults::Fault;
+use crate::history::Event;
 
 const WITHIN_S: i32 = 300;
 const WITHIN: SignedDuration = SignedDuration::from_secs(WITHIN_S as i64);
@@ -23,31 +27,46 @@ pub(crate) enum Learning {
     Remembering,
 }
 
-/// The mistakes in one replay of all repositories.
+/// The mistakes in one replay of one repository, and what it has noticed.
 #[derive(Default)]
 pub(crate) struct Mistakes {
-    /// By cause.
+    /// By cause. They include the warnings about workflows.
     pub(crate) false_alerts: BTreeMap<String, usize>,
+    /// The false alerts that an open one of the same ref does not precede.
+    pub(crate) false_pages: usize,
     pub(crate) silent_losses: usize,
+    pub(crate) reported_losses: usize,
+    /// A warning has named the workflow that the fault stops.
+    pub(crate) is_stop_reported: bool,
 }
 
 /// The replay of one repository.
 struct Replay<'a> {
     learning: Learning,
-    lost: &'a HashSet<u32>,
-    mistakes: &'a mut Mistakes,
+    fault: &'a Fault,
+    mistakes: Mistakes,
+    learned: Precedents,
+    /// Those of `learned` that the endpoint counts.
     precedents: Precedents,
     excuses: Excuses,
+    record: BuildRecord,
+    /// The refs whose last build is falsely missing.
+    paged_refs: BTreeSet<String>,
 }
 
-/// `lost` has the numbers of the lines whose builds are withheld.
-pub(crate) fn run(repositories: &[Vec<Event>], learning: Learning, lost: &HashSet<u32>) -> Mistakes {
-    let mut mistakes = Mistakes::default();
-    for events in repositories {
-        let precedents = Precedents::default();
-        Replay { learning, lost, mistakes: &mut mistakes, precedents, excuses: Excuses::default() }.play(events);
-    }
-    mistakes
+pub(crate) fn run(events: &[Event], learning: Learning, fault: &Fault) -> Mistakes {
+    let mut replay = Replay {
+        learning,
+        fault,
+        mistakes: Mistakes::default(),
+        learned: Precedents::default(),
+        precedents: Precedents::default(),
+        excuses: Excuses::default(),
+        record: BuildRecord::default(),
+        paged_refs: BTreeSet::new(),
+    };
+    replay.play(events);
+    replay.mistakes
 }
 
 impl Replay<'_> {
@@ -61,36 +80,104 @@ impl Replay<'_> {
             }
 
             if event.head().is_measured() {
-                let reports = self.reports(event, &events[index + 1..arrived]);
-                self.apply_deadline(event, &reports, due_at);
+                self.apply_deadline(event, &events[index + 1..arrived], due_at);
             }
         }
     }
 
     fn learn_from_builds(&mut self, event: &Event) {
         let Event { update, lines, .. } = event;
-        if self.precedents.are_incomplete_for(update) {
-            for line in lines {
-                if self.is_built(line) {
-                    self.precedents.learn(&line.reports(), &[BuildCause::of_update(update, WITHIN_S)]);
-                }
+        let usual_ci = self.record.usual_ci().clone();
+        let is_incomplete = self.precedents.are_incomplete_for(update);
+        for line in lines {
+            let statuses = self.fault.reports(line);
+            self.record.note_contexts(&statuses);
+            if is_incomplete {
+                self.learned.learn(&statuses, &[BuildCause::of_update(update, WITHIN_S)]);
             }
         }
 
-        if !self.excuses.0.is_empty() && self.reports(event, &[]).coverage(&update.target).own.is_some() {
-            self.excuses.record_build(&event.keys(None).head, update.target.pushed_at);
+        let keys = event.keys(None).head;
+        let reports = self.reports(event, &[]);
+        if reports.coverage(&update.target).own.is_some() {
+            self.excuses.record_build(&keys, update.target.pushed_at);
+        }
+        self.add_to_record(event, &reports, &keys);
+
+        if is_incomplete || usual_ci != *self.record.usual_ci() {
+            self.precedents = self.record.usual_ci().own_precedents(self.learned.clone().matching(ANY_CONTEXT));
         }
     }
 
-    fn apply_deadline(&mut self, event: &Event, reports: &Reports, now: Timestamp) {
+    fn add_to_record(&mut self, event: &Event, reports: &Reports, keys: &UpdateKeys) {
+        let update = &event.update;
+        if update.retires_workflow() {
+            self.record.retire(update.target.pushed_at);
+        }
+
+        let was_warned = !self.record.stopped().is_empty();
+        if let Some(recorded) = reports.recorded_update(&update.target, keys) {
+            self.record.add(&update.class, [recorded]);
+        }
+
+        let stopped = self.record.stopped();
+        match &self.fault.stopped {
+            Some((name, from)) if event.head().push >= *from => {
+                self.mistakes.is_stop_reported |= stopped.iter().any(|workflow| workflow.name == *name);
+            }
+            _ if !was_warned && !stopped.is_empty() => {
+                *self.mistakes.false_alerts.entry("workflow_stopped".into()).or_default() += 1;
+                self.mistakes.false_pages += 1;
+                if self.learning == Learning::Remembering {
+                    self.record.retire(update.target.pushed_at);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// `later` are the events that have arrived since.
+    fn apply_deadline(&mut self, event: &Event, later: &[Event], now: Timestamp) {
         let push = &event.update.target;
+        let reports = self.reports(event, later);
+        let losses = self.uncovered_losses(event, later);
+
+        let Some(keys) = self.missed_keys(event, &reports, now) else {
+            self.mistakes.silent_losses += losses;
+            if reports.coverage(push).has_result() {
+                self.paged_refs.remove(&push.ref_name);
+            }
+            return;
+        };
+
+        if self.learning != Learning::Nothing {
+            self.excuses.record_miss(&keys, push.pushed_at);
+        }
+        self.mistakes.reported_losses += losses;
+        if losses > 0 {
+            return;
+        }
+
+        *self.mistakes.false_alerts.entry(event.head().why_unbuilt().to_owned()).or_default() += 1;
+        if self.paged_refs.insert(push.ref_name.clone()) {
+            self.mistakes.false_pages += 1;
+        }
+        if self.learning == Learning::Remembering {
+            self.remember(&keys, &reports.unrecognized_contexts(push), now);
+            self.paged_refs.remove(&push.ref_name);
+        }
+    }
+
+    /// The keys of the event, if its build becomes missing.
+    fn missed_keys(&mut self, event: &Event, reports: &Reports, now: Timestamp) -> Option<UpdateKeys> {
+        let update = &event.update;
+        let push = &update.target;
         let coverage = reports.coverage(push);
         let expected =
             Expectation { state: ExpectationState::Expected, started_at: None, counted_from: push.pushed_at };
         let next = expected.advance(coverage, (WITHIN_S, None), now);
         if !expected.becomes_missing(next) {
-            self.mistakes.silent_losses += self.uncovered_losses(event, reports);
-            return;
+            return None;
         }
 
         let keys = event.keys(reports.built_inner_head(push));
@@ -98,31 +185,25 @@ impl Replay<'_> {
             self.excuses.record_build(built, push.pushed_at);
         }
 
+        let is_commit_built = reports.is_commit_built(push);
         let overdue = OverdueBuild {
             start: BuildStart::of(next, coverage),
-            skip: event.update.skip,
-            precedent: Precedent::of(&self.precedents, &event.update.precedent_class(), &self.excuses, &keys.head),
+            skip: update.skip,
+            precedent: Precedent::of_update(&self.precedents, update, is_commit_built, &self.excuses, &keys.head),
             is_only_sender: false,
             has_doubtful_build: reports.has_doubtful_build(push),
             rescue: None,
             age: WITHIN,
             within_s: WITHIN_S,
         };
-        let losses = self.uncovered_losses(event, reports);
-        if !matches!(overdue.decide(), Verdict::Miss(_)) {
-            self.mistakes.silent_losses += losses;
-            return;
-        }
+        matches!(overdue.decide(), Verdict::Miss(_)).then_some(keys.head)
+    }
 
-        if self.learning != Learning::Nothing {
-            self.excuses.record_miss(&keys.head, push.pushed_at);
-        }
-        if losses == 0 {
-            let cause = event.head().why_not.as_deref().unwrap_or("other");
-            *self.mistakes.false_alerts.entry(cause.to_owned()).or_default() += 1;
-            if self.learning == Learning::Remembering {
-                self.excuses.remember(&keys.head, now);
-            }
+    fn remember(&mut self, keys: &UpdateKeys, unrecognized_contexts: &[String], now: Timestamp) {
+        if unrecognized_contexts.is_empty() {
+            self.excuses.remember(keys, now);
+        } else {
+            self.record.accept(unrecognized_contexts, now);
         }
     }
 
@@ -132,34 +213,30 @@ impl Replay<'_> {
         let mut reports = Reports::default();
         reports.has_own_webhook = true;
         reports.precedents = Some(self.precedents.clone());
+        reports.usual_ci = self.record.usual_ci().clone();
         reports.own.insert(target.event_id, event.update.clone());
         self.add_statuses(event, &mut reports);
 
         for other in later.iter().filter(|other| other.update.target.ref_name == target.ref_name) {
-            if other.lines.iter().any(|line| self.is_built(line)) {
-                reports.later.insert(other.update.target.order(), other.update.clone());
-                self.add_statuses(other, &mut reports);
-            }
+            reports.later.insert(other.update.target.order(), other.update.clone());
+            self.add_statuses(other, &mut reports);
         }
-        reports
+        reports.for_endpoint(Uuid::nil(), ANY_CONTEXT)
     }
 
     fn add_statuses(&self, event: &Event, reports: &mut Reports) {
-        for line in event.lines.iter().filter(|line| self.is_built(line)) {
-            reports.statuses.insert(line.sha(), line.reports());
+        for line in &event.lines {
+            reports.statuses.insert(line.sha(), self.fault.reports(line));
         }
     }
 
     /// The event's lost builds that no build of a later push to the ref has followed in time. The history alone decides.
-    fn uncovered_losses(&self, event: &Event, reports: &Reports) -> usize {
-        if !reports.later.is_empty() {
+    fn uncovered_losses(&self, event: &Event, later: &[Event]) -> usize {
+        let of_ref = later.iter().filter(|other| other.update.target.ref_name == event.update.target.ref_name);
+        if of_ref.flat_map(|other| &other.lines).any(|line| self.fault.is_built(line)) {
             return 0;
         }
-        let unbuilt = event.lines.iter().rev().take_while(|line| !self.is_built(line));
-        unbuilt.filter(|line| line.starts_build).count()
-    }
-
-    fn is_built(&self, line: &Line) -> bool {
-        line.starts_build && !self.lost.contains(&line.number)
+        let unbuilt = event.lines.iter().rev().take_while(|line| !self.fault.is_built(line));
+        unbuilt.filter(|line| line.needs_build()).count()
     }
 }
