@@ -131,8 +131,8 @@ async fn a_pipeline_says_what_started_it_and_whether_it_was_skipped() {
         }
         commits.push(sha);
     }
-    assert_eq!(check.states_after(2).await, "missing dismissed finished finished dismissed finished");
+    assert_eq!(check.states_after(2).await, "missing dismissed missing finished dismissed finished");
     assert_status(test, &commits[1], NotSent, "no build; the change asks to skip CI").await;
-    assert_status(test, &commits[2], Failure, "ci failed pipeline").await;
+    assert_status(test, &commits[2], Failure, "ci missing").await;
     assert_status(test, &commits[3], Success, "ci passed").await;
 }

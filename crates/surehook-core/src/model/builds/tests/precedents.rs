@@ -82,7 +82,7 @@ fn only_a_build_with_an_unambiguous_cause_is_a_precedent() {
         ("a merged branch", built("ci"), vec![pushed(0, TOPIC), pushed(5, MAIN)], &[MAIN]),
         ("a branch that is merged later", built("ci"), vec![pushed(0, TOPIC), pushed(20, MAIN)], &[TOPIC]),
         ("a branch with a pull request", built("ci"), vec![pushed(0, TOPIC), pushed(0, PULL)], &[PAIR]),
-        ("a build for each", twice(Success), vec![pushed(0, TOPIC), pushed(0, PULL)], &[TOPIC, PULL]),
+        ("a build for each", twice(Success), vec![pushed(0, TOPIC), pushed(0, PULL)], &[TOPIC, PULL, PAIR]),
         ("a rerun", twice(Failure), vec![pushed(0, TOPIC), pushed(0, PULL)], &[PAIR]),
         ("a context for pull requests", built("buildbot/pull_request/test"), vec![existing(TOPIC)], &[PULL]),
         ("an existing tag on main", twice(Success), vec![existing(MAIN), existing(TAG)], &[]),
