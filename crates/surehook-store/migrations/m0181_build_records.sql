@@ -23,7 +23,7 @@ ALTER TABLE build_excuses ADD COLUMN lone_builds smallint NOT NULL DEFAULT 0 CHE
 
 COMMENT ON TABLE build_excuses IS 'Internal. The keys of the updates whose builds have never started, and those that alone have started builds. They outlast the events and the builds.';
 COMMENT ON COLUMN build_excuses.misses IS 'The counted misses. With 2, the key needs no build, unless it has 3 lone builds.';
-COMMENT ON COLUMN build_excuses.lone_builds IS 'The builds of updates that had no other key, up to 3.';
+COMMENT ON COLUMN build_excuses.lone_builds IS 'The builds of updates that changed nothing else, up to 3. They are counted under an empty person unless that is a bot, and also under the directory, as in src/. A missed key has the count that applied to it.';
 
 ALTER TABLE missed_build_keys
     ADD COLUMN unrecognized_contexts text[] NOT NULL DEFAULT '{}',

@@ -13,7 +13,8 @@
 //! | A release commit | Starts | 0 |
 //!
 //! A key that alone has started three builds is *proven*: its misses show a broken workflow rather than a path filter, so
-//! only an operator can excuse it.
+//! only an operator can excuse it. The builds of all people count together, and after a key's first, so do the lone
+//! builds of its whole directory. A missed key stores the count that applied to it.
 
 use std::collections::BTreeMap;
 
@@ -62,11 +63,11 @@ impl Excuses {
 
     /// Records that the update's build has never started.
     pub fn record_miss(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
-        for key in keys_with_class(update) {
-            let count = self.0.entry(key).or_insert(MissCount::new(pushed_at));
+        for (class, key) in keys_with_class(update) {
+            let lone_builds = self.lone_builds_for(update, &key);
+            let count = self.0.entry((class, key)).or_insert(MissCount::new(pushed_at));
             if !count.has_uncounted_miss && !count.is_missed_twice() && count.pushed_at <= pushed_at {
-                count.has_uncounted_miss = true;
-                count.pushed_at = pushed_at;
+                *count = MissCount { has_uncounted_miss: true, lone_builds, pushed_at, ..*count };
             }
         }
         self.enforce_limit();
@@ -109,12 +110,21 @@ impl Excuses {
         !update.keys.is_empty() && keys_with_class(update).all(|key| self.0.get(&key).copied().is_some_and(condition))
     }
 
+    /// The lone builds of a key's directory, provided that the key or its whole update has started one of them.
+    fn lone_builds_for(&self, update: &UpdateKeys, key: &ChangeKey) -> i16 {
+        let builds = |key: ChangeKey| self.0.get(&(update.class.clone(), key)).map_or(0, |count| count.lone_builds);
+        let has_started_one = builds(key.shared()) > 0 || update.lone_key().is_some_and(|whole| builds(whole) > 0);
+        if has_started_one { builds(key.shared().widened()) } else { 0 }
+    }
+
     fn count_lone_build(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {
-        let Some(key) = keys_with_class(update).next().filter(|_| update.keys.len() == 1) else { return };
-        let count = self.0.entry(key).or_insert(MissCount::new(Timestamp::MIN));
-        if count.lone_builds < BUILDS_TO_PROVE && count.pushed_at < pushed_at {
-            count.lone_builds += 1;
-            count.pushed_at = pushed_at;
+        let Some(lone_key) = update.lone_key() else { return };
+        for key in [lone_key.widened(), lone_key] {
+            let count = self.0.entry((update.class.clone(), key)).or_insert(MissCount::new(Timestamp::MIN));
+            if count.lone_builds < BUILDS_TO_PROVE && count.pushed_at < pushed_at {
+                count.lone_builds += 1;
+                count.pushed_at = pushed_at;
+            }
         }
         self.enforce_limit();
     }

@@ -12,6 +12,7 @@ use crate::text::shortened;
 
 /// An update with more keys counts as one whose paths are unknown.
 const KEYS_PER_UPDATE_MAX: usize = 100;
+const LONE_AREAS_MAX: usize = 3;
 const TEXT_BYTES_MAX: usize = 200;
 /// An account is taken for a bot if its name has one of these words.
 const BOT_WORDS: [&str; 5] = ["bot", "robot", "actions", "dependabot", "renovate"];
@@ -48,6 +49,20 @@ pub struct MissedUpdate {
     pub keys: UpdateKeys,
     /// See [`super::Reports::unrecognized_contexts`]. If there are any, they are accepted instead of the keys.
     pub unrecognized_contexts: Vec<String>,
+}
+
+impl ChangeKey {
+    /// The key without its person, unless that can be the reason for a skipped build, as for a bot or an empty commit.
+    pub(super) fn shared(&self) -> Self {
+        let is_personal = self.area.is_empty() || is_bot(&self.person);
+        Self { person: if is_personal { self.person.clone() } else { String::new() }, area: self.area.clone() }
+    }
+
+    /// The key of its whole top-level directory. That of a top-level file stays as it is.
+    pub(super) fn widened(&self) -> Self {
+        let area = self.area.split_inclusive('/').next().unwrap_or_default();
+        Self { person: self.person.clone(), area: area.to_owned() }
+    }
 }
 
 impl MissedUpdate {
@@ -122,6 +137,19 @@ impl UpdateKeys {
             by_person.entry(&key.person).or_default().push(&key.area);
         }
         Vec::from_iter(by_person.iter().map(|(person, areas)| self.describe_person(person, areas))).join("; ")
+    }
+
+    /// One shared key for all that it changes, if that is one area, or a few of one directory, such as a manifest and its
+    /// lock file.
+    pub(super) fn lone_key(&self) -> Option<ChangeKey> {
+        let keys = BTreeSet::from_iter(self.keys.iter().map(ChangeKey::shared));
+        let first = keys.first()?;
+        if keys.len() > LONE_AREAS_MAX || keys.iter().any(|key| key.widened() != first.widened()) {
+            return None;
+        }
+
+        let areas = Vec::from_iter(keys.iter().map(|key| key.area.as_str()));
+        Some(ChangeKey { person: first.person.clone(), area: areas.join(", ") })
     }
 
     /// The top-level directories of its areas. `None` if its paths are unknown.

@@ -68,6 +68,30 @@ fn two_misses_excuse_an_update_if_a_build_of_its_class_has_followed_each() {
 }
 
 #[test]
+fn the_lone_builds_of_all_people_in_one_directory_prove_a_key_that_has_started_one() {
+    let code = ["api/main.go"];
+    let lock = ["api/go.mod", "api/go.sum"];
+    for (built, missed, is_excused) in [
+        ([&code[..], &code, &code], change("Eve", &code), false),
+        ([&code, &code, &code], change("release-bot", &code), true),
+        ([&code, &code, &code], change("Ada", &["api/notes.txt"]), true),
+        ([&code, &code, &lock], change("Ada", &lock), false),
+        ([&code, &code, &lock], change("Ada", &lock[..1]), true),
+        ([&code, &code, &["web/app.js"]], change("Ada", &code), true),
+    ] {
+        let mut excuses = Excuses::default();
+        for (second, paths) in (0..).zip(built) {
+            excuses.record_build(&change("Ada", paths), at(second));
+        }
+        for second in [10, 20] {
+            excuses.record_miss(&missed, at(second));
+            excuses.record_build(&change("Ada", &["Makefile"]), at(second + 1));
+        }
+        assert_eq!(excuses.cover(&missed), is_excused, "{missed:?} after {built:?}");
+    }
+}
+
+#[test]
 fn an_excuse_covers_only_the_same_class_person_and_areas() {
     for (update, is_excused) in [
         (change("bot", &["src/other/file.py"]), true),
