@@ -3402,6 +3402,7 @@ END $function$;
 --  69. crates/surehook-store/migrations/m0170_listed_facts.sql
 --  70. crates/surehook-store/migrations/m0173_page_deliveries.sql
 --  71. crates/surehook-store/migrations/m0180_run_facts.sql
+--  72. crates/surehook-store/migrations/m0181_build_records.sql
 
 -- Shows when no process was checking for alerts. It has at most one row.
 CREATE TABLE alert_checks (
@@ -3607,7 +3608,8 @@ CREATE TABLE build_endings (
         'usually_unbuilt'::text, 'may_hide_push'::text, 'awaits_approval'::text, 'doubtful_build'::text]))
 );
 
--- Internal. The keys of the updates whose builds have never started. They outlast the events and the builds.
+-- Internal. The keys of the updates whose builds have never started, and those that alone have started builds. They
+-- outlast the events and the builds.
 CREATE TABLE build_excuses (
     -- The endpoint, which expects only usual builds.
     endpoint_id uuid NOT NULL,
@@ -3621,14 +3623,18 @@ CREATE TABLE build_excuses (
     person text NOT NULL,
     -- A top-level file, or a top-level directory with a file extension. Empty for a tag or an empty commit.
     area text NOT NULL,
-    -- The counted misses. With 2, the key needs no build.
+    -- The counted misses. With 2, the key needs no build, unless it has 3 lone builds.
     misses smallint NOT NULL,
     -- Whether a further miss waits for the next build of the same kind and family.
     has_uncounted_miss boolean NOT NULL,
     -- The time of the update or dismissal that last changed the row.
     pushed_at timestamp with time zone NOT NULL,
+    -- The builds of updates that changed nothing else, up to 3. They are counted under an empty person unless that is a
+    -- bot, and also under the directory, as in src/. A missed key has the count that applied to it.
+    lone_builds smallint NOT NULL DEFAULT 0,
     CONSTRAINT build_excuses_pkey PRIMARY KEY (endpoint_id, repository_id, kind, family, person, area),
     CONSTRAINT build_excuses_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT build_excuses_lone_builds_check CHECK (lone_builds >= 0),
     CONSTRAINT build_excuses_misses_check CHECK (misses >= 0)
 );
 
@@ -3637,8 +3643,8 @@ CREATE TABLE build_excuses (
 CREATE TABLE build_precedents (
     -- The repository.
     repository_id uuid NOT NULL,
-    -- ordinary_branch, default_branch, special_branch, tag, pull_request or documentation. Before 0.9.0, the default
-    -- branch was stored as a special one.
+    -- ordinary_branch, default_branch, special_branch, tag, pull_request, branch_with_pull_request (one build for both)
+    -- or documentation. Before 0.9.0, the default branch was stored as a special one.
     kind text NOT NULL,
     -- The name of the default branch, or the start of the name of a special branch or a tag. For documentation, the
     -- kind of its ref, a space, and that family. Otherwise empty.
@@ -3648,8 +3654,28 @@ CREATE TABLE build_precedents (
     CONSTRAINT build_precedents_pkey PRIMARY KEY (repository_id, kind, family, context),
     CONSTRAINT build_precedents_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
     CONSTRAINT build_precedents_kind_check CHECK (kind = ANY (ARRAY['ordinary_branch'::text, 'default_branch'::text,
-        'special_branch'::text, 'tag'::text, 'pull_request'::text, 'documentation'::text]))
+        'special_branch'::text, 'tag'::text, 'pull_request'::text, 'branch_with_pull_request'::text,
+        'documentation'::text]))
 );
+
+-- Internal. What has built the latest updates of a repository. It outlasts the events, the builds and their statuses.
+CREATE TABLE build_records (
+    -- The endpoint, which expects only usual builds.
+    endpoint_id uuid NOT NULL,
+    -- The repository.
+    repository_id uuid NOT NULL,
+    -- The workflows of the latest updates of each class, and what follows from them.
+    record jsonb NOT NULL,
+    -- The record without its updates, for readers that need only what follows from them.
+    summary jsonb NOT NULL,
+    -- Whether the record has a stopped workflow.
+    has_stopped_workflow boolean NOT NULL,
+    CONSTRAINT build_records_pkey PRIMARY KEY (endpoint_id, repository_id),
+    CONSTRAINT build_records_repository_id_fkey FOREIGN KEY (repository_id) REFERENCES repositories(repository_id),
+    CONSTRAINT build_records_record_check CHECK (jsonb_typeof(record) = 'object'::text),
+    CONSTRAINT build_records_summary_check CHECK (jsonb_typeof(summary) = 'object'::text)
+);
+CREATE INDEX build_records_stopped ON build_records (endpoint_id) WHERE has_stopped_workflow;
 
 -- What CI servers reported about commits. Rows never change; the newest of a context applies.
 CREATE TABLE commit_statuses (
@@ -3779,7 +3805,7 @@ CREATE TABLE expected_builds (
     -- Whether a rescue waits for another such read.
     is_evidence_requested boolean NOT NULL DEFAULT false,
     -- Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip,
-    -- may_be_from_build, unreadable or unfetched.
+    -- may_be_from_build, may_be_skipped, unreadable or unfetched.
     rescue_obstacle text,
     -- Whether commit_sha or decided_by has had a failure or an error in any context. It only narrows the search for
     -- failed builds.
@@ -4469,10 +4495,14 @@ CREATE TABLE missed_build_keys (
     people text[] NOT NULL,
     -- The area of each key, in the same order.
     areas text[] NOT NULL,
+    -- The contexts that have reported in place of the usual CI server. Remembering the build accepts them as a CI
+    -- server.
+    unrecognized_contexts text[] NOT NULL DEFAULT '{}'::text[],
     CONSTRAINT missed_build_keys_pkey PRIMARY KEY (event_id, endpoint_id),
     CONSTRAINT missed_build_keys_event_id_endpoint_id_fkey FOREIGN KEY (event_id, endpoint_id)
         REFERENCES expected_builds(event_id, endpoint_id) ON DELETE CASCADE,
-    CONSTRAINT missed_build_keys_check CHECK (cardinality(people) = cardinality(areas) AND cardinality(areas) > 0)
+    CONSTRAINT missed_build_keys_check CHECK (cardinality(people) = cardinality(areas)
+        AND (cardinality(areas) + cardinality(unrecognized_contexts)) > 0)
 );
 
 -- Unused since release 0.5.0.

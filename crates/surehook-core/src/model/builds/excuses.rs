@@ -22,7 +22,7 @@ use jiff::Timestamp;
 
 use super::attribution::{Dated, dated};
 use super::keys::{ChangeKey, UpdateKeys};
-use super::{BuildTarget, Reports, UpdateClass};
+use super::{BuildTarget, Reports, UpdateClass, is_only_documentation};
 
 /// A key with this count needs no build.
 pub const MISSES_TO_EXCUSE: i16 = 2;
@@ -113,8 +113,10 @@ impl Excuses {
     /// The lone builds of a key's directory, provided that the key or its whole update has started one of them.
     fn lone_builds_for(&self, update: &UpdateKeys, key: &ChangeKey) -> i16 {
         let builds = |key: ChangeKey| self.0.get(&(update.class.clone(), key)).map_or(0, |count| count.lone_builds);
-        let has_started_one = builds(key.shared()) > 0 || update.lone_key().is_some_and(|whole| builds(whole) > 0);
-        if has_started_one { builds(key.shared().widened()) } else { 0 }
+        let own = builds(key.shared()).max(update.lone_key().map_or(0, builds));
+
+        // Workflows commit release notes under people's names, so the rest of the directory says nothing about those.
+        if own == 0 || is_only_documentation([&key.area]) { own } else { builds(key.shared().widened()) }
     }
 
     fn count_lone_build(&mut self, update: &UpdateKeys, pushed_at: Timestamp) {

@@ -75,6 +75,7 @@ fn the_lone_builds_of_all_people_in_one_directory_prove_a_key_that_has_started_o
         ([&code[..], &code, &code], change("Eve", &code), false),
         ([&code, &code, &code], change("release-bot", &code), true),
         ([&code, &code, &code], change("Ada", &["api/notes.txt"]), true),
+        ([&code, &code, &["api/notes.md"]], change("Ada", &["api/notes.md"]), true),
         ([&code, &code, &lock], change("Ada", &lock), false),
         ([&code, &code, &lock], change("Ada", &lock[..1]), true),
         ([&code, &code, &["web/app.js"]], change("Ada", &code), true),
