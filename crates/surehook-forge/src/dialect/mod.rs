@@ -3,6 +3,7 @@
 pub(crate) mod fields;
 pub(crate) mod hooks;
 pub(crate) mod pulls;
+pub(crate) mod runs;
 
 use std::pin::Pin;
 
@@ -14,8 +15,9 @@ use surehook_core::model::forges::{ForgeError, ForgeRepository, ForgeStatus, For
 
 use self::hooks::{Change, PusherFields, SiteHeaders, Subject, SubjectFields};
 use self::pulls::MissedChange;
+use self::runs::LatestRuns;
 use crate::api::{Paging, VersionHeader};
-use crate::{ChangeSet, Client, CommitResults, ForkBuild, LatestRuns, Profile};
+use crate::{ChangeSet, Client, CommitResults, ForkBuild, Profile};
 
 /// The body of a webhook. The inner error says why it cannot be built.
 pub(crate) type EventFuture<'a> =

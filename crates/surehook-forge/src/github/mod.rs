@@ -3,7 +3,7 @@
 pub(crate) mod app_setup;
 pub(crate) mod hooks;
 pub(crate) mod pull_requests;
-pub(crate) mod runs;
+mod runs;
 mod start_failures;
 
 use serde::Deserialize as _;

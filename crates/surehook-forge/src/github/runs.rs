@@ -3,7 +3,7 @@
 //! A job of GitHub Actions is a check run. Only its workflow run says what triggered it, and a workflow run can have no
 //! jobs, as when its file is broken or it awaits approval.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use surehook_core::model::builds::status::{AWAITS_APPROVAL, StartFailure, StatusOrigin, StatusState, Trigger};
 use surehook_core::model::forges::{ForgeError, ForgeStatus};
 
@@ -11,18 +11,17 @@ use super::PAGING;
 use super::start_failures::FailedRun;
 use crate::api::{Newest, if_visible, visibility};
 use crate::dialect::ForgeCommit;
+use crate::dialect::runs::{LatestRun, LatestRuns};
 use crate::{Client, CommitResults, EXAMINED_RUNS_MAX, line, text, time};
 
 /// The app whose check suites are workflow runs.
 const ACTIONS: &str = "github-actions";
-
-/// One page of a repository's newest runs. GitHub takes a list with a filter from an index that can lag, and this one not.
-#[derive(Debug, Default)]
-pub struct LatestRuns(Vec<WorkflowRun>);
+/// The fields of a run that are read, apart from the ids of its two repositories. The others take kilobytes.
+const RUN_FIELDS: &str = "id check_suite_id workflow_id event head_branch name path status conclusion html_url \
+    run_attempt created_at run_started_at updated_at";
 
 #[derive(Clone, Debug, PartialEq)]
 struct WorkflowRun {
-    sha: Option<String>,
     suite_id: i64,
     workflow_id: i64,
     event: String,
@@ -64,9 +63,9 @@ pub(super) async fn add(
         }
     };
 
-    for run in latest.of_commit(sha) {
+    for run in latest.of_commit(sha).filter_map(|run| workflow_run(&run.fields)) {
         if runs.iter().all(|listed| listed.suite_id != run.suite_id) {
-            runs.push(run.clone());
+            runs.push(run);
         }
     }
 
@@ -82,22 +81,20 @@ pub(super) async fn add(
     Ok(CommitResults { statuses, unreadable, is_partial })
 }
 
+/// GitHub takes a list with a filter from an index that can lag, and this list from its database.
 pub(super) async fn latest(client: &Client, full_name: &str) -> Result<LatestRuns, ForgeError> {
     // The last parameter only shortens each run.
     let route = format!("/repos/{full_name}/actions/runs?per_page={}&exclude_pull_requests=true", PAGING.size);
-    let runs = if_visible(client.api.first_page(&route, "workflow_runs", workflow_run).await)?;
+    let runs = if_visible(client.api.first_page(&route, "workflow_runs", latest_run).await)?;
     Ok(LatestRuns(runs.unwrap_or_default()))
 }
 
-impl LatestRuns {
-    /// The ids of a commit's runs, as in [`StatusOrigin::run_id`].
-    pub fn ids_of(&self, sha: &str) -> Vec<i64> {
-        Vec::from_iter(self.of_commit(sha).filter_map(|run| run.status.as_ref()?.origin.run_id))
+fn latest_run(fields: &Value) -> Option<LatestRun> {
+    let mut kept = Value::from_iter(RUN_FIELDS.split_whitespace().map(|name| (name, fields[name].clone())));
+    for name in ["repository", "head_repository"] {
+        kept[name] = json!({ "id": fields[name]["id"] });
     }
-
-    fn of_commit(&self, sha: &str) -> impl Iterator<Item = &WorkflowRun> {
-        self.0.iter().filter(move |run| run.sha.as_deref() == Some(sha))
-    }
+    Some(LatestRun { id: fields["id"].as_i64()?, sha: line(&fields["head_sha"])?, fields: kept })
 }
 
 impl WorkflowRun {
@@ -201,7 +198,6 @@ fn check_run(fields: &Value, now: Option<jiff::Timestamp>) -> Option<ForgeStatus
 
 fn workflow_run(fields: &Value) -> Option<WorkflowRun> {
     Some(WorkflowRun {
-        sha: line(&fields["head_sha"]),
         suite_id: fields["check_suite_id"].as_i64()?,
         workflow_id: fields["workflow_id"].as_i64()?,
         event: text(&fields["event"])?,

@@ -2,8 +2,8 @@
 
 use jiff::Timestamp;
 
+use crate::store::installation::PARTITION_RANGES;
 use crate::store::postgres::sql::{RunStatement as _, statement};
-use crate::store::retention::PARTITION_RANGES;
 use crate::store::{Database, DatabaseError, read_row};
 
 /// A snapshot of the outbox and its database.

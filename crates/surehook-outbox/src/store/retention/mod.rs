@@ -15,7 +15,7 @@ pub(crate) mod summaries;
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::postgres::sql::{RunStatement as _, fragment, statement};
+use super::postgres::sql::{RunStatement as _, statement};
 use super::{DatabaseError, Session, column, read_row};
 pub use crate::compat::in_retention::*;
 use pins::Pin;
@@ -26,9 +26,6 @@ const LEASE_S: i32 = 300;
 /// The partitioned tables, in the order of their removal. Deliveries go before the rows that they refer to. Attempts go
 /// last, so that a delivery never loses its outcome.
 pub(crate) const PARENTS: [&str; 4] = ["outbox_deliveries", "outbox_bodies", "outbox_events", "outbox_attempts"];
-
-/// A subquery with the `parent` and the `range` of each partition. The name of a partition does not show its range.
-pub(in crate::store) const PARTITION_RANGES: &str = fragment!(include_str!("sql/partition_ranges.sql"));
 
 statement! {
     /// Orders the removal and erasure of old events with the work that is about to refer to them.

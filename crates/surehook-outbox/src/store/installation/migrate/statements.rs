@@ -2,9 +2,9 @@
 
 use super::ownership::OwnedObjects;
 use super::{Component, is_built_in, secures_functions};
+use crate::store::installation::PARTITION_RANGES;
 use crate::store::postgres::schema::{Schema, set_search_path};
 use crate::store::postgres::sql::fragment;
-use crate::store::retention::PARTITION_RANGES;
 
 pub(super) const FUNCTIONS: &str = include_str!("functions.sql");
 

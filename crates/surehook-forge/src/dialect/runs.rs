@@ -1,0 +1,26 @@
+//! A repository's newest runs, for a forge whose list of one commit's runs can lag.
+
+use serde_json::Value;
+
+/// One page of a repository's newest runs.
+#[derive(Debug, Default)]
+pub struct LatestRuns(pub(crate) Vec<LatestRun>);
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LatestRun {
+    pub(crate) id: i64,
+    pub(crate) sha: String,
+    /// Those of the forge's fields that its dialect reads.
+    pub(crate) fields: Value,
+}
+
+impl LatestRuns {
+    /// The ids of a commit's runs, as in `StatusOrigin::run_id`.
+    pub fn ids_of(&self, sha: &str) -> Vec<i64> {
+        self.of_commit(sha).map(|run| run.id).collect()
+    }
+
+    pub(crate) fn of_commit(&self, sha: &str) -> impl Iterator<Item = &LatestRun> {
+        self.0.iter().filter(move |run| run.sha == sha)
+    }
+}
