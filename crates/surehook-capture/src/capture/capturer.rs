@@ -54,7 +54,7 @@ pub struct Captured {
 }
 
 impl Captured {
-    fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.unsettled == 0 && self.set_aside == 0 && self.unknown.is_empty()
     }
 }

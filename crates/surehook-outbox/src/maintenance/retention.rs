@@ -158,7 +158,8 @@ pub async fn run_once(
         return Ok(RunSummary { held_by_other: true, ..RunSummary::default() });
     }
     let summary = RunSummary::default();
-    let mut run = Run { id, stop, progress, renewed: Instant::now(), settings, summary, compactable: Vec::new() };
+    let mut run =
+        Run { database, id, stop, progress, renewed: Instant::now(), settings, summary, compactable: Vec::new() };
     let result = run.work(&mut session).await;
     let finished = matches!(result, Ok(Proceed::Yes)) && run.summary.busy.is_empty();
     let message = result.as_ref().err().map(|error| error_chain(error));
@@ -187,6 +188,7 @@ enum Removed {
 }
 
 struct Run<'a, Progress> {
+    database: &'a Database,
     id: Uuid,
     stop: &'a CancellationToken,
     progress: &'a Progress,

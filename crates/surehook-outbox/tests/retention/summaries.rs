@@ -15,6 +15,8 @@ const FILL_DISK: &str = "
     CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
     CREATE TRIGGER refuse BEFORE INSERT ON outbox_expired_subjects FOR EACH ROW EXECUTE FUNCTION refuse()";
 
+const MAKE_APPLICATION_EVENTS: &str = "UPDATE outbox_events SET event_type = 'invoice.changed'";
+
 /// Counts the parsed pushes, and stands for a `statement_timeout` that allows 200 in a transaction.
 const LIMIT_PARSING: &str = "
     CREATE SEQUENCE parsed;
@@ -160,6 +162,42 @@ async fn a_push_that_is_delivered_after_its_week_has_expired_still_outdates() {
     outbox.turn().await;
     assert_eq!(outbox.partitions().await, [21]);
     assert_ne!(outdated_by(replay(&outbox.database, letter, &BY_REF).await.unwrap()), Uuid::nil());
+}
+
+#[tokio::test]
+async fn an_applications_event_that_is_delivered_after_its_week_has_expired_still_outdates() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let letter = add_push(&outbox, ci, DeliveryState::Dead).await;
+    push_after(&outbox, letter, "'main'", 1).await;
+    outbox.sql.batch_execute(MAKE_APPLICATION_EVENTS).await.unwrap();
+    expire_both_weeks(&outbox).await;
+    outbox.turn().await;
+
+    deliver(&outbox, "true").await;
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [21]);
+    assert_ne!(outdated_by(replay(&outbox.database, letter, &BY_REF).await.unwrap()), Uuid::nil());
+}
+
+#[tokio::test]
+async fn space_is_freed_although_each_summary_ends_its_connection() {
+    let outbox = Outbox::new().await;
+    let ci = outbox.endpoint("ci", "http://127.0.0.1:9/", "").await;
+    let letter = add_push(&outbox, ci, DeliveryState::Dead).await;
+    push_after(&outbox, letter, "'main'", 1).await;
+    outbox.sql.batch_execute(MAKE_APPLICATION_EVENTS).await.unwrap();
+    deliver(&outbox, "true").await;
+    expire_both_weeks(&outbox).await;
+    let disconnect = FILL_DISK.replace("RAISE disk_full", "PERFORM pg_terminate_backend(pg_backend_pid()); RETURN NEW");
+    outbox.sql.batch_execute(&disconnect).await.unwrap();
+
+    outbox.turn().await;
+    assert_eq!(outbox.partitions().await, [21]);
+
+    // This rule is only for pushes and pull requests, with or without a summary.
+    let event_id = outbox.sql.query_one("SELECT event_id FROM outbox_dlq", &[]).await.unwrap().get(0);
+    assert_eq!(outdating_event(&outbox.database.session().await.unwrap(), ci, event_id).await.unwrap(), None);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Finds the database roles that have privileges on surehook's tables without needing them.
+//! Finds the database roles that have privileges on surehook's tables without needing them, or own them by accident.
 
 use surehook_outbox::internal::sql::{RunStatement as _, statement};
 use surehook_outbox::store::{Database, DatabaseError};
@@ -8,4 +8,20 @@ pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>,
     statement!(LIST_EXPOSED_ROLES = include_str!("sql/database_roles_exposed.sql"));
     let rows = database.session().await?.fetch_all(&LIST_EXPOSED_ROLES, &[&crate::table_names()]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+}
+
+/// The login that owns the whole installation, and the role that it is a member of and that owns the schema or database.
+/// Releases before 0.10.0 installed everything as the login, which may be a rotated one.
+pub async fn owning_login(database: &Database) -> Result<Option<(String, String)>, DatabaseError> {
+    statement!(
+        FIND_OWNING_LOGIN = "
+        SELECT c.relowner::regrole::text, home.owner::regrole::text
+          FROM pg_class AS c JOIN pg_roles AS r ON r.oid = c.relowner JOIN pg_namespace AS n ON n.oid = c.relnamespace
+          JOIN pg_database AS d ON d.datname = current_database(),
+               coalesce(nullif(nullif(n.nspowner, c.relowner), 'pg_database_owner'::regrole), d.datdba) AS home (owner)
+         WHERE c.oid = to_regclass('outbox_lanes') AND r.rolcanlogin AND NOT r.rolsuper
+           AND home.owner <> c.relowner AND pg_has_role(c.relowner, home.owner, 'USAGE')"
+    );
+    let row = database.session().await?.fetch_optional(&FIND_OWNING_LOGIN, &[]).await?;
+    row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
 }

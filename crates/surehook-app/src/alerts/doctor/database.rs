@@ -41,8 +41,19 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
         notice(Kind::LongTransaction, format!("a transaction has been open for {:.0} s", health.oldest_transaction_s));
     }
     findings.extend(check_privileges(database).await?);
+    if purpose == Purpose::Report {
+        findings.extend(check_owning_login(database).await?);
+    }
     findings.extend(duplicate_ids::check(database).await?);
     Ok(findings)
+}
+
+/// A permanent login can own the installation on purpose, so this opens no alert.
+async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppError> {
+    let Some((login, owner)) = database_roles::owning_login(database).await? else { return Ok(None) };
+    let found = format!("surehook's tables belong to the login {login}, so DROP OWNED would destroy them with it");
+    let advice = format!("Before you replace that login, run as it: REASSIGN OWNED BY {login} TO {owner};");
+    Ok(Some(Finding::warn("database", found, advice)))
 }
 
 async fn check_privileges(database: &Database) -> Result<Option<Finding>, AppError> {

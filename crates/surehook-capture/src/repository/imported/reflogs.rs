@@ -23,7 +23,7 @@ pub async fn repair_reflogs(capturer: &Capturer, id: Uuid, git_dir: PathBuf) -> 
 
     // The capture takes the updates that only the reflogs have, and the hooks record all later ones.
     reflogs::record_with_hooks(&found).await?;
-    if capturer.capture(id).await?.unsettled == 0 {
+    if capturer.capture(id).await?.is_complete() {
         reflogs::repair(&found).await?;
     }
     Ok(())

@@ -4,7 +4,7 @@ use super::{BETWEEN_TRIES, Proceed, Run, pause};
 use crate::error::error_chain;
 use crate::store::retention::rows::Page;
 use crate::store::retention::summaries::{self, Summarizer};
-use crate::store::{DatabaseError, Session};
+use crate::store::{DatabaseError, Session, retention};
 
 /// The rows per statement. After a failure, the next size is tried, which may fit into a `statement_timeout`.
 const PAGE_SIZES: [i64; 3] = [1_000, 100, 10];
@@ -16,16 +16,25 @@ impl<Progress: Fn() + Sync> Run<'_, Progress> {
         session: &mut Session,
         mut summarizer: Summarizer,
     ) -> Result<Proceed, DatabaseError> {
-        let mut failures = 0;
+        let mut size_index = 0;
+        let mut failures_in_a_row = 0;
         while !summarizer.is_done() {
             if self.checkpoint(session).await? == Proceed::No {
                 return Ok(Proceed::No);
             }
-            let Err(error) = summarizer.step(session, PAGE_SIZES[failures]).await else { continue };
+            let Err(error) = summarizer.step(session, PAGE_SIZES[size_index]).await else {
+                failures_in_a_row = 0;
+                continue;
+            };
 
-            failures += 1;
-            if failures == PAGE_SIZES.len() {
-                // This fails too if the connection is lost, and the next run then tries the summaries again.
+            // A pooler's or a transaction's time limit closes the connection.
+            if retention::hold(session, self.id).await.is_err() {
+                *session = self.database.session().await?;
+            }
+
+            size_index = (size_index + 1).min(PAGE_SIZES.len() - 1);
+            failures_in_a_row += 1;
+            if failures_in_a_row == PAGE_SIZES.len() {
                 summarizer.give_up(session).await?;
                 tracing::warn!(
                     error = error_chain(&error),

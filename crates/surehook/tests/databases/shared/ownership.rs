@@ -180,6 +180,23 @@ async fn doctor_prints_the_repair_that_its_role_cannot_make() {
 }
 
 #[tokio::test]
+async fn doctor_warns_of_a_login_that_has_installed_everything() {
+    let site = Installation::new().await;
+    let Installation { world, old_login, new_login, owner, .. } = &site;
+    site.install().await;
+    let database = world.database.name();
+    execute(world, &format!("REASSIGN OWNED BY {owner} TO {old_login}; ALTER DATABASE {database} OWNER TO {owner}"))
+        .await;
+
+    let (result, advice) = site.doctor_as(old_login).expect("doctor reports the owner");
+    assert_eq!(result, "warn");
+    connect_as(world, old_login).await.batch_execute(&advice[advice.find("REASSIGN").unwrap()..]).await.unwrap();
+
+    assert_eq!(site.owned_by(old_login).await, 0);
+    assert_eq!(site.doctor_as(new_login), None);
+}
+
+#[tokio::test]
 async fn a_login_hands_over_surehooks_objects_and_no_others() {
     let site = Installation::new().await;
     let Installation { world, old_login, .. } = &site;

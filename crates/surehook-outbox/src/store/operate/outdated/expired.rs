@@ -81,12 +81,17 @@ pub(super) async fn is_presumed_outdated(client: &impl Sql, delivery_id: Uuid) -
 }
 
 /// Whether an event must count as outdated at an endpoint, because retention has removed later ones without a summary.
+/// With `only_of_repository`, an alert or an application's event never does.
 pub(super) async fn lacks_summary(
     client: &impl Sql,
     rule: OutdatedRule,
     (endpoint_id, event_id): (Uuid, Uuid),
+    only_of_repository: bool,
 ) -> Result<bool, DatabaseError> {
-    Ok(client.fetch_optional(&find_missing_summary(rule), &[&endpoint_id, &event_id]).await?.is_some())
+    Ok(client
+        .fetch_optional(&find_missing_summary(rule), &[&endpoint_id, &event_id, &only_of_repository])
+        .await?
+        .is_some())
 }
 
 statement! {

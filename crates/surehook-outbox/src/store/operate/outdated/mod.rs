@@ -131,7 +131,8 @@ impl Topic {
         // An unordered lane has no other event to compare with.
         let can_be_outdated = search != SubjectSearch::Lane || letter.is_ordered();
         let is_presumed_outdated = is_presumed_outdated
-            || can_be_outdated && expired::lacks_summary(client, rule, (letter.endpoint_id, letter.event_id)).await?;
+            || can_be_outdated
+                && expired::lacks_summary(client, rule, (letter.endpoint_id, letter.event_id), false).await?;
 
         let position = row.try_get("position_in_call")?;
         Ok(Some(Self { letter, subject_of, subject, position, rule, search, is_presumed_outdated }))

@@ -164,7 +164,7 @@ impl OutdatedRule {
                 return Ok(Some(newer.event_id));
             }
         }
-        Ok(expired::lacks_summary(client, self, (endpoint_id, event_id)).await?.then_some(Uuid::nil()))
+        Ok(expired::lacks_summary(client, self, (endpoint_id, event_id), true).await?.then_some(Uuid::nil()))
     }
 }
 

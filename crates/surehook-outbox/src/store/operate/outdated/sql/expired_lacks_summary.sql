@@ -2,6 +2,7 @@
 --
 -- $1  The endpoint.
 -- $2  The event.
+-- $3  Whether only a repository's event counts.
 --
 -- {SUBJECT}  A subject query for any kind of event `e` (expired.rs).
 SELECT FROM outbox_retention AS r
@@ -10,7 +11,7 @@ SELECT FROM outbox_retention AS r
                       WHERE event_id = $2 AND created_at < greatest(r.events_read_until, r.unsummarized_until)
                       LIMIT 1) AS e
  CROSS JOIN LATERAL ({SUBJECT} LIMIT 1) AS subject (subject_hash, happened_at, tiebreak, lasting_state)
- WHERE subject.subject_hash IS NOT NULL
+ WHERE subject.subject_hash IS NOT NULL AND (NOT $3::boolean OR outbox_is_repository_event(e.event_type))
    -- Either the summary has failed, or the delivery has expired and only awaits the compaction of its week.
    AND (e.created_at < r.unsummarized_until
         OR outbox_is_repository_event(e.event_type)

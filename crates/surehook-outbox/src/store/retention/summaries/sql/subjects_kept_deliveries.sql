@@ -1,5 +1,4 @@
--- A query for the kept deliveries of the repository events from $1 to $2. Other events are compared only within an
--- ordered lane, where only a dead letter is overtaken.
+-- A query for the kept deliveries of the events from $1 to $2. A pending one can still become a dead letter, or outdate one.
 --
 -- {IS_KEPT}  subjects_is_kept.sql
 SELECT DISTINCT l.endpoint_id, e.event_id, e.created_at AS event_created_at
@@ -8,5 +7,4 @@ SELECT DISTINCT l.endpoint_id, e.event_id, e.created_at AS event_created_at
                       WHERE event_id = e.event_id AND created_at >= e.created_at OFFSET 0) AS d
  CROSS JOIN LATERAL (SELECT endpoint_id, done_seq, updated_at FROM outbox_lanes WHERE lane_id = d.lane_id LIMIT 1) AS l
  -- The position selects the index outbox_events_by_time.
- WHERE e.position_in_call >= 0 AND e.created_at >= $1 AND e.created_at < $2
-   AND outbox_is_repository_event(e.event_type) AND {IS_KEPT}
+ WHERE e.position_in_call >= 0 AND e.created_at >= $1 AND e.created_at < $2 AND {IS_KEPT}
