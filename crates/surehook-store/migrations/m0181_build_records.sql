@@ -40,4 +40,8 @@ ALTER TABLE build_precedents
         'documentation'));
 
 COMMENT ON COLUMN build_precedents.kind IS 'ordinary_branch, default_branch, special_branch, tag, pull_request, branch_with_pull_request (one build for both) or documentation. Before 0.9.0, the default branch was stored as a special one.';
+
+ALTER TABLE expected_builds ADD COLUMN awaits_recording boolean NOT NULL DEFAULT false;
+
+COMMENT ON COLUMN expected_builds.awaits_recording IS 'Whether its last survey was postponed only to add it to build_records, and has no precedent left to find.';
 COMMENT ON COLUMN expected_builds.rescue_obstacle IS 'Why it became missing without a rescue: may_be_built, other_commit_built, outdated, newer_tag, may_override_skip, may_be_from_build, may_be_skipped, unreadable or unfetched.';

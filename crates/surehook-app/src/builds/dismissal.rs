@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use surehook_core::model::alerts::problem::Kind;
 use surehook_core::model::builds::ExpectationState;
+use surehook_core::model::builds::keys::MissedUpdate;
 use surehook_core::model::builds::record::BuildRecord;
 use surehook_outbox::internal::endpoints::{BuildDeadline, StoredEndpoint, build_deadlines};
 use surehook_store::alerts;
@@ -29,6 +30,10 @@ pub struct DismissBuilds {
     /// Also expect no builds of the build's `similar_updates`. It needs `event_id`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub remember: bool,
+    /// With `remember`, do so even if other contexts have reported in place of the usual CI server. By default, those are
+    /// accepted as a CI server instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub similar: bool,
     /// Accept the workflows that have stopped, and dismiss no build. It excludes `event_id` and `remember`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stopped: bool,
@@ -100,7 +105,7 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
 
         let mut remembered = None;
         if request.remember {
-            remembered = Some(remember(app, &endpoint, request.event_id).await?);
+            remembered = Some(remember(app, &endpoint, &request).await?);
         }
 
         let (dismissed, remaining) = expected::dismiss(&app.database, endpoint_id, request.event_id).await?;
@@ -110,6 +115,9 @@ pub async fn dismiss(app: &App, request: DismissBuilds) -> Result<DismissedBuild
         Ok::<_, AppError>(DismissedBuilds { dismissed, remaining, remembered, accepted_repositories: None })
     };
     let mut details = json!({ "event_id": request.event_id, "remember": request.remember });
+    if request.similar {
+        details["similar"] = json!(true);
+    }
     if request.stopped {
         details["stopped"] = json!(true);
         details["repository"] = json!(request.repository);
@@ -187,7 +195,7 @@ async fn accept_stopped_workflows(
 
 /// Excuses the keys of a missed build, or accepts the contexts that have reported in place of the usual CI server.
 /// Returns the description of the updates that then open no alert.
-async fn remember(app: &App, endpoint: &StoredEndpoint, event_id: Option<Uuid>) -> Result<String, AppError> {
+async fn remember(app: &App, endpoint: &StoredEndpoint, request: &DismissBuilds) -> Result<String, AppError> {
     let name = &endpoint.name;
     let list_builds = format!("List them with: surehook build list --state missing --endpoint {name}");
     let refusal = |reason: &str| {
@@ -195,7 +203,7 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, event_id: Option<Uuid>) 
             .hint("Dismiss it without remembering it.")
     };
 
-    let Some(event_id) = event_id else {
+    let Some(event_id) = request.event_id else {
         return Err(AppError::invalid("Choose one missing build to remember.").hint(list_builds));
     };
     let Some(build) = expected::find(&app.database, endpoint.endpoint_id, event_id).await? else {
@@ -209,7 +217,11 @@ async fn remember(app: &App, endpoint: &StoredEndpoint, event_id: Option<Uuid>) 
     if build.expectation.started_at.is_some() {
         return Err(refusal("the CI server has started it, or a later one"));
     }
-    let Some(missed) = keys::find_missed(&app.database, &build).await? else {
+    let mut missed = keys::find_missed(&app.database, &build).await?;
+    if request.similar {
+        missed = missed.and_then(MissedUpdate::without_contexts);
+    }
+    let Some(missed) = missed else {
         return Err(refusal("its changed files were not recorded, as for a force push, a fork or a very large change"));
     };
 

@@ -246,7 +246,10 @@ fn why_unproven(reports: &Reports, build: &ExpectedBuild) -> Option<String> {
         return bystanders.last().map(|report| format!("{lost}; {} is no build", quoted(&report.status.context)));
     }
     let contexts = Vec::from_iter(unrecognized.iter().take(BYSTANDERS_MAX).map(|context| quoted(context))).join(", ");
-    Some(format!("{lost}. The commit has only {contexts}; use --remember only if that is your CI, and not a bot"))
+    Some(format!(
+        "{lost}. The commit has only {contexts}. If that is your CI, --remember accepts it; if it is a bot, use \
+         --remember only with --similar"
+    ))
 }
 
 /// `contexts` were reported for the commit. Any that match `glob` belong to another push or pull request.

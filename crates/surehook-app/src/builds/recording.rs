@@ -1,17 +1,20 @@
 //! Adds the builds of a survey to their repository's record, which shows its usual CI server and its workflows.
 
+use std::path::Path;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
+use surehook_capture::repository::heads;
 use surehook_core::model::builds::record::{BuildRecord, RecordedUpdate};
 use surehook_core::model::builds::{ExpectationState, Reports, Update};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::expected::{self, ExpectedBuild};
 use surehook_store::builds::precedents::DueSurvey;
-use surehook_store::builds::{keys, records, status_reads};
+use surehook_store::builds::{facts, keys, records, status_reads};
 use uuid::Uuid;
 
+use super::heads::read_repository;
 use super::read_reports;
 use super::reader::{ExtraRead, ReadError, client_of, read_now};
 
@@ -62,23 +65,45 @@ impl<'a> Recorder<'a> {
     /// Returns false if a workflow that the build lacks may still report.
     async fn record_build(&mut self, build: &ExpectedBuild, update: &Update) -> Result<bool, ReadError> {
         let keys = keys::of_update(self.database, update, None).await?.head;
-        let mut reports = read_reports(self.database, &[&build.push], self.deadline).await?;
+        let reports = read_reports(self.database, &[&build.push], self.deadline).await?;
         // The record may have been seeded since a bystander finished the build.
         if reports.coverage(&build.push).bystander.is_some() {
             reconsider(self.database, build, self.deadline, &reports, self.due.as_of).await?;
         }
 
-        let mut recorded = reports.recorded_update(&build.push, &keys);
-        if recorded.as_ref().is_some_and(|recorded| self.record.is_unusual(&update.class, recorded)) {
-            if !self.read_after_deadline(build).await? {
-                return Ok(false);
+        let Some(recorded) = reports.recorded_update(&build.push, &keys) else { return Ok(true) };
+        let is_unusual = self.record.is_unusual(&update.class, &recorded);
+        if !is_unusual {
+            self.add(update, &reports, Some(recorded)).await?;
+            if !self.record.is_new(&update.class) {
+                return Ok(true);
             }
-            reports = read_reports(self.database, &[&build.push], self.deadline).await?;
-            recorded = reports.recorded_update(&build.push, &keys);
         }
 
-        self.add(update, &reports, recorded).await?;
+        if !self.read_after_deadline(build).await? {
+            return Ok(false);
+        }
+        if is_unusual {
+            self.note_deleted_files(update).await?;
+        }
+        let reports = read_reports(self.database, &[&build.push], self.deadline).await?;
+        self.add(update, &reports, reports.recorded_update(&build.push, &keys)).await?;
         Ok(true)
+    }
+
+    /// The endpoint may not get the push to the default branch that has deleted a workflow's file.
+    async fn note_deleted_files(&mut self, update: &Update) -> Result<(), DatabaseError> {
+        let repository_id = self.due.repository_id;
+        let read = |git_dir: &Path, id| heads::default_branch(git_dir, id, 0);
+        let Some((branch, _)) = read_repository(self.database, repository_id, read).await? else { return Ok(()) };
+        let Some(since) = self.record.start_of(&update.class) else { return Ok(()) };
+
+        let pushes = facts::latest_pushes(self.database, repository_id, &format!("refs/heads/{branch}"), since).await?;
+        let deletions = pushes.iter().filter(|push| push.deletes_ci_file);
+        match deletions.map(|push| push.target.pushed_at).max() {
+            Some(deleted_at) => self.change(|record| record.retire(deleted_at)).await,
+            None => Ok(()),
+        }
     }
 
     /// A finished build is not read again otherwise. Returns false before its deadline, or if the read fails.

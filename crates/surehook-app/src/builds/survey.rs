@@ -20,7 +20,7 @@ use surehook_forge::{LatestPulls, ListedPull};
 use surehook_outbox::internal::endpoints::BuildDeadline;
 use surehook_outbox::{Database, DatabaseError};
 use surehook_store::builds::facts;
-use surehook_store::builds::precedents::{self, DueSurvey};
+use surehook_store::builds::precedents::{self, DueSurvey, SurveyOutcome};
 use surehook_store::builds::status_reads::{self, ForgeSource};
 use uuid::Uuid;
 
@@ -58,13 +58,13 @@ pub(super) async fn run_due(
         let Some(deadline) = deadlines.iter().find(|deadline| deadline.endpoint_id == due.endpoint_id) else {
             continue;
         };
-        let postponed = match Box::pin(survey(database, &due, deadline)).await {
-            Ok(postponed) => postponed,
+        let outcome = match Box::pin(survey(database, &due, deadline)).await {
+            Ok(outcome) => outcome,
             Err(ReadError::Database(error)) => return Err(error),
             // The reads of the builds themselves report a forge that fails.
-            Err(ReadError::Forge(_)) => due.event_ids.clone(),
+            Err(ReadError::Forge(_)) => SurveyOutcome::Unread,
         };
-        precedents::finish(database, &due, &postponed, deadline.within_s).await?;
+        precedents::finish(database, &due, &outcome, deadline.within_s).await?;
         if started.elapsed() >= READ_TIME_MAX {
             break;
         }
@@ -72,8 +72,7 @@ pub(super) async fn run_due(
     Ok(())
 }
 
-/// Returns the events whose survey must be repeated.
-async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<Vec<Uuid>, ReadError> {
+async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) -> Result<SurveyOutcome, ReadError> {
     let mut updates = facts::updates(database, &due.event_ids).await?;
     updates.sort_by_key(|update| update.target.order());
     let mut recorder = Recorder::open(database, due, deadline).await?;
@@ -86,9 +85,9 @@ async fn survey(database: &Database, due: &DueSurvey, deadline: &BuildDeadline) 
     let unexplained = Vec::from_iter(updates.iter().filter(needs_history));
 
     if !unexplained.is_empty() && !Box::pin(read_history(&mut recorder, &unexplained)).await? {
-        return Ok(due.event_ids.clone());
+        return Ok(SurveyOutcome::Unread);
     }
-    recorder.record_all(&updates).await
+    Ok(SurveyOutcome::Read { unrecorded: recorder.record_all(&updates).await? })
 }
 
 /// Learns from the existing heads of these updates' classes. Returns whether everything could be read.

@@ -23,7 +23,7 @@ const WITHIN: SignedDuration = SignedDuration::from_secs(WITHIN_S as i64);
 pub(crate) enum Learning {
     Nothing,
     Unattended,
-    /// An operator also dismisses each false alert with `--remember`.
+    /// An operator also dismisses each false alert with `--remember`, and takes no bot for a CI server.
     Remembering,
 }
 
@@ -163,7 +163,7 @@ impl Replay<'_> {
             self.mistakes.false_pages += 1;
         }
         if self.learning == Learning::Remembering {
-            self.remember(&keys, &reports.unrecognized_contexts(push), now);
+            self.excuses.remember(&keys, now);
             self.paged_refs.remove(&push.ref_name);
         }
     }
@@ -197,14 +197,6 @@ impl Replay<'_> {
             within_s: WITHIN_S,
         };
         matches!(overdue.decide(), Verdict::Miss(_)).then_some(keys.head)
-    }
-
-    fn remember(&mut self, keys: &UpdateKeys, unrecognized_contexts: &[String], now: Timestamp) {
-        if unrecognized_contexts.is_empty() {
-            self.excuses.remember(keys, now);
-        } else {
-            self.record.accept(unrecognized_contexts, now);
-        }
     }
 
     /// The facts about an event, after the `later` ones have arrived.

@@ -31,6 +31,7 @@ const REPORT_COLUMNS: &str =
     s.is_skipped, coalesce(o.source, '') AS source, o.suite_id, o.run_id, o.branch, o.trigger, o.started_at,
     coalesce(o.is_from_base, false) AS is_from_base, o.start_failure";
 const LATEST_STATUSES_MAX: u32 = 200;
+const LATEST_PUSHES_MAX: u32 = 100;
 const SIGHTINGS_MAX: i64 = 10_000;
 /// A forge's times are rounded, and each read corrects them by its own estimate of the forge's clock.
 const FORGE_TIME_ERROR: SignedDuration = SignedDuration::from_secs(30);
@@ -152,6 +153,25 @@ pub async fn history(database: &Database, push: &BuildTarget, until: Timestamp) 
     let mut history = History::default();
     inspect_pushes(database, &event_ids, |_, _, push| history.add(&push)).await?;
     Ok(history)
+}
+
+/// The newest pushes to a ref from the time `since` on, whichever endpoints they were for.
+pub async fn latest_pushes(
+    database: &Database,
+    repository_id: Uuid,
+    ref_name: &str,
+    since: Timestamp,
+) -> Result<Vec<Update>, DatabaseError> {
+    statement!(
+        LIST_LATEST_PUSHES = "
+        SELECT event_id FROM surehook_push_events WHERE {IS_PUSH_TO_REF} ORDER BY created_at DESC LIMIT {LATEST_PUSHES_MAX}",
+        IS_PUSH_TO_REF,
+        LATEST_PUSHES_MAX
+    );
+    let name = ref_name.as_bytes();
+    let rows = fetch_planned(Plan::Indexed, database, &LIST_LATEST_PUSHES, &[&repository_id, &since, &name]).await?;
+    let event_ids = rows.iter().map(|row| row.try_get(0)).collect::<Result<Vec<Uuid>, _>>()?;
+    updates(database, &event_ids).await
 }
 
 /// Passes the pushes among these events to `inspect`, each with its id and its time.

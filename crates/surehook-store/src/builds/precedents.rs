@@ -7,6 +7,7 @@ use surehook_core::model::builds::precedent::Precedents;
 use surehook_core::model::builds::{Update, UpdateClass};
 use surehook_outbox::internal::read_row;
 use surehook_outbox::internal::sql::{RunStatement as _, fetch_planned, statement};
+use surehook_outbox::store::postgres::session::Params;
 use surehook_outbox::store::{Database, DatabaseError, Plan};
 use tokio_postgres::Row;
 use uuid::Uuid;
@@ -33,6 +34,14 @@ pub struct DueSurvey {
     /// Every push up to this time is known.
     pub captured_until: Timestamp,
     pub as_of: Timestamp,
+}
+
+/// How far a survey has come.
+pub enum SurveyOutcome {
+    /// Something could not be read, so it is repeated after a minute.
+    Unread,
+    /// The builds of these events are recorded after their deadline, or after a minute if that has passed.
+    Read { unrecorded: Vec<Uuid> },
 }
 
 pub async fn of_repository(database: &Database, repository_id: Uuid) -> Result<Precedents, DatabaseError> {
@@ -81,38 +90,42 @@ pub async fn due(
     rows.iter().map(read).collect()
 }
 
-/// Ends a survey, and repeats it for the `postponed` events after a minute, or after the endpoint's deadline of
-/// `within_s` if that is shorter. A build that has reported meanwhile stays due.
+/// Ends a survey, or schedules what remains of it. `within_s` is the endpoint's deadline. A build that has reported
+/// meanwhile stays due.
 pub async fn finish(
     database: &Database,
     survey: &DueSurvey,
-    postponed: &[Uuid],
+    outcome: &SurveyOutcome,
     within_s: i32,
 ) -> Result<(), DatabaseError> {
     // `IS TRUE` rules out a scan of a whole partial index.
     statement!(
         FINISH_SURVEY = "
         UPDATE expected_builds
-           SET survey_due_at = CASE WHEN event_id = ANY ($4) THEN now() + least($5::integer, 60) * interval '1 second' END
+           SET awaits_recording = $5, survey_due_at = CASE
+               WHEN event_id <> ALL ($4) THEN NULL
+               WHEN $5 AND counted_from + $6::integer * interval '1 second' > $3
+                    THEN counted_from + $6::integer * interval '1 second'
+               ELSE now() + interval '1 minute' END
          WHERE event_id = ANY ($1) AND endpoint_id = $2 AND (survey_due_at <= $3) IS TRUE"
     );
     let DueSurvey { event_ids, endpoint_id, as_of, .. } = survey;
-    database
-        .session()
-        .await?
-        .run(&FINISH_SURVEY, &[event_ids, endpoint_id, as_of, &postponed, &within_s])
-        .await
-        .map(drop)
+    let (postponed, awaits_recording) = match outcome {
+        SurveyOutcome::Unread => (event_ids, false),
+        SurveyOutcome::Read { unrecorded } => (unrecorded, true),
+    };
+
+    let params: Params<'_> = &[event_ids, endpoint_id, as_of, postponed, &awaits_recording, &within_s];
+    database.session().await?.run(&FINISH_SURVEY, params).await.map(drop)
 }
 
-/// Whether a survey of the build's repository may still find its precedent. The postponed survey of a build that has
-/// started only waits to record it.
+/// Whether a survey of the build's repository may still find its precedent.
 pub async fn is_survey_pending(database: &Database, build: &ExpectedBuild) -> Result<bool, DatabaseError> {
     statement!(
         CHECK_PENDING_SURVEY = "
         SELECT EXISTS (SELECT FROM expected_builds AS b LEFT JOIN remotes AS m USING (repository_id)
                         WHERE repository_id = $1 AND b.endpoint_id = $2 AND b.survey_due_at IS NOT NULL
-                          AND (b.started_at IS NULL OR b.survey_due_at <= now()) AND {IS_POLLED_SINCE})",
+                          AND NOT (b.awaits_recording AND b.survey_due_at > now()) AND {IS_POLLED_SINCE})",
         IS_POLLED_SINCE
     );
     let session = database.session().await?;

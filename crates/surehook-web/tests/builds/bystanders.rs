@@ -71,6 +71,10 @@ async fn a_bystander_passes_the_gate_until_the_deadline_and_then_hides_no_loss()
     let alert = assert_reported(test, "build_missing").await.to_string();
     assert!(alert.contains(r#"The commit has only \"Review\""#), "{alert}");
     assert!(receiver.requests().is_empty(), "the bystander may be a CI server");
+
+    let event_id = test.builds(json!({})).await[0]["event_id"].clone();
+    let summary = dismiss(&site, json!({ "event_id": event_id, "remember": true, "similar": true })).await;
+    assert!(summary.contains("pushes to main committed by") && !summary.contains("Review"), "{summary}");
 }
 
 #[tokio::test]
@@ -188,5 +192,37 @@ async fn one_of_two_workflows_stops_until_an_operator_accepts_that() {
     assert_eq!(summary, "Accepted the stopped workflows of 1 repository.");
     push_with_lint().await;
     settle(&site, &mut check).await;
+    assert_cleared(test, "workflow_stopped").await;
+}
+
+#[tokio::test]
+async fn a_workflow_has_not_stopped_if_a_push_that_the_endpoint_does_not_get_has_deleted_a_file() {
+    let receiver = Receiver::accepting().await;
+    let site = watch(Dialect::Gitea, &receiver, "never", 20, |site, sha| {
+        site.mock.add_status(APP, sha, "ci/lint", "success");
+        site.mock.add_status(APP, sha, "buildkite/test", "success");
+    })
+    .await;
+    let test = &site.test;
+    let _worker = test.start_worker();
+    let mut check = test.start_deadline_check().await;
+    site.mock.add_status(APP, &push(&site, "main").await, "ci/lint", "success");
+    settle(&site, &mut check).await;
+
+    // The mock's next commit has no files, and so deletes this one.
+    let blob = site.mock.git(APP, ["hash-object", "-w", "/dev/null"]);
+    site.mock.git(APP, ["update-index", "--add", "--cacheinfo", "100644", &blob, ".buildkite/pipeline.yml"]);
+    let tree = site.mock.git(APP, ["write-tree"]);
+    let added = site.mock.git(APP, ["commit-tree", &tree, "-p", "main", "-m", "Add a pipeline"]);
+    site.mock.git(APP, ["update-ref", "refs/heads/main", &added]);
+    push(&site, "main").await;
+    test.execute("UPDATE endpoints SET updated_at = clock_timestamp(); UPDATE build_checks SET endpoint_ids = '{}'")
+        .await;
+    assert_eq!(check.states_after(0).await, "finished", "the endpoint had no deadline for that push");
+
+    for _ in 0..2 {
+        site.mock.add_status(APP, &push(&site, "main").await, "ci/lint", "success");
+        settle(&site, &mut check).await;
+    }
     assert_cleared(test, "workflow_stopped").await;
 }

@@ -66,6 +66,9 @@ pub enum BuildCommand {
         /// Also expect no builds of updates with the same kind of ref, committer and files. If the alert names a context that may be your CI, accept that instead. Needs one build, and an endpoint with --expect-builds usual
         #[arg(long)]
         remember: bool,
+        /// With --remember, accept no context as a CI, because it is that of a bot
+        #[arg(long, requires = "remember")]
+        similar: bool,
         /// Accept the workflows that have stopped, instead of dismissing builds
         #[arg(long, conflicts_with_all = ["build", "event", "remember"])]
         stopped: bool,
@@ -106,7 +109,7 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
             let now = client.now().await?;
             out.page(&page, NONE_FOUND, |build| list_row(build, now))
         }
-        BuildCommand::Dismiss { build, endpoint, event, remember, stopped, repo } => {
+        BuildCommand::Dismiss { build, endpoint, event, remember, similar, stopped, repo } => {
             let (endpoint, event_id) = match build {
                 Some(id) => {
                     let build = only_missing_build(client, &id, endpoint).await?;
@@ -114,7 +117,7 @@ pub(super) async fn run(globals: &Globals, command: BuildCommand, out: Out) -> R
                 }
                 None => (endpoint.unwrap_or_default(), event),
             };
-            let request = DismissBuilds { endpoint, event_id, remember, stopped, repository: repo };
+            let request = DismissBuilds { endpoint, event_id, remember, similar, stopped, repository: repo };
             let result = client.dismiss_builds(request).await?;
             out.one(&result, || match result.remaining {
                 0 => result.summary(),

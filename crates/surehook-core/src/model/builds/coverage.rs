@@ -85,7 +85,7 @@ pub struct Coverage<'a> {
     /// The update has no status, and another ref has got the build of its commit or of a later update's, or only
     /// bystanders have reported.
     pub has_only_foreign_builds: bool,
-    /// The status that would decide the update's own build if it were [proof](super::proof) of one.
+    /// The update has no build of its own, and this status would decide the state if it were [proof](super::proof).
     pub bystander: Option<&'a CommitStatus>,
     /// The forge has skipped the update's pipeline.
     pub is_skipped: bool,
@@ -228,11 +228,26 @@ impl Reports {
             is_optional: own.is_none() && has_nothing_new,
             assumed_for: builds.taken_by.filter(|_| deciding.is_none()).map(|rival| rival.branch.as_str()),
             has_only_foreign_builds: deciding.is_none() && self.has_foreign_builds(update, &builds),
-            bystander: builds.bystander.filter(|_| own.is_none()),
+            bystander: if own.is_none() { self.bystander(update, &builds, deciding) } else { None },
             is_skipped: self.skipped_pipelines.iter().any(is_of_update),
             awaits_approval: of_commit.iter().chain(&later.newest).any(|progress| progress.awaits_approval),
             approved_at: of_commit.iter().chain(&later.newest).filter_map(|progress| progress.approved_at).max(),
         }
+    }
+
+    /// That of the head, or else of the commit that the CI server may have built instead.
+    fn bystander<'a>(
+        &'a self,
+        update: &Update,
+        builds: &Builds<'a>,
+        deciding: Option<Progress<'_>>,
+    ) -> Option<&'a CommitStatus> {
+        let of_earlier_commit = || Some(Progress::of(&self.statuses_of_earlier_commit(update))?.status);
+        let own = builds.bystander.or_else(of_earlier_commit);
+        if own.is_some() || deciding.is_some() {
+            return own;
+        }
+        self.later_updates(update.target.order()).find_map(|later| self.builds(later).bystander)
     }
 
     /// The first event after a push that has ended its ref or pull request.
@@ -278,7 +293,8 @@ impl Reports {
         }
 
         let reported = self.builds_among(update, &all);
-        let unproven = reported.own.or(reported.accepted.filter(|_| proven.accepted.is_none()));
+        let accepts_old_build = proven.accepted.is_none() && !update.needs_rebuild(self.shares_builds);
+        let unproven = reported.own.or(reported.accepted.filter(|_| accepts_old_build));
         Builds {
             own: proven.own.map(|own| reported.own.unwrap_or(own)),
             accepted: proven.accepted.and(reported.accepted),
@@ -328,17 +344,21 @@ impl Reports {
         }
     }
 
+    fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
+        self.proven_progress(update, &self.statuses_of_earlier_commit(update))
+    }
+
     /// A CI server that filters each commit builds the last one that passes. Only a build that started after the push
     /// counts, and if the commit was seen before, only one that started after its webhook can have arrived.
-    fn build_of_earlier_commit(&self, update: &Update) -> Option<Progress<'_>> {
+    fn statuses_of_earlier_commit(&self, update: &Update) -> Vec<Dated<'_>> {
         let target = &update.target;
-        let commit = self.earlier_commit(target)?;
+        let Some(commit) = self.earlier_commit(target) else { return Vec::new() };
         let was_seen = self.sightings.get(commit).into_iter().flatten().any(|other| other.at < target.pushed_at);
         let from = if was_seen { self.notified_at(update) } else { update.earliest_at };
 
-        let mut statuses = dated(self.statuses.get(commit)?);
+        let mut statuses = dated(self.statuses.get(commit).into_iter().flatten());
         statuses.retain(|dated| dated.started_at >= from && !dated.report.excludes(update));
-        self.proven_progress(update, &statuses)
+        statuses
     }
 
     /// A build of any commit that the update brought shows that the CI server has moved on.

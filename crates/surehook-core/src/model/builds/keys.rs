@@ -66,6 +66,11 @@ impl ChangeKey {
 }
 
 impl MissedUpdate {
+    /// For an operator who knows that the contexts are those of bots. `None` if the keys are unknown.
+    pub fn without_contexts(self) -> Option<Self> {
+        (!self.keys.keys.is_empty()).then_some(Self { unrecognized_contexts: Vec::new(), ..self })
+    }
+
     /// The updates that open no alert once it is remembered.
     pub fn describe(&self) -> String {
         match self.unrecognized_contexts.as_slice() {

@@ -60,10 +60,11 @@ impl UsualCi {
 }
 
 impl Reports {
-    /// The statuses of an update that has no proof of a build, in the order of their ids.
+    /// The statuses that stand in place of an update's build without proving one, in the order of their ids.
     pub fn bystanders(&self, push: &BuildTarget) -> Vec<&Report> {
-        if self.coverage(push).bystander.is_none() {
-            return Vec::new();
+        let Some(deciding) = self.coverage(push).bystander else { return Vec::new() };
+        if !push.names(&deciding.sha) {
+            return self.statuses.get(&deciding.sha).into_iter().flatten().collect();
         }
         self.own_statuses(&self.update(push)).into_iter().map(|dated| dated.report).collect()
     }
@@ -71,7 +72,9 @@ impl Reports {
     /// The contexts of those [`Self::bystanders`] that may be a CI server which surehook does not recognize.
     pub fn unrecognized_contexts(&self, push: &BuildTarget) -> Vec<String> {
         let mut reports = self.bystanders(push);
-        reports.retain(|report| self.has_executed(report) && !report.is_from_base());
+        reports.retain(|report| {
+            self.has_executed(report) && !report.is_from_base() && !self.usual_ci.has_reported(report)
+        });
         let contexts = BTreeSet::from_iter(reports.iter().map(|report| &report.status.context));
         contexts.into_iter().take(UNRECOGNIZED_MAX).cloned().collect()
     }

@@ -101,6 +101,16 @@ impl BuildRecord {
         self.classes.contains_key(&class.to_key())
     }
 
+    /// Whether the class has too few updates to show what is usual, so that any of them may lack a slow workflow.
+    pub fn is_new(&self, class: &UpdateClass) -> bool {
+        self.classes.get(&class.to_key()).is_none_or(|known| known.len() <= stops::USUAL_RUNS_MIN)
+    }
+
+    /// The time of the oldest recorded update of a class.
+    pub fn start_of(&self, class: &UpdateClass) -> Option<Timestamp> {
+        Some(self.classes.get(&class.to_key())?.first()?.pushed_at)
+    }
+
     /// Whether the update lacks a CI server or workflow that its class usually has. That may only be late, so such an
     /// update is added after its deadline.
     pub fn is_unusual(&self, class: &UpdateClass, update: &RecordedUpdate) -> bool {
@@ -108,7 +118,7 @@ impl BuildRecord {
         if update.workflows.is_empty() {
             known.iter().any(RecordedUpdate::is_by_ci)
         } else {
-            stops::lacks_regular_workflow(known, update)
+            stops::lacks_usual_workflow(known, update)
         }
     }
 

@@ -113,10 +113,9 @@ fn is_ci_context(context: &str) -> bool {
     Trigger::named_in(context).is_some() || CI_PREFIXES.iter().any(|prefix| context.starts_with(prefix))
 }
 
-/// A bot's name begins its context or a part of it, as in `security/snyk (acme)`. `cla-service/test` is no bot's.
+/// A bot's name stands alone, as in `security/snyk (acme)`. In `cla-service/test`, it is part of a project's name.
 fn is_bot_context(context: &str) -> bool {
-    let mut first_words = context.split('/').filter_map(|part| part.split([' ', ':']).next());
-    first_words.any(|word| BOT_WORDS.split(' ').any(|known| known == word))
+    context.split([' ', '/', ':', '(', ')']).any(|word| BOT_WORDS.split(' ').any(|known| known == word))
         || BOT_PREFIXES.iter().any(|prefix| context.starts_with(prefix))
 }
 

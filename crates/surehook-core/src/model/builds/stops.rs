@@ -21,9 +21,11 @@ use super::record::RecordedUpdate;
 
 /// The runs in a row that make a workflow regular.
 pub const REGULAR_RUNS: usize = 20;
+/// After this many, a slow workflow is awaited, so that one late report does not end its streak.
+pub(super) const USUAL_RUNS_MIN: usize = 3;
 const MISSES_TO_STOP: usize = 3;
-/// Refs that were started before a workflow's file was deleted still run it. This many such runs are tolerated.
-const RUNS_AFTER_RETIREMENT_MAX: usize = 2;
+/// Refs that were started before a workflow's file was deleted still run it. This many such refs are tolerated.
+const REFS_AFTER_RETIREMENT_MAX: usize = 2;
 /// The runs with known directories that it takes to suspect a path filter.
 const FILTERED_RUNS_MIN: usize = 3;
 /// Deleting one of these files, or one in these directories, can remove a workflow or a CI server.
@@ -68,7 +70,7 @@ pub(super) fn find(
     let mut stopped = Vec::new();
     let Some(newest) = updates.last() else { return stopped };
     for id in absent_workflows(updates, newest) {
-        let Some(streak) = Streak::of_regular(id, updates) else { continue };
+        let Some(streak) = Streak::of(id, updates).filter(Streak::is_regular) else { continue };
         let misses = streak.first_misses(class);
         if misses.len() < MISSES_TO_STOP || streak.is_retired(class, retired_at) || streak.is_replaced_in(&misses) {
             continue;
@@ -87,11 +89,15 @@ pub(super) fn find(
     stopped
 }
 
-/// Whether adding `update` to the `known` ones would count as one of the misses that stop a workflow.
-pub(super) fn lacks_regular_workflow(known: &[RecordedUpdate], update: &RecordedUpdate) -> bool {
+/// Whether `update` would count as a miss of a workflow that is regular in the `known` ones, or is becoming so.
+pub(super) fn lacks_usual_workflow(known: &[RecordedUpdate], update: &RecordedUpdate) -> bool {
     let others = Vec::from_iter(known.iter().filter(|other| other.commit != update.commit).cloned());
     let mut absent = absent_workflows(&others, update).into_iter();
-    absent.any(|id| Streak::of_regular(id, &others).is_some_and(|streak| streak.is_missed_by(update)))
+    let is_usual = |streak: &Streak<'_>| {
+        streak.is_regular()
+            || (streak.runs.len() >= USUAL_RUNS_MIN && streak.later.iter().all(|other| !other.is_conclusive))
+    };
+    absent.any(|id| Streak::of(id, &others).is_some_and(|streak| is_usual(&streak) && streak.is_missed_by(update)))
 }
 
 impl StoppedWorkflow {
@@ -105,8 +111,7 @@ impl StoppedWorkflow {
 }
 
 impl<'a> Streak<'a> {
-    /// `None` unless the workflow was regular at its last run.
-    fn of_regular(id: &str, updates: &'a [RecordedUpdate]) -> Option<Self> {
+    fn of(id: &str, updates: &'a [RecordedUpdate]) -> Option<Self> {
         let has_run = |update: &RecordedUpdate| update.workflows.contains_key(id);
         let last = updates.iter().rposition(has_run)?;
         let (earlier, later) = updates.split_at(last + 1);
@@ -117,7 +122,11 @@ impl<'a> Streak<'a> {
 
         let documentation = earlier.iter().rfind(|update| update.is_documentation && update.is_conclusive);
         let runs_for_documentation = documentation.is_some_and(has_run);
-        (runs.len() >= REGULAR_RUNS).then_some(Self { runs, later, runs_for_documentation })
+        Some(Self { runs, later, runs_for_documentation })
+    }
+
+    fn is_regular(&self) -> bool {
+        self.runs.len() >= REGULAR_RUNS
     }
 
     /// Up to [`MISSES_TO_STOP`] updates, oldest first.
@@ -154,8 +163,12 @@ impl<'a> Streak<'a> {
     }
 
     fn is_retired(&self, class: &UpdateClass, retired_at: Option<Timestamp>) -> bool {
-        let tolerated = if class.is_special_branch() { 0 } else { RUNS_AFTER_RETIREMENT_MAX };
-        retired_at.is_some_and(|at| at >= self.runs[tolerated].pushed_at)
+        let Some(retired_at) = retired_at else { return false };
+        let later_runs = self.runs.iter().filter(|run| run.pushed_at > retired_at);
+        let refs = BTreeSet::from_iter(later_runs.map(|run| &run.ref_name));
+
+        let is_recent = self.runs.iter().any(|run| run.pushed_at <= retired_at);
+        refs.is_empty() || (is_recent && !class.is_special_branch() && refs.len() <= REFS_AFTER_RETIREMENT_MAX)
     }
 
     /// Whether all of these misses have a workflow that none of the runs had, as after a rename.

@@ -104,6 +104,8 @@ fn pull_requests_can_lack_a_workflow_for_their_own_reasons() {
         ("20*lint,test 3*lint+fork", ""),
         ("20*lint,test+fork 3*lint+fork", "test"),
         ("20*lint,test retire 2*lint,test 3*lint", ""),
+        ("20*lint,test retire 5*lint,test+same-ref 3*lint", ""),
+        ("20*lint,test retire 3*lint,test 3*lint", "test"),
     ] {
         assert_eq!(stopped(&UpdateClass::PullRequest, story), expected, "{story}");
     }
@@ -114,7 +116,9 @@ fn only_an_update_that_lacks_something_regular_waits_for_its_deadline() {
     for (story, next, is_unusual) in [
         ("20*lint,test", "lint", true),
         ("20*lint,test", "lint,test", false),
-        ("19*lint,test", "lint", false),
+        ("3*lint,test", "lint", true),
+        ("2*lint,test", "lint", false),
+        ("19*lint,test lint", "lint", false),
         ("test", "-", true),
         ("20*-", "-", false),
     ] {

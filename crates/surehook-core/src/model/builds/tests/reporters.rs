@@ -3,10 +3,12 @@
 use super::timeline::{Timeline, check, row};
 use crate::model::builds::ExpectationState::{Expected, Finished, Missing, Running};
 use crate::model::builds::UpdateClass::{BranchWithPullRequest, OrdinaryBranch, PullRequest};
+use crate::model::builds::UpdateKind::Reset;
 use crate::model::builds::UsualCi;
 use crate::model::builds::precedent::Precedents;
 use crate::model::builds::status::StatusState::{Failure, Pending, Success};
 use crate::model::builds::status::{StartFailure, Trigger};
+use crate::model::endpoints::filter::Demand;
 
 fn with_ci(name: &'static str) -> Timeline {
     row(name).with_precedents(&[PullRequest]).result_within(3600)
@@ -61,6 +63,7 @@ fn a_status_that_is_ignored_is_no_precedent() {
         ("cla-service/test", "license/cla", "*", true),
         ("build (renovate-runner)", "wip", "*", true),
         ("security/snyk (acme)", "dco", "*", false),
+        ("google cla", "rule: merge (mergify)", "*", false),
     ] {
         let all = Precedents([(OrdinaryBranch, of_branch.into()), (PullRequest, of_pull_request.into())].into());
         assert_eq!(all.matching(glob).has(&OrdinaryBranch), expects_branches, "{of_branch}, {of_pull_request}, {glob}");
@@ -104,6 +107,27 @@ fn beside_a_usual_ci_server_nothing_else_proves_a_build() {
             .with_usual_ci()
             .expect(20, Expected),
     ]);
+}
+
+#[test]
+fn a_bystander_stands_where_its_status_would_have_been_the_build() {
+    let usual = |name| with_ci(name).with_usual_ci();
+    let rollback = usual("").kind(Reset).forced().also_pushed(-900, "topic");
+    for (name, timeline, expected) in [
+        ("the head", usual("").status(10, "a", "tests", Failure), Some("a")),
+        ("a later push", usual("").push(5, "b").status(10, "b", "tests", Failure), Some("b")),
+        (
+            "the last commit that passes the filters",
+            usual("").demanding(Demand::Build { earlier_commit: Some("z".into()) }).status(10, "z", "tests", Failure),
+            Some("z"),
+        ),
+        ("the old build of a rollback", rollback.status(-800, "a", "tests", Success), None),
+    ] {
+        let reports = timeline.reports();
+        let push = &timeline.update.target;
+        assert_eq!(reports.coverage(push).bystander.map(|status| status.sha.as_str()), expected, "{name}");
+        assert_eq!(reports.unrecognized_contexts(push), Vec::from_iter(expected.map(|_| "tests")), "{name}");
+    }
 }
 
 #[test]
