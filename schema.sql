@@ -3810,6 +3810,8 @@ CREATE TABLE expected_builds (
     -- Whether commit_sha or decided_by has had a failure or an error in any context. It only narrows the search for
     -- failed builds.
     may_have_failed boolean NOT NULL DEFAULT false,
+    -- Whether its last survey was postponed only to add it to build_records, and has no precedent left to find.
+    awaits_recording boolean NOT NULL DEFAULT false,
     -- default_branch, tags or other. Set by a trigger when the build becomes missing.
     ref_class text,
     -- For a missing build: when the last build of its repository and endpoint began that has worked, and has expired
