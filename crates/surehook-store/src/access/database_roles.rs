@@ -10,16 +10,20 @@ pub async fn exposed_roles(database: &Database) -> Result<Vec<(String, String)>,
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-/// The login that owns the whole installation, and the role that it is a member of and that owns the schema or database.
-/// Releases before 0.10.0 installed everything as the login, which may be a rotated one.
+/// The login that owns the whole installation, if it is a member of the role that owns the schema or database, and the
+/// statements that give that role everything. Releases before 0.10.0 installed as the login, which may be a rotated one.
 pub async fn owning_login(database: &Database) -> Result<Option<(String, String)>, DatabaseError> {
+    // The schema comes first, because a role can be given only the objects of a schema in which it may create them.
     statement!(
         FIND_OWNING_LOGIN = "
-        SELECT c.relowner::regrole::text, home.owner::regrole::text
+        SELECT c.relowner::regrole::text,
+               concat(CASE WHEN n.nspowner = c.relowner
+                           THEN format('ALTER SCHEMA %I OWNER TO %s; ', n.nspname, home.owner::regrole) END,
+                      format('REASSIGN OWNED BY %s TO %s;', c.relowner::regrole, home.owner::regrole))
           FROM pg_class AS c JOIN pg_roles AS r ON r.oid = c.relowner JOIN pg_namespace AS n ON n.oid = c.relnamespace
           JOIN pg_database AS d ON d.datname = current_database(),
                coalesce(nullif(nullif(n.nspowner, c.relowner), 'pg_database_owner'::regrole), d.datdba) AS home (owner)
-         WHERE c.oid = to_regclass('outbox_lanes') AND r.rolcanlogin AND NOT r.rolsuper
+         WHERE c.oid = to_regclass('repositories') AND r.rolcanlogin AND NOT r.rolsuper
            AND home.owner <> c.relowner AND pg_has_role(c.relowner, home.owner, 'USAGE')"
     );
     let row = database.session().await?.fetch_optional(&FIND_OWNING_LOGIN, &[]).await?;

@@ -50,9 +50,9 @@ pub(super) async fn check(database: &Database, health: &Health, purpose: Purpose
 
 /// A permanent login can own the installation on purpose, so this opens no alert.
 async fn check_owning_login(database: &Database) -> Result<Option<Finding>, AppError> {
-    let Some((login, owner)) = database_roles::owning_login(database).await? else { return Ok(None) };
+    let Some((login, statements)) = database_roles::owning_login(database).await? else { return Ok(None) };
     let found = format!("surehook's tables belong to the login {login}, so DROP OWNED would destroy them with it");
-    let advice = format!("Before you replace that login, run as it: REASSIGN OWNED BY {login} TO {owner};");
+    let advice = format!("Before you replace that login, run as it: {statements}");
     Ok(Some(Finding::warn("database", found, advice)))
 }
 

@@ -190,7 +190,7 @@ async fn doctor_warns_of_a_login_that_has_installed_everything() {
 
     let (result, advice) = site.doctor_as(old_login).expect("doctor reports the owner");
     assert_eq!(result, "warn");
-    connect_as(world, old_login).await.batch_execute(&advice[advice.find("REASSIGN").unwrap()..]).await.unwrap();
+    connect_as(world, old_login).await.batch_execute(&advice[advice.find("ALTER SCHEMA").unwrap()..]).await.unwrap();
 
     assert_eq!(site.owned_by(old_login).await, 0);
     assert_eq!(site.doctor_as(new_login), None);
