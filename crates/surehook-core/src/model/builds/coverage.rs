@@ -85,7 +85,7 @@ pub struct Coverage<'a> {
     /// The update has no status, and another ref has got the build of its commit or of a later update's, or only
     /// bystanders have reported.
     pub has_only_foreign_builds: bool,
-    /// The update has no build of its own, and this status would decide the state if it were [proof](super::proof).
+    /// The update has no build of its own, and this status would decide the state if it were proof.
     pub bystander: Option<&'a CommitStatus>,
     /// The forge has skipped the update's pipeline.
     pub is_skipped: bool,

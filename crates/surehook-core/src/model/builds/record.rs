@@ -2,7 +2,7 @@
 //!
 //! The record answers two questions about each class of updates:
 //!
-//! - Has a recognized CI server built three quarters of the last 20? Then nothing else is [proof](super::proof).
+//! - Has a recognized CI server built three quarters of the last 20? Then nothing else is proof.
 //! - Has one of several workflows [stopped](super::stops)?
 //!
 //! An update without a build of its own is not recorded, so an outage changes neither answer.
