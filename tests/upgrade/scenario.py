@@ -6,6 +6,7 @@ interface of its own release, and defines:
     CONTENTS                  the files that it adds to the fixture
     PUSHES                    the number of push events that it has caused once its pending work is done
     serve(site, address)      creates data while a server runs
+    serve_last(site, address) optional; adds what would expire while the later modules serve
     leave_pending(site)       adds unfinished work after the server has stopped
     finish(site)              takes backups, after all modules have added their work
     inspect(site)             runs read-only commands, and returns their output by command line
@@ -41,6 +42,9 @@ class Scenario:
         """Leaves a stopped installation with unfinished work of every kind."""
         server, address = self.site.start(SERVE)
         self.each("serve", address)
+        for part in self.parts:
+            if hasattr(part, "serve_last"):
+                part.serve_last(self.site, address)
         self.site.stop(server)
         self.each("leave_pending")
         self.each("finish")

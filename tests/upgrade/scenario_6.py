@@ -87,7 +87,7 @@ def add_owners(site):
 
 
 def add_reports(site, address):
-    """One report is captured. Another awaits its fetch, and a relayed event waits behind it for up to a minute."""
+    """One report is captured."""
     create_upstream(site, REPORTED, is_empty=True)
     site.cli("forge sync tea")
     add_endpoint(site, "verbatim", f"--repo {REPORTED} --format gitea")
@@ -96,6 +96,9 @@ def add_reports(site, address):
     report_push(site, address, push_body(site, "main", "0" * 40, commit))
     wait_for_push(site, commit)
 
+
+def serve_last(site, address):
+    """Another report awaits its fetch, and a relayed event waits behind it for up to a minute."""
     pause_polls(site, True)
     site.credentials["reported commit"] = push_upstream(site, REPORTED, "uncaptured")
     report_push(site, address, push_body(site, "uncaptured", "0" * 40, site.credentials["reported commit"]))
