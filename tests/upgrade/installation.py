@@ -188,8 +188,9 @@ class Installation(ExitStack):
 
     def wait_for_rows(self, count, source, database="surehook"):
         # Planning these queries costs far more than running them, so one connection polls.
-        polls = f"""DO $$ BEGIN
-            FOR poll IN 1..{TIMEOUT_S * 10} LOOP
+        # It gives up just before psql would be killed, so that the error names the rows.
+        polls = f"""DO $$ DECLARE deadline timestamptz := clock_timestamp() + interval '{TIMEOUT_S - 5} s'; BEGIN
+            WHILE clock_timestamp() < deadline LOOP
                 IF (SELECT count(*) FROM {source}) = {count} THEN RETURN; END IF;
                 COMMIT;
                 PERFORM pg_sleep(0.05);
